@@ -139,8 +139,8 @@ lint-editor: editor
 .PHONY: generate
 generate: ## Generate Go, gRPC, REST, OpenAPI, JSON Schema and the references in docs/
 	cd tools && go run ./protogen ..
-	go run ./internal/spec/schemagen .
-	go run ./internal/eventgen .
+	go run ./internal/tools/schemagen .
+	go run ./internal/tools/eventgen .
 	go test ./cmd/provisionr/internal/host -run TestCommandReference -update
 
 .PHONY: vulncheck
@@ -163,10 +163,10 @@ test-unit: ## Run the tests that boot no machines
 	$(call tests,unit) -short -timeout 20m $$(go list ./... | grep -vxF "$$(go list $(CONCURRENT))")
 
 # Where goroutines share state. Cloud SDKs are left out: compiling them for the race detector takes longer than all the tests. So is
-# server/reconcile, whose tests live through hours of virtual time: test-long has it.
-CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/stub ./agent/watch ./agent/confirm ./dnsserver ./dnsserver/transfer \
-	./server ./server/api ./server/ca ./server/cluster ./server/consensus ./server/dnszone ./server/fleet ./server/member \
-	./server/rest ./server/session ./server/state ./server/workflow
+# server/pool/reconcile, whose tests live through hours of virtual time: test-long has it.
+CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/dns/stub ./agent/converge/watch ./agent/converge/confirm ./dnsserver ./dnsserver/transfer \
+	./server ./server/api ./server/cluster/ca ./server/cluster ./server/cluster/consensus ./server/network/dnszone ./server/machine/fleet ./server/cluster/transport \
+	./server/api/rest ./server/machine/session ./server/state ./server/workflow
 
 .PHONY: compile-race
 compile-race:
@@ -244,7 +244,7 @@ test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and
 
 .PHONY: test-s3
 test-s3: ## Test backups against a real S3 server (needs SeaweedFS's weed or micromamba on the PATH)
-	weed=$$(tools/conda-forge weed seaweedfs=4.18) && PATH=$${weed%/*}:$$PATH go test -count=1 -tags long -run TestSeaweedFS ./server/backup
+	weed=$$(tools/conda-forge weed seaweedfs=4.18) && PATH=$${weed%/*}:$$PATH go test -count=1 -tags long -run TestSeaweedFS ./server/cluster/backup
 
 .PHONY: test-keycloak
 test-keycloak: test-prerequisites ## Test single sign-on with a real Keycloak (long)

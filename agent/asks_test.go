@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent"
-	"github.com/provisionr/provisionr/agent/confirm"
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/converge/confirm"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/agenttest"
 	"github.com/provisionr/provisionr/e2e/support/porttest"

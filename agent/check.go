@@ -8,12 +8,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/provisionr/provisionr/agent/cache"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/desired/cache"
+	"github.com/provisionr/provisionr/agent/desired/programs"
+	"github.com/provisionr/provisionr/agent/desired/secrets"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/programs"
-	"github.com/provisionr/provisionr/agent/secrets"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 

@@ -9,7 +9,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func TestOnlyTheHeirLeavesCopiedPathsAlone(t *testing.T) {
+func TestOnlyTheReplacementLeavesCopiedPathsAlone(t *testing.T) {
 	whole := &agentv1.PoolComponent{
 		Files:    []*agentv1.File{{Path: "/srv/db"}, {Path: "/srv/db/conf"}, {Path: "/srv/dbx"}},
 		Commands: []*agentv1.Command{{Name: "seed"}},

@@ -13,16 +13,16 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/provisionr/provisionr/agent/confirm"
+	"github.com/provisionr/provisionr/agent/converge/confirm"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/programs"
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/backup"
 	"github.com/provisionr/provisionr/agent/upgrade"
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/schedule/job"
+	"github.com/provisionr/provisionr/internal/machine/job"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

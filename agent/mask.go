@@ -13,7 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/link"
-	"github.com/provisionr/provisionr/internal/mask"
+	"github.com/provisionr/provisionr/internal/text/mask"
 )
 
 // quotingFields are the fields of reports and answers that may quote a program. Names stay as they are, because servers act on them.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
-	"github.com/provisionr/provisionr/agent/hardware"
+	"github.com/provisionr/provisionr/agent/facts/hardware"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/prove/hadoop"

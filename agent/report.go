@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/facts"
-	"github.com/provisionr/provisionr/internal/proofsum"
+	"github.com/provisionr/provisionr/internal/machine/proofsum"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/link"
-	"github.com/provisionr/provisionr/internal/proofsum"
+	"github.com/provisionr/provisionr/internal/machine/proofsum"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

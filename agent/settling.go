@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/resource/service"
-	"github.com/provisionr/provisionr/agent/vitals"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

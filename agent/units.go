@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/provisionr/provisionr/agent/converge"
-	"github.com/provisionr/provisionr/agent/vitals"
+	"github.com/provisionr/provisionr/agent/converge/vitals"
 )
 
 // watched is what the watcher is set to: the resources' triggers, and the parts of listed units.

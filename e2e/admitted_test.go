@@ -10,9 +10,9 @@ import (
 
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/desired"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	serverdesired "github.com/provisionr/provisionr/server/desired"
+	serverdesired "github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -20,7 +20,7 @@ import (
 // more. Every text of a manifest that uses every field is replaced by hostile ones; who is admitted must be decoded.
 func TestAgentsAcceptWhatIsAdmitted(t *testing.T) {
 	t.Parallel()
-	data, err := os.ReadFile("../internal/spec/testdata/full.yaml")
+	data, err := os.ReadFile("../internal/manifest/spec/testdata/full.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

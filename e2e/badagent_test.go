@@ -17,9 +17,9 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/seal"
+	"github.com/provisionr/provisionr/server/cluster/ca"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/seal"
 )
 
 // agents join with tokens that are wrong, foreign or early, and call what is not theirs. It returns the tokens.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/provisionr/provisionr/e2e/support/libvirttest"
 	"github.com/provisionr/provisionr/e2e/support/porttest"
-	"github.com/provisionr/provisionr/internal/ntp"
+	"github.com/provisionr/provisionr/internal/machine/ntp"
 	"github.com/provisionr/provisionr/server/provider/host/archive"
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"

@@ -21,7 +21,7 @@ import (
 
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	"github.com/provisionr/provisionr/e2e/support/ec2test/model"
-	"github.com/provisionr/provisionr/internal/ntp"
+	"github.com/provisionr/provisionr/internal/machine/ntp"
 	"github.com/provisionr/provisionr/server/provider/host/archive"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )

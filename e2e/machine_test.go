@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/ntp"
+	"github.com/provisionr/provisionr/internal/machine/ntp"
 )
 
 // plain is a pool without packages of its own: what it takes is ours.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
 // row is one difference that is made on a machine behind the product's back. Its scripts run as root, after rowFunctions.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/doctest"
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

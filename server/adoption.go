@@ -9,11 +9,11 @@ import (
 
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/pki"
-	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/api"
-	"github.com/provisionr/provisionr/server/boot"
+	"github.com/provisionr/provisionr/server/machine/boot"
 	"github.com/provisionr/provisionr/server/state"
 )
 

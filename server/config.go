@@ -12,9 +12,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/port"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/backup"
+	"github.com/provisionr/provisionr/server/access/signin"
+	"github.com/provisionr/provisionr/server/cluster/backup"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/signin"
 )
 
 // DefaultAuditDays covers a yearly review with a month to spare.

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/cluster/ca"
 )
 
 // A voter with an empty log could elect a leader that lacks acknowledged writes.

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/seal"
+	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/state/seal"
 )
 
 // expire gives a member that is stopped the certificate that it would have after months on a shelf.

@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster"
-	"github.com/provisionr/provisionr/server/consensus"
-	"github.com/provisionr/provisionr/server/provider/hosting"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
+	"github.com/provisionr/provisionr/server/cluster/hosting"
 )
 
 // openMember locks the data directory and loads this server's identity.

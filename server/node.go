@@ -12,11 +12,11 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/cluster/hosting"
+	"github.com/provisionr/provisionr/server/cluster/transport"
+	"github.com/provisionr/provisionr/server/machine/session"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/hosting"
-	"github.com/provisionr/provisionr/server/runlog"
-	"github.com/provisionr/provisionr/server/session"
+	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
 // serveMembers creates the hub of agents, and serves it, Raft and the providers to the other members.
@@ -30,9 +30,9 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	if err != nil {
 		return err
 	}
-	service := member.NewService(membership{s.node, s}, s.hub)
+	service := transport.NewService(membership{s.node, s}, s.hub)
 	service.ReadCopy = s.copies().Read
-	rpc := member.NewServer(service, options...)
+	rpc := transport.NewServer(service, options...)
 	c := &s.config
 	s.providers, err = hosting.New(hosting.Config{
 		Kinds: c.Kinds, Store: s.store, Conns: s.conns, Leads: s.node.IsLeader,

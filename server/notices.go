@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/notify"
+	"github.com/provisionr/provisionr/server/monitoring/notify"
+	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/why"
 )
 
 // newWarner parses the notification targets, and logs what is likely to keep one from working.

@@ -7,8 +7,8 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/api"
-	"github.com/provisionr/provisionr/server/metrics"
-	"github.com/provisionr/provisionr/server/tracing"
+	"github.com/provisionr/provisionr/server/monitoring/metrics"
+	"github.com/provisionr/provisionr/server/monitoring/tracing"
 )
 
 // startTracing creates the tracer if a collector is configured.

@@ -24,7 +24,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
 )
 
 // trio is a cluster whose members run in this process.

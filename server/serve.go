@@ -15,22 +15,23 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/access/signin"
 	"github.com/provisionr/provisionr/server/api"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/backup"
-	"github.com/provisionr/provisionr/server/bake"
-	"github.com/provisionr/provisionr/server/boot"
 	"github.com/provisionr/provisionr/server/cluster"
+	"github.com/provisionr/provisionr/server/cluster/backup"
+	"github.com/provisionr/provisionr/server/cluster/hosting"
 	"github.com/provisionr/provisionr/server/console"
-	"github.com/provisionr/provisionr/server/desired"
-	"github.com/provisionr/provisionr/server/fleet"
-	"github.com/provisionr/provisionr/server/provider/hosting"
-	"github.com/provisionr/provisionr/server/reconcile"
-	"github.com/provisionr/provisionr/server/runlog"
-	"github.com/provisionr/provisionr/server/session"
-	"github.com/provisionr/provisionr/server/signin"
+	"github.com/provisionr/provisionr/server/machine/boot"
+	"github.com/provisionr/provisionr/server/machine/desired"
+	"github.com/provisionr/provisionr/server/machine/fleet"
+	"github.com/provisionr/provisionr/server/machine/session"
+	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/pool/bake"
+	"github.com/provisionr/provisionr/server/pool/reconcile"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
+	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
 // serve starts the API, the agent port and DNS, and then the control loops once the member has caught up.
@@ -185,7 +186,8 @@ func (s *Server) bakeConfig() bake.Config {
 func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	compiler := &desired.Compiler{Programs: s.agents.Helpers()}
 	loop, err := reconcile.New(reconcile.Config{
-		Planned: func() { s.plans.Add(1) }, Audit: s.config.Simulation.AuditPlans, Differs: s.differs, CheckDesired: compiler.Check,
+		NotUndone: plan.NotUndone,
+		Planned:   func() { s.plans.Add(1) }, Audit: s.config.Simulation.AuditPlans, Differs: s.differs, CheckDesired: compiler.Check,
 		DesiredChanges: func(before, after *state.Snapshot) (map[string]bool, bool) {
 			c := compiler.Changes(before, after)
 			return c.Machines, c.Shared

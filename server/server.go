@@ -19,23 +19,23 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/dnssec"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/access/audit"
 	"github.com/provisionr/provisionr/server/api"
-	"github.com/provisionr/provisionr/server/audit"
-	"github.com/provisionr/provisionr/server/backup"
-	"github.com/provisionr/provisionr/server/boot"
-	"github.com/provisionr/provisionr/server/ca"
 	"github.com/provisionr/provisionr/server/cluster"
-	"github.com/provisionr/provisionr/server/consensus"
-	"github.com/provisionr/provisionr/server/dnszone"
-	"github.com/provisionr/provisionr/server/fleet"
-	"github.com/provisionr/provisionr/server/member"
-	"github.com/provisionr/provisionr/server/notify"
-	"github.com/provisionr/provisionr/server/provider/hosting"
-	"github.com/provisionr/provisionr/server/runlog"
-	"github.com/provisionr/provisionr/server/session"
+	"github.com/provisionr/provisionr/server/cluster/backup"
+	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
+	"github.com/provisionr/provisionr/server/cluster/hosting"
+	"github.com/provisionr/provisionr/server/cluster/transport"
+	"github.com/provisionr/provisionr/server/machine/boot"
+	"github.com/provisionr/provisionr/server/machine/fleet"
+	"github.com/provisionr/provisionr/server/machine/session"
+	"github.com/provisionr/provisionr/server/monitoring/notify"
+	"github.com/provisionr/provisionr/server/monitoring/tracing"
+	"github.com/provisionr/provisionr/server/network/dnszone"
+	"github.com/provisionr/provisionr/server/network/zonekeys"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/tracing"
-	"github.com/provisionr/provisionr/server/zonekeys"
+	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
 // Server is one member while it runs.
@@ -47,7 +47,7 @@ type Server struct {
 	member  *cluster.Member
 	// ca, conns and node are the member's.
 	ca    *ca.CA
-	conns *member.Conns
+	conns *transport.Conns
 	node  *consensus.Node
 	// zoneKeys are the DNSSEC and TSIG keys of zones.
 	zoneKeys *zonekeys.Keeper

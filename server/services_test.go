@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/pki"
-	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -37,7 +37,7 @@ func TestServiceCertificatesGiveNoAccess(t *testing.T) {
 	for name, port := range map[string]uint16{"API": a.config.Ports.API, "agent": a.config.Ports.Agent, "member": a.config.Ports.Member} {
 		greet := func(roots *x509.CertPool) error {
 			conn, err := tls.Dial("tcp", a.config.hostPort(port), &tls.Config{
-				RootCAs: roots, NextProtos: []string{"h2", member.ProtocolGRPC},
+				RootCAs: roots, NextProtos: []string{"h2", transport.ProtocolGRPC},
 				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil },
 			})
 			if err != nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
-	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
 )
 
 // Simulation replaces what a member needs from outside its process, so that a whole cluster can run in virtual time: see

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/agent/programs"
+	"github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/cloudinit"
 )
 

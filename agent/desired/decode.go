@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/roster"
+	"github.com/provisionr/provisionr/internal/machine/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

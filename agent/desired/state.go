@@ -7,10 +7,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/vitals"
-	"github.com/provisionr/provisionr/internal/roster"
-	"github.com/provisionr/provisionr/internal/tmpl"
+	"github.com/provisionr/provisionr/internal/machine/roster"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/agent/hardware"
+	"github.com/provisionr/provisionr/agent/facts/hardware"
 	"github.com/provisionr/provisionr/agent/host"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )

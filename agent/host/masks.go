@@ -5,7 +5,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/mask"
+	"github.com/provisionr/provisionr/internal/text/mask"
 )
 
 // SecretsDir has the values of the pool's secrets, each in a file s-NAME.REVISION.

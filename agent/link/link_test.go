@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/agent/cache"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/desired/cache"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/identity"
 	"github.com/provisionr/provisionr/agent/link"
+	"github.com/provisionr/provisionr/agent/link/identity"
 	"github.com/provisionr/provisionr/e2e/support/agenttest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"

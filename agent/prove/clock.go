@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/desired"
-	"github.com/provisionr/provisionr/internal/ntp"
+	"github.com/provisionr/provisionr/internal/machine/ntp"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/ntp"
+	"github.com/provisionr/provisionr/internal/machine/ntp"
 )
 
 // Time servers may be away for a while: a clock that was right goes wrong only so fast.

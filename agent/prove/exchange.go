@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 
-	"github.com/provisionr/provisionr/agent/dnsclient"
+	"github.com/provisionr/provisionr/agent/dns/dnsclient"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 

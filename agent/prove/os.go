@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/distro"
+	"github.com/provisionr/provisionr/internal/machine/distro"
 )
 
 // operatingSystem proves the operating system by os-release(5).

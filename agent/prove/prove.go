@@ -16,9 +16,9 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/internal/ntp"
+	"github.com/provisionr/provisionr/internal/machine/ntp"
+	"github.com/provisionr/provisionr/internal/machine/roster"
 	ports "github.com/provisionr/provisionr/internal/port"
-	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/e2e/support/provetest"
-	"github.com/provisionr/provisionr/internal/ntp"
-	"github.com/provisionr/provisionr/internal/roster"
+	"github.com/provisionr/provisionr/internal/machine/ntp"
+	"github.com/provisionr/provisionr/internal/machine/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

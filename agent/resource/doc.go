@@ -16,7 +16,7 @@
 //	command                                        what a service may use, the command before it, the services that it names
 //	service                                        all of the above that it may use
 //
-// internal/implied lists the packages that other kinds need, so that one transaction installs them all.
+// internal/machine/implied lists the packages that other kinds need, so that one transaction installs them all.
 //
 // Every kind follows these rules:
 //

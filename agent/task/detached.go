@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/supervisor"
+	"github.com/provisionr/provisionr/agent/task/supervisor"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/tasklog"
+	"github.com/provisionr/provisionr/internal/machine/tasklog"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/provisionr/provisionr/agent/secrets"
+	"github.com/provisionr/provisionr/agent/desired/secrets"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

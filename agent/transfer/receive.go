@@ -54,7 +54,7 @@ type rsyncError string
 
 func (e rsyncError) Error() string { return string(e) }
 
-// pass is the heir's work on a job.
+// pass is the replacement's work on a job.
 type pass struct {
 	Rsync
 	Job

@@ -36,7 +36,7 @@ munge symlinks = no
 refuse options = copy-links copy-unsafe-links copy-dirlinks
 `
 
-// send serves the heir until ctx ends.
+// send serves the replacement until ctx ends.
 func (r Rsync) send(ctx context.Context, j Job) error {
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", r.endpoint(j.Address))
 	if err != nil {
@@ -57,7 +57,7 @@ func (r Rsync) send(ctx context.Context, j Job) error {
 			defer func() { <-busy }()
 			defer conn.Close()
 			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-			_ = r.serve(ctx, j, tls.Server(conn, j.tls())) // The heir reports what fails.
+			_ = r.serve(ctx, j, tls.Server(conn, j.tls())) // The replacement reports what fails.
 		})
 	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// measureEvery is how old an heir's knowledge that the data fits may be.
+	// measureEvery is how old a replacement's knowledge that the data fits may be.
 	measureEvery = 5 * time.Second
 	// The first pass is repeated after repeatEvery, or after restFactor times its duration if that is longer.
 	repeatEvery, restFactor = 10 * time.Minute, 10
@@ -32,7 +32,7 @@ func (s shortage) Error() string {
 	return string(s) + ": raise sizeGib in hardware.disks, or delete files on the old machine"
 }
 
-// fits compares what the holder has in a file system with the heir's room.
+// fits compares what the holder has in a file system with the replacement's room.
 func (p *pass) fits(path string, has answer) error {
 	switch room, err := p.Filesystems.Usage(path); {
 	case err != nil:

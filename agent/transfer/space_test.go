@@ -17,7 +17,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// newTightPair has real file systems. The heir's takes 4 MiB and 32 inodes.
+// newTightPair has real file systems. The replacement's takes 4 MiB and 32 inodes.
 func newTightPair(t *testing.T) *pair {
 	p := newPair(t)
 	mount := func(dir, options string) func() host.Usage {
@@ -100,18 +100,18 @@ func TestFirstPassIsDoneOnlyWhileTheDataFits(t *testing.T) {
 	}
 }
 
-// follow starts the heir. await reads its reports up to one that matches.
+// follow starts the replacement. await reads its reports up to one that matches.
 func (p *pair) follow(r Rsync) (await func(done bool, failure string), stop func()) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
 	reports := make(chan *agentv1.CopyProgress)
-	p.heir.Report = func(c *agentv1.CopyProgress) {
+	p.replacement.Report = func(c *agentv1.CopyProgress) {
 		select {
 		case reports <- c:
 		case <-ctx.Done():
 		}
 	}
-	var heir sync.WaitGroup
-	heir.Go(func() { r.receive(ctx, p.heir) })
+	var replacement sync.WaitGroup
+	replacement.Go(func() { r.receive(ctx, p.replacement) })
 	await = func(done bool, failure string) {
 		p.t.Helper()
 		for last := (*agentv1.CopyProgress)(nil); last.GetDone() != done || !strings.Contains(last.GetError(), failure); {
@@ -122,5 +122,5 @@ func (p *pair) follow(r Rsync) (await func(done bool, failure string), stop func
 			}
 		}
 	}
-	return await, func() { cancel(); heir.Wait() }
+	return await, func() { cancel(); replacement.Wait() }
 }

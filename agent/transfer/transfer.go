@@ -22,7 +22,7 @@ type Job struct {
 	Certificate func() (*tls.Certificate, error)
 	// Converged is closed once the machine matches the desired state that has the order.
 	Converged <-chan struct{}
-	// Report takes the heir's progress, and keeps its argument.
+	// Report takes the replacement's progress, and keeps its argument.
 	Report func(*agentv1.CopyProgress)
 }
 
@@ -48,7 +48,7 @@ type Rsync struct {
 	measureEvery, repeatEvery time.Duration
 }
 
-// Run does a job until ctx ends, or the heir has done the final pass. None of its processes outlives it.
+// Run does a job until ctx ends, or the replacement has done the final pass. None of its processes outlives it.
 func (r Rsync) Run(ctx context.Context, j Job) error {
 	if j.Order.GetReceives() {
 		r.receive(ctx, j)

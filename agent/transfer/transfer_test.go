@@ -51,12 +51,12 @@ func check(t *testing.T, errs ...error) {
 	}
 }
 
-// pair is a holder and an heir, each with a directory for /data.
+// pair is a holder and a replacement, each with a directory for /data.
 type pair struct {
-	t            *testing.T
-	from, to     string
-	old, new     directories
-	holder, heir Job
+	t                   *testing.T
+	from, to            string
+	old, new            directories
+	holder, replacement Job
 	// sent counts the bytes from the holder. The connection breaks once, after limit bytes, if that is set.
 	sent  atomic.Int64
 	limit int64
@@ -70,9 +70,9 @@ func newPair(t *testing.T) *pair {
 	converged := make(chan struct{})
 	close(converged)
 	p.holder = Job{Order: &agentv1.Copy{Paths: []string{"/data"}}, Address: "127.0.0.1", Converged: converged}
-	p.heir = Job{Order: &agentv1.Copy{Paths: []string{"/data"}, Receives: true, From: "127.0.0.1"}, Converged: converged}
-	p.holder.Certificate, p.heir.Order.PeerKey = identity(t)
-	p.heir.Certificate, p.holder.Order.PeerKey = identity(t)
+	p.replacement = Job{Order: &agentv1.Copy{Paths: []string{"/data"}, Receives: true, From: "127.0.0.1"}, Converged: converged}
+	p.holder.Certificate, p.replacement.Order.PeerKey = identity(t)
+	p.replacement.Certificate, p.holder.Order.PeerKey = identity(t)
 	check(t, os.Mkdir(p.from, 0o750), os.Mkdir(p.to, 0o755))
 	return p
 }
@@ -88,7 +88,7 @@ func (p *pair) expect(name, content string) {
 	}
 }
 
-// connected calls f with the heir's side while the holder serves, through a relay.
+// connected calls f with the replacement's side while the holder serves, through a relay.
 func (p *pair) connected(f func(Rsync)) {
 	ctx, cancel := context.WithCancel(p.t.Context())
 	holder := Rsync{Filesystems: &p.old, Root: filepath.Dir(p.from), Port: int(porttest.Reserve(p.t))}
@@ -121,9 +121,9 @@ func (p *pair) connected(f func(Rsync)) {
 
 // attempt tries a pass once.
 func (p *pair) attempt(final int64) (err error) {
-	p.holder.Order.Final, p.heir.Order.Final, p.heir.Report = final, final, func(*agentv1.CopyProgress) {}
+	p.holder.Order.Final, p.replacement.Order.Final, p.replacement.Report = final, final, func(*agentv1.CopyProgress) {}
 	p.connected(func(r Rsync) {
-		err = r.newPass(p.heir).attempt(p.t.Context())
+		err = r.newPass(p.replacement).attempt(p.t.Context())
 	})
 	return err
 }
@@ -201,15 +201,15 @@ func TestResumesAfterBrokenConnection(t *testing.T) {
 	p.write("large", string(content))
 	p.limit = size * 3 / 4
 	var last *agentv1.CopyProgress
-	p.heir.Report = func(c *agentv1.CopyProgress) { last = c }
-	p.connected(func(r Rsync) { r.newPass(p.heir).complete(t.Context()) })
+	p.replacement.Report = func(c *agentv1.CopyProgress) { last = c }
+	p.connected(func(r Rsync) { r.newPass(p.replacement).complete(t.Context()) })
 	p.expect("large", string(content))
 	if sent := p.sent.Load(); !last.GetDone() || sent > size*5/4 {
 		t.Errorf("progress %v after %d bytes, want done after little more than %d", last, sent, size)
 	}
 }
 
-// corrupt changes the heir's copy of a file, but neither its size nor its time.
+// corrupt changes the replacement's copy of a file, but neither its size nor its time.
 func (p *pair) corrupt(name string) error {
 	info, err := os.Stat(filepath.Join(p.to, name))
 	check(p.t, err, os.WriteFile(filepath.Join(p.to, name), bytes.Repeat([]byte("x"), int(info.Size())), 0))
@@ -233,7 +233,7 @@ func TestFails(t *testing.T) {
 		"running services":     {func(p *pair) { p.holder.Converged = nil }, errEarly.Error()},
 		"too little space":     {func(p *pair) { p.old.usage = fixed(host.Usage{Bytes: 3 << 20}) }, "it has 3 MiB of data"},
 		"another path":         {func(p *pair) { p.holder.Order.Paths = []string{"/other"} }, "not among the file systems"},
-		"another heir":         {func(p *pair) { p.heir.Certificate, _ = identity(p.t) }, "does not answer"},
+		"another replacement":  {func(p *pair) { p.replacement.Certificate, _ = identity(p.t) }, "does not answer"},
 		"another holder":       {func(p *pair) { p.holder.Certificate, _ = identity(p.t) }, "not the other machine"},
 	} {
 		t.Run(name, func(t *testing.T) {

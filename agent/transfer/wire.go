@@ -25,7 +25,7 @@ const (
 	maxLine, maxOutput = 16 << 10, 4 << 10
 )
 
-// request is the heir's first line on a connection.
+// request is the replacement's first line on a connection.
 type request struct {
 	Path  string `json:"path"`
 	Final int64  `json:"final"`

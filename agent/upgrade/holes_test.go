@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/programs"
+	"github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/agent/upgrade"
 	"github.com/provisionr/provisionr/internal/errs"
 )

@@ -16,8 +16,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/programs"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 

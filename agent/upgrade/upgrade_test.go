@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/programs"
 	"github.com/provisionr/provisionr/agent/upgrade"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"

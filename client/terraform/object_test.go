@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
 // TestExamplesSurviveAnImport imports the objects of all example manifests. Each must mean the same afterwards, and show no drift.
@@ -18,7 +18,7 @@ func TestExamplesSurviveAnImport(t *testing.T) {
 		"Pool": &newPool().(*poolResource).object, "Network": newNetwork().(*object), "Zone": newZone().(*object), "Workflow": newWorkflow().(*object),
 	}
 	files, _ := filepath.Glob("../../examples/*.yaml")
-	for _, file := range append(files, "../../internal/spec/testdata/full.yaml") {
+	for _, file := range append(files, "../../internal/manifest/spec/testdata/full.yaml") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -30,10 +30,10 @@ import (
 
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/bake"
+	"github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/programs"
-	"github.com/provisionr/provisionr/agent/supervisor"
 	"github.com/provisionr/provisionr/agent/task"
+	"github.com/provisionr/provisionr/agent/task/supervisor"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/version"
 )

@@ -16,11 +16,11 @@ import (
 
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/converge/watch"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/simulated"
-	"github.com/provisionr/provisionr/agent/watch"
-	"github.com/provisionr/provisionr/internal/roster"
+	"github.com/provisionr/provisionr/internal/machine/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

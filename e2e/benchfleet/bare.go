@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/provisionr/provisionr/client"
-	"github.com/provisionr/provisionr/server/session"
+	"github.com/provisionr/provisionr/server/machine/session"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/provisionr/provisionr/server/reconcile/planner"
+	"github.com/provisionr/provisionr/server/pool/planner"
 )
 
 // minSteady is the least number of samples from which a trend is judged.

@@ -15,8 +15,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/bake"
-	"github.com/provisionr/provisionr/server/inquiry"
+	"github.com/provisionr/provisionr/server/plan/providercheck"
+	"github.com/provisionr/provisionr/server/pool/bake"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -28,14 +28,14 @@ func (bakeTokens) CheckMachineToken(string, uint32, string) error { return error
 
 // oneProvider is the provider of every name.
 type oneProvider struct {
-	inquiry.Providers
+	providercheck.Providers
 	p provider.Provider
 }
 
 func (o oneProvider) Provider(string) (provider.Provider, error) { return o.p, nil }
 
 // verdicts returns what an audit says of each thing in the cloud, if the state is s.
-func verdicts(ctx context.Context, t *testing.T, desk *inquiry.Desk, w *reconciletest.World, s *state.Snapshot) map[string]string {
+func verdicts(ctx context.Context, t *testing.T, desk *providercheck.Desk, w *reconciletest.World, s *state.Snapshot) map[string]string {
 	t.Helper()
 	audit, err := desk.Audit(ctx, w.Read(), "cloud")
 	if err != nil {
@@ -111,7 +111,7 @@ func TestBakesOnEC2(t *testing.T) {
 			return ec2test.Instance{}
 		}
 
-		desk := &inquiry.Desk{Providers: oneProvider{p: w.Renew()["cloud"]}}
+		desk := &providercheck.Desk{Providers: oneProvider{p: w.Renew()["cloud"]}}
 		size(1)
 		before := w.Read()
 		var b *raftlogv1.Bake

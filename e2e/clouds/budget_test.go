@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/reconcile"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/reconcile"
 )
 
 // meter notes the time of each call.

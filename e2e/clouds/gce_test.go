@@ -15,12 +15,12 @@ import (
 
 	"github.com/provisionr/provisionr/e2e/support/gcetest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
-	"github.com/provisionr/provisionr/internal/permissions"
+	"github.com/provisionr/provisionr/internal/api/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/gce"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // google is Compute Engine.
@@ -210,11 +210,11 @@ func TestKeptDiskAfterAFallback(t *testing.T) {
 		g.SetCapacity(soldOut, -1)
 		time.Sleep(6 * time.Minute) // until the stock-out is forgotten
 		g.kill(l.t, g.instances()[0])
-		l.Until("its heir is ready", func(s *state.Snapshot) bool {
+		l.Until("its replacement is ready", func(s *state.Snapshot) bool {
 			return s.Slot(pool+"-1").GetHolder() != old.Labels[provider.TagMachine] && l.Ready(pool, 1)(s)
 		})
-		if heir := g.Instances()[0]; last(heir.MachineType) != fallback || heir.Disks[1].Source != old.Disks[1].Source {
-			l.t.Errorf("%s is a %s with disk %s, want a %s with %s", heir.Name, heir.MachineType, heir.Disks[1].Source, fallback,
+		if replacement := g.Instances()[0]; last(replacement.MachineType) != fallback || replacement.Disks[1].Source != old.Disks[1].Source {
+			l.t.Errorf("%s is a %s with disk %s, want a %s with %s", replacement.Name, replacement.MachineType, replacement.Disks[1].Source, fallback,
 				old.Disks[1].Source)
 		}
 		apply(first)

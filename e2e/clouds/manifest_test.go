@@ -11,11 +11,11 @@ import (
 
 	"github.com/provisionr/provisionr/e2e/support/memnet"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/inquiry"
 	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/plan/providercheck"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -73,8 +73,8 @@ func (c cloud) launches(t *testing.T, path string, edit *strings.Replacer, machi
 
 // one is the only provider of a plan.
 type one struct {
-	inquiry.Providers // No plan here changes a Provider.
-	p                 provider.Provider
+	providercheck.Providers // No plan here changes a Provider.
+	p                       provider.Provider
 }
 
 func (o one) Provider(string) (provider.Provider, error) { return o.p, nil }
@@ -87,7 +87,7 @@ func (l *life) plans(before *state.Snapshot, objects []*provisionrv1.Object) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	desk := inquiry.Desk{Providers: one{p: p}, Seed: func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error) {
+	desk := providercheck.Desk{Providers: one{p: p}, Seed: func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error) {
 		return reconciletest.Seed(), nil
 	}}
 	ctx := context.Background() // The test's own belongs outside the bubble.

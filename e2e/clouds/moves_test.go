@@ -19,7 +19,7 @@ func TestMoves(t *testing.T) {
 	}
 }
 
-// move is the life of a pool that goes abroad and comes home. One seed in two turns back before it has arrived, and one in two has heirs
+// move is the life of a pool that goes abroad and comes home. One seed in two turns back before it has arrived, and one in two has replacements
 // that stand by.
 func move(t *testing.T, seed uint64, from, to cloud, total *census) {
 	const size = 2

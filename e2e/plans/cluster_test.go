@@ -23,13 +23,13 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server"
-	"github.com/provisionr/provisionr/server/consensus"
-	"github.com/provisionr/provisionr/server/desired"
-	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
+	"github.com/provisionr/provisionr/server/machine/desired"
+	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
-	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // patience bounds the wait for one manifest to take effect on a busy host.

@@ -11,11 +11,11 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/poolview"
-	"github.com/provisionr/provisionr/server/seal"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/seal"
 )
 
 // checkZones is called whenever a server is about to answer from new zones. Before is nil after a start.

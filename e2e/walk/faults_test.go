@@ -13,10 +13,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// hit lets something happen to the machine of "SLOT", or to that of "SLOT heir".
+// hit lets something happen to the machine of "SLOT", or to that of "SLOT replacement".
 func (w *walk) hit(fault, target string) error {
 	m := w.holder(target)
-	if slot, heir := strings.CutSuffix(target, " heir"); heir {
+	if slot, replacement := strings.CutSuffix(target, " replacement"); replacement {
 		m = w.machine(w.Read().Slot(slot).GetHeir())
 	}
 	if m == nil {

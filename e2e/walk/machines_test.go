@@ -17,12 +17,12 @@ import (
 
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/bake"
-	"github.com/provisionr/provisionr/server/fsm"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/pool/bake"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -295,7 +295,7 @@ func (m *machine) findDisks() (mounts map[string]*disk, failure *provisionrv1.Fa
 // A pass of a copy takes passTicks, and its failure is reported after failTicks.
 const passTicks, failTicks = 4, 8
 
-// receive follows agent/transfer: the heir pulls by mount point, and gets the final pass only from a holder that has converged.
+// receive follows agent/transfer: the replacement pulls by mount point, and gets the final pass only from a holder that has converged.
 func (w *walk) receive(m *machine) {
 	order := m.own.Copy
 	if !order.GetReceives() || !m.status.Converged || m.copied.GetDone() {

@@ -68,7 +68,7 @@ func draw(seed uint64) []string {
 		if strings.HasPrefix(script[len(script)-1], "apply db") && dice.IntN(4) == 0 {
 			// A turn takes seconds, and chance alone would rarely hit one.
 			script = append(script, pick(dice, expand("wait <2|4|8|20|44|48|52>s")))
-			script = append(script, pick(dice, expand("fault <dies|dies|silent|spot> db-1<|| heir>")))
+			script = append(script, pick(dice, expand("fault <dies|dies|silent|spot> db-1<|| replacement>")))
 		}
 		if longest := pick(dice, []int{0, 4, 20, 60, 300}); longest == 0 {
 			script = append(script, "settle")

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )

@@ -46,7 +46,7 @@ func verbs() []verb {
 		{"workflow add", "drain", 2, (*walk).addWorkflow},
 		{"delete workflow", "drain", 1, (*walk).deleteWorkflow},
 		{"workflow", "<approve|pause|resume|cancel>", 3, func(w *walk, action string) error { return w.steerRun(action, w.lastRun()) }},
-		{"fault", "<dies|dies|vanishes|silent|spot|maintenance|busy> SLOT<||| heir>", 16, two((*walk).hit)},
+		{"fault", "<dies|dies|vanishes|silent|spot|maintenance|busy> SLOT<||| replacement>", 16, two((*walk).hit)},
 		{"cloud", "<down|full|deaf|well> PROVIDER", 5, two((*walk).disturb)},
 		{"lose", "PROVIDER", 1, (*walk).lose},
 		{"leader", "<dies|resigns>", 5, (*walk).changeLeader},

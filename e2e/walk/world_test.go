@@ -13,11 +13,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/desired"
+	"github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
 )

@@ -1,4 +1,3 @@
-// Package text shortens, quotes and compares text for use in messages, records and commands.
 package text
 
 import (

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/workflow"
 )

@@ -17,13 +17,13 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/inquiry"
-	"github.com/provisionr/provisionr/server/rest"
-	"github.com/provisionr/provisionr/server/runlog"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/rest"
+	"github.com/provisionr/provisionr/server/api/watch"
+	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/plan/providercheck"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/watch"
+	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
 // Bounds of the API.
@@ -128,7 +128,7 @@ type Config struct {
 	Archive   Archive
 	Agents    Agents
 	Consoles  Consoles
-	Providers inquiry.Providers
+	Providers providercheck.Providers
 	Logs      *runlog.Logs
 	// Seed returns the server addresses and pins for the user-data of a network's machines.
 	Seed func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)

@@ -10,20 +10,20 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/internal/api/share"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/share"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/inquiry"
-	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/plan/providercheck"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // base is what all services share.
 type base struct {
 	Config
-	desk     *inquiry.Desk
+	desk     *providercheck.Desk
 	pools    *tracker
 	machines *tracker
 	statuses poolview.Statuses
@@ -34,7 +34,7 @@ type base struct {
 func newBase(c Config) *base {
 	return &base{
 		Config: c,
-		desk:   &inquiry.Desk{Providers: c.Providers, Seed: c.Seed},
+		desk:   &providercheck.Desk{Providers: c.Providers, Seed: c.Seed},
 		// A pool's status is derived from its machines.
 		pools:    &tracker{state: c.State, tables: []state.Table{state.TablePools, state.TableMachines, state.TableSlots}},
 		machines: &tracker{state: c.State, tables: []state.Table{state.TableMachines}},

@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -212,7 +212,7 @@ func (w chunkWriter) Write(data []byte) (int, error) {
 }
 
 func (s *clusterService) RestoreSnapshot(stream grpc.ClientStreamingServer[provisionrv1.SnapshotChunk, provisionrv1.WriteResponse]) error {
-	if err := s.Archive.RestoreSnapshot(stream.Context(), member.NewChunkReader(stream)); err != nil {
+	if err := s.Archive.RestoreSnapshot(stream.Context(), transport.NewChunkReader(stream)); err != nil {
 		return err
 	}
 	return stream.SendAndClose(&provisionrv1.WriteResponse{Version: s.State.Read().Version()})

@@ -19,11 +19,11 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/fsm"
-	"github.com/provisionr/provisionr/server/member"
-	"github.com/provisionr/provisionr/server/seal"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/cluster/transport"
+	"github.com/provisionr/provisionr/server/state/seal"
 )
 
 // newServer is a server that wants to join.
@@ -55,12 +55,12 @@ func TestJoin(t *testing.T) {
 	wrong := token
 	wrong.Secret = bytes.Repeat([]byte{1}, 32)
 	before := c.store.Read().Version().GetIndex()
-	if _, err := member.Join(t.Context(), c.addr, wrong, csr, record); !errs.Is(err, errs.Denied) {
+	if _, err := transport.Join(t.Context(), c.addr, wrong, csr, record); !errs.Is(err, errs.Denied) {
 		t.Errorf("wrong secret: %v", err)
 	}
 	large := proto.CloneOf(record)
 	large.Version = strings.Repeat("x", 1<<20)
-	if _, err := member.Join(t.Context(), c.addr, token, csr, large); err == nil {
+	if _, err := transport.Join(t.Context(), c.addr, token, csr, large); err == nil {
 		t.Error("a stranger may send as much as it likes")
 	}
 	if after := c.store.Read().Version().GetIndex(); after != before {
@@ -68,11 +68,11 @@ func TestJoin(t *testing.T) {
 	}
 	stranger := token
 	stranger.Pin = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
-	if _, err := member.Join(t.Context(), c.addr, stranger, csr, record); err == nil {
+	if _, err := transport.Join(t.Context(), c.addr, stranger, csr, record); err == nil {
 		t.Error("the server's pin is not checked")
 	}
 	_, _, taken := newServer(t, "a")
-	if _, err := member.Join(t.Context(), c.addr, token, csr, taken); !errs.Is(err, errs.Exists) {
+	if _, err := transport.Join(t.Context(), c.addr, token, csr, taken); !errs.Is(err, errs.Exists) {
 		t.Errorf("a present member's name: %v", err)
 	}
 	if c.store.Read().Member("b") != nil {
@@ -82,7 +82,7 @@ func TestJoin(t *testing.T) {
 	// A server that did not get the answer asks again.
 	var joined *memberv1.JoinResponse
 	for range 2 {
-		joined, err = member.Join(t.Context(), c.addr, token, csr, record)
+		joined, err = transport.Join(t.Context(), c.addr, token, csr, record)
 		c.ok(err)
 	}
 	chain, err := pki.ParseCerts(joined.Certificate)
@@ -102,7 +102,7 @@ func TestJoin(t *testing.T) {
 	}
 
 	csr2, _, third := newServer(t, "c")
-	if _, err := member.Join(t.Context(), c.addr, token, csr2, third); !errs.Is(err, errs.Denied) {
+	if _, err := transport.Join(t.Context(), c.addr, token, csr2, third); !errs.Is(err, errs.Denied) {
 		t.Errorf("a used token: %v", err)
 	}
 

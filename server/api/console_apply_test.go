@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/provisionr/provisionr/examples"
-	"github.com/provisionr/provisionr/internal/origin"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/status/origin"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/console"

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
 
-	"github.com/provisionr/provisionr/server/alpn"
+	"github.com/provisionr/provisionr/server/cluster/alpn"
 )
 
 // directOptions configure the server of [pki.DirectGRPC] connections, with the same bounds as the HTTP server. It uses gRPC's own

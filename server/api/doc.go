@@ -15,4 +15,8 @@
 //
 // A request is limited to [MaxRequest] bytes, and a server to [MaxWatches] watches. Exec and verify contact at most
 // [FanOut] machines at a time, except that verify contacts a tenth of a large pool.
+//
+// As a room, with the packages below it, it owns the services that clients call, over gRPC and REST, and their watches.
+//
+// May import the rooms: provider, state, network, machine, cluster, pool, plan, workflow, access.
 package api

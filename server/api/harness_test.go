@@ -27,12 +27,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/fsm"
-	"github.com/provisionr/provisionr/server/runlog"
-	"github.com/provisionr/provisionr/server/seal"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/seal"
+	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
 // cluster is one server's API over a real state and FSM, with a log that commits at once.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
-	"github.com/provisionr/provisionr/server/alpn"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/rest"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/rest"
+	"github.com/provisionr/provisionr/server/cluster/alpn"
 )
 
 // Handler serves all of port 7443. Its connections must be TLS ones that ask for client certificates.

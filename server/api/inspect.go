@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/session"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/machine/session"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/provisionr/provisionr/internal/query"
+	"github.com/provisionr/provisionr/internal/api/query"
 )
 
 // listRequest is a request for a list that can be selected, sorted and paged. Its response has the items in field 1, and a

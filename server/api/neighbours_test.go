@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/desired"
+	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
 func (c *cluster) planned(req *provisionrv1.PlanRequest) *provisionrv1.Change {

@@ -12,15 +12,15 @@ import (
 func TestNodeIsTheHolderOfItsSlot(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("web", 1))
-	holder, heir := c.running("web", 1), "z-sorts-last"
+	holder, replacement := c.running("web", 1), "z-sorts-last"
 	for _, command := range []*raftlogv1.Command{
-		{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{Id: heir, Pool: "web", Index: 1, PoolGeneration: 1, Heir: true}}},
-		{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{Launch: &provisionrv1.LaunchRequest{MachineId: heir, Attempt: 1}}}},
+		{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{Id: replacement, Pool: "web", Index: 1, PoolGeneration: 1, Heir: true}}},
+		{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{Launch: &provisionrv1.LaunchRequest{MachineId: replacement, Attempt: 1}}}},
 	} {
 		_, err := c.Do(t.Context(), nil, newID(), command)
 		c.ok(err)
 	}
-	c.phase(heir, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
+	c.phase(replacement, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
 	_, body := c.request(c.web(c.cert(pki.User, "admin")), "GET", "/rundeck/nodes", "")
 	var nodes map[string]map[string]string
 	c.ok(json.Unmarshal(body, &nodes))

@@ -19,12 +19,12 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/audit"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/signin"
+	"github.com/provisionr/provisionr/server/access/audit"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/access/signin"
 	"github.com/provisionr/provisionr/server/state"
 )
 

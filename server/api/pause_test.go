@@ -9,7 +9,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/desired"
+	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
 const notHeld = "; its pause does not hold this, except for restarts"

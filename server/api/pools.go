@@ -10,10 +10,10 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/bake/recipe"
-	"github.com/provisionr/provisionr/server/poolview"
-	"github.com/provisionr/provisionr/server/reach"
+	"github.com/provisionr/provisionr/server/network/reach"
+	"github.com/provisionr/provisionr/server/pool/bake/recipe"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 type poolService struct {

@@ -6,12 +6,12 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/inquiry"
+	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/plan/providercheck"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -52,7 +52,7 @@ func (b *base) planProviderDeletion(ctx context.Context, p *plan.Plan) error {
 	if c.Kind != "Provider" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, inquiry.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, providercheck.Timeout)
 	defer cancel()
 	left, unknown := b.desk.RemainsAt(ctx, p.Before, c.Name)
 	for _, pool := range left.Groups {
@@ -101,8 +101,8 @@ func (s *infraService) deleteProvider(ctx context.Context, req *provisionrv1.Del
 }
 
 // clearProvider deletes the firewall groups at an unused provider, and returns what remains.
-func (s *infraService) clearProvider(ctx context.Context, snapshot *state.Snapshot, name string) (inquiry.Remains, error) {
-	asking, cancel := context.WithTimeout(ctx, inquiry.Timeout)
+func (s *infraService) clearProvider(ctx context.Context, snapshot *state.Snapshot, name string) (providercheck.Remains, error) {
+	asking, cancel := context.WithTimeout(ctx, providercheck.Timeout)
 	defer cancel()
 	left, err := s.desk.RemainsAt(asking, snapshot, name)
 	p, missing := s.Providers.Provider(name)

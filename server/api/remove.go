@@ -8,9 +8,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/poolview"
-	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // RemoveMachine shrinks a pool by one specific machine, which drains as in any other resize.
@@ -29,7 +29,7 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 		return nil, errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
 	out := &provisionrv1.RemoveMachineResponse{Size: size, Losses: []string{
-		fmt.Sprintf("machine %s is deleted, with %s", slot, replacement.Of(s.State.Read(), m, time.Now()).Loss()),
+		fmt.Sprintf("machine %s is deleted, with %s", slot, replace.Of(s.State.Read(), m, time.Now()).Loss()),
 		fmt.Sprintf("name %s is removed", m.GetSpec().GetFqdn()),
 	}}
 	out.Losses = append(out.Losses, poolview.BackupAges(s.State.Read(), pool, time.Now(), slot)...)

@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/poolview"
-	"github.com/provisionr/provisionr/server/why"
+	"github.com/provisionr/provisionr/server/plan/why"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // ReplaceMachine records a request to replace a machine. The leader carries it out in the machine's turn.

@@ -7,8 +7,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/why"
 )
 
 func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.ListRevisionsRequest) (*provisionrv1.ListRevisionsResponse, error) {

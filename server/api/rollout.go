@@ -9,10 +9,10 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/why"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 type rolloutService struct {

@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/why"
 )
 
 type secretService struct {

@@ -15,9 +15,9 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/desired"
-	"github.com/provisionr/provisionr/server/watch"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/watch"
+	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
 func (c *cluster) setSecret(name, value string) error {

@@ -81,25 +81,25 @@ func TestMachinesHaveTheCurrentLabelsOfTheirPool(t *testing.T) {
 }
 
 func TestExecReachesEachSlotOnce(t *testing.T) {
-	const heir = "m-aaaaaaaaaaaaaaaa"
+	const replacement = "m-aaaaaaaaaaaaaaaa"
 	c := newCluster(t)
 	c.commit(c.poolWith("web", "safety: {maxSurge: 1}"))
 	c.running("web", 1)
 	c.machine("web", 2)
-	create := &raftlogv1.CreateMachine{Id: heir, Pool: "web", Index: 1, PoolGeneration: 1, Heir: true}
-	launch := &raftlogv1.BeginLaunch{Launch: &provisionrv1.LaunchRequest{MachineId: heir, Attempt: 1}}
+	create := &raftlogv1.CreateMachine{Id: replacement, Pool: "web", Index: 1, PoolGeneration: 1, Heir: true}
+	launch := &raftlogv1.BeginLaunch{Launch: &provisionrv1.LaunchRequest{MachineId: replacement, Attempt: 1}}
 	for _, command := range []*raftlogv1.Command{
 		{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: create}}, {Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: launch}},
 	} {
 		_, err := c.Do(t.Context(), nil, newID(), command)
 		c.ok(err)
 	}
-	c.phase(heir, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
+	c.phase(replacement, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
 	c.agents.exec = func(_ context.Context, _ string, send func(*provisionrv1.ExecResponse) error) error {
 		return send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Exit{}})
 	}
 	client := provisionrv1.NewMachineServiceClient(c.as(operator))
-	for selectors, want := range map[string]string{"pool/web": "web-1", "all": "web-1", "pool/web " + heir: heir + " web-1"} {
+	for selectors, want := range map[string]string{"pool/web": "web-1", "all": "web-1", "pool/web " + replacement: replacement + " web-1"} {
 		stream, err := client.Exec(t.Context(), &provisionrv1.ExecRequest{Selectors: strings.Fields(selectors), Command: []string{"true"}})
 		c.ok(err)
 		var ran []string

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/plan"
@@ -130,7 +130,7 @@ func TestPlanOfTheWayBackDuringAMove(t *testing.T) {
 	c.withMachines("provider: east")
 	c.commit(c.poolWith("db", "provider: west"))
 	_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{
-		CreateMachine: &raftlogv1.CreateMachine{Id: "m-heir", Pool: "db", Index: 1, PoolGeneration: 2, Heir: true},
+		CreateMachine: &raftlogv1.CreateMachine{Id: "m-replacement", Pool: "db", Index: 1, PoolGeneration: 2, Heir: true},
 	}})
 	c.ok(err)
 	c.phase(c.store.Read().Slot("db-1").GetHolder(), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_DRAINING)

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/status/updates"
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/internal/updates"
+	"github.com/provisionr/provisionr/internal/text/fold"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/state"
 )
 

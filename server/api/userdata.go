@@ -6,7 +6,7 @@ import (
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/boot"
+	"github.com/provisionr/provisionr/server/machine/boot"
 )
 
 // GetUserData reveals real tokens only where AdoptMachine would.

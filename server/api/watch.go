@@ -7,9 +7,9 @@ import (
 	"google.golang.org/grpc"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/watch"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/watch"
 )
 
 type watchService struct {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/why"
+	"github.com/provisionr/provisionr/server/plan/why"
 )
 
 func (s *machineService) ExplainMachine(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.MachineExplanation, error) {

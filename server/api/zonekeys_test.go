@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/api/watch"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/watch"
 )
 
 // fakeZoneKeys makes keys without cryptography.

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/cluster/ca"
 	"github.com/provisionr/provisionr/server/state"
 )
 

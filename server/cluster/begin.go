@@ -17,10 +17,10 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/consensus"
-	"github.com/provisionr/provisionr/server/fsm"
-	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
 // entry takes a server into a cluster: a new one, or one that it joins.
@@ -141,7 +141,7 @@ func (e entry) join(ctx context.Context) error {
 	if dial := c.Dial; dial != nil {
 		options = append(options, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }))
 	}
-	answer, err := member.Join(ctx, c.JoinAddress, token, csr, e.self.wanted(), options...)
+	answer, err := transport.Join(ctx, c.JoinAddress, token, csr, e.self.wanted(), options...)
 	if err != nil {
 		return errs.New(errs.KindOf(err), "cannot join the cluster through %s: %w", c.JoinAddress, err).
 			WithHint("%s", cmp.Or(errs.HintOf(errs.FromRPC(err)),

@@ -8,7 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
 	"github.com/provisionr/provisionr/server/state"
 )
 

@@ -8,4 +8,9 @@
 //   - Servers trust each other by key, so expiry alone locks none out. A removed server is rejected, stops and does not start again.
 //   - The loops act on the current state, not on events, so that whoever comes next finishes what a crash interrupted.
 //   - The data key is wrapped for exactly the members, and no authority is retired while a server may know no other.
+//
+// As a room, with the packages below it, it owns the servers themselves: membership, Raft, the commands that change the state,
+// certificates, backups of the state, and the providers that each runs.
+//
+// May import the rooms: provider, state, network, machine.
 package cluster

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/fsm"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 	"github.com/provisionr/provisionr/server/state"
 )
 

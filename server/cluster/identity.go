@@ -13,7 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
-	"github.com/provisionr/provisionr/server/seal"
+	"github.com/provisionr/provisionr/server/state/seal"
 )
 
 // identity is the content of DATA/identity.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
-	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -170,7 +170,7 @@ func (t *trust) outdated() bool {
 func (t *trust) accepting() (*tls.Config, error) {
 	return pki.ServerTLS(pki.ServerConfig{
 		Certificate: t.id.store.Certificate, Roots: t.roots, Cluster: t.id.cluster, Clients: []pki.Kind{pki.Server}, Late: t.known.acceptsExpired,
-		Protocols: []string{member.ProtocolRaft, member.ProtocolGRPC},
+		Protocols: []string{transport.ProtocolRaft, transport.ProtocolGRPC},
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/cluster/ca"
 	"github.com/provisionr/provisionr/server/state"
 )
 

@@ -11,10 +11,10 @@ import (
 	"google.golang.org/grpc"
 
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/consensus"
-	"github.com/provisionr/provisionr/server/fsm"
-	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
 // Member is this server's part in its cluster.
@@ -22,7 +22,7 @@ type Member struct {
 	CA *ca.CA
 	// Node and Conns, the connections to the other members, are set by [Member.Start].
 	Node  *consensus.Node
-	Conns *member.Conns
+	Conns *transport.Conns
 
 	config Config
 	unlock func()
@@ -32,7 +32,7 @@ type Member struct {
 	book   *addressBook
 	trust  *trust
 	// listener accepts the other members.
-	listener *member.Listener
+	listener *transport.Listener
 	// fatal receives the error that stops the member.
 	fatal chan error
 }
@@ -110,13 +110,13 @@ func (m *Member) openNode(serve func(net.Listener, ...grpc.ServerOption) error) 
 			inner.Close()
 		}
 	}()
-	m.listener, err = member.NewListener(member.ListenerConfig{
+	m.listener, err = transport.NewListener(transport.ListenerConfig{
 		Inner: inner, TLS: m.trust.accepting, Removed: m.known.removed, Logger: c.Logger.With("part", "member"),
 	})
 	if err != nil {
 		return err
 	}
-	if m.Conns, err = member.NewConns(member.ConnsConfig{TLS: m.trust.dialling, Address: m.book.addressOf, Dial: c.Dial}); err != nil {
+	if m.Conns, err = transport.NewConns(transport.ConnsConfig{TLS: m.trust.dialling, Address: m.book.addressOf, Dial: c.Dial}); err != nil {
 		return err
 	}
 	raft := consensus.Config{
@@ -129,7 +129,7 @@ func (m *Member) openNode(serve func(net.Listener, ...grpc.ServerOption) error) 
 	if m.Node, err = consensus.Open(raft); err != nil {
 		return err
 	}
-	return serve(m.listener.GRPC(), member.OnlyMembers(m.known.admits)...)
+	return serve(m.listener.GRPC(), transport.OnlyMembers(m.known.admits)...)
 }
 
 func (m *Member) dialRaft(ctx context.Context, name, address string) (net.Conn, error) {

@@ -19,8 +19,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/consensus"
-	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -95,7 +95,7 @@ func (o *Offline) Running(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
 	defer cancel()
 	members := o.disk.State().Read()
-	conns, err := member.NewConns(member.ConnsConfig{
+	conns, err := transport.NewConns(transport.ConnsConfig{
 		Address: func(name string) string { return members.Member(name).GetRaftAddress() },
 		TLS: func(name, protocol string) (*tls.Config, error) {
 			return pki.ClientTLS(pki.ClientConfig{

@@ -5,7 +5,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/fsm"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
 // record describes this member to the cluster.

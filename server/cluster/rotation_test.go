@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/pki"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/cluster/ca"
 )
 
 // newSharedKey is newKeyed with a data key that all members have.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/desired"
+	"github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/state"
 )
 

@@ -14,9 +14,9 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/consensus"
-	"github.com/provisionr/provisionr/server/fsm"
-	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
 const (
@@ -36,7 +36,7 @@ type strayWatch struct {
 	self   *record
 	known  *roster
 	node   *consensus.Node
-	conns  *member.Conns
+	conns  *transport.Conns
 }
 
 // run stops this member once it is removed, so that it does not serve stale DNS and API answers. A member without a leader

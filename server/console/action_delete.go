@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/origin"
+	"github.com/provisionr/provisionr/internal/status/origin"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

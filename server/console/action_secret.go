@@ -8,10 +8,10 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/provisionr/provisionr/internal/api/etag"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/etag"
-	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/attention"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/runplan"
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/attention"
+	"github.com/provisionr/provisionr/internal/status/runplan"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/origin"
-	"github.com/provisionr/provisionr/internal/plantext"
+	"github.com/provisionr/provisionr/internal/status/origin"
+	"github.com/provisionr/provisionr/internal/status/plantext"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/auditwords"
-	"github.com/provisionr/provisionr/internal/linediff"
+	"github.com/provisionr/provisionr/internal/status/auditwords"
+	"github.com/provisionr/provisionr/internal/text/linediff"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/provisionr/provisionr/internal/auditwords"
+	"github.com/provisionr/provisionr/internal/status/auditwords"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/access/auth"
 )
 
 func TestEveryAuditedMethodHasWords(t *testing.T) {
@@ -25,7 +25,7 @@ func TestEveryAuditedMethodHasWords(t *testing.T) {
 		for j := range services.Get(i).Methods().Len() {
 			method := fmt.Sprintf("/%s/%s", services.Get(i).FullName(), services.Get(i).Methods().Get(j).Name())
 			if door.Audited(method) && !auditwords.Known(method) {
-				t.Errorf("%s has no words in internal/auditwords", method)
+				t.Errorf("%s has no words in internal/status/auditwords", method)
 			}
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/attention"
+	"github.com/provisionr/provisionr/internal/status/attention"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

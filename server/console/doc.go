@@ -11,4 +11,8 @@
 //
 // All text passes through html/template, and nothing is marked as trusted HTML. The content security policy forbids inline code and
 // other origins.
+//
+// As a room, with the packages below it, it owns the pages of the web console and what people do there.
+//
+// May import the rooms: access.
 package console

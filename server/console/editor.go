@@ -10,8 +10,8 @@ import (
 
 	"github.com/provisionr/provisionr/examples"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/origin"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/origin"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

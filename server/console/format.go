@@ -10,12 +10,12 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
-	"github.com/provisionr/provisionr/internal/linediff"
-	"github.com/provisionr/provisionr/internal/plantext"
-	"github.com/provisionr/provisionr/internal/runplan"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/status/plantext"
+	"github.com/provisionr/provisionr/internal/status/runplan"
+	"github.com/provisionr/provisionr/internal/status/updates"
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/internal/updates"
+	"github.com/provisionr/provisionr/internal/text/linediff"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -11,11 +11,11 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/provisionr/provisionr/internal/api/journal"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
-	"github.com/provisionr/provisionr/internal/journal"
-	"github.com/provisionr/provisionr/internal/moment"
-	"github.com/provisionr/provisionr/internal/schedule/job"
+	"github.com/provisionr/provisionr/internal/machine/job"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/text/moment"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/api/journal"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
-	"github.com/provisionr/provisionr/internal/journal"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/access/auth"
 )
 
 const (

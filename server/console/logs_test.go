@@ -16,9 +16,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/journal"
+	"github.com/provisionr/provisionr/internal/api/journal"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/access/auth"
 )
 
 func journalEntry(n int, message string) string {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -12,12 +12,12 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
-	"github.com/provisionr/provisionr/internal/origin"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/status/origin"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/access/auth"
 )
 
 // maxItems bounds each entry of a pool's summary. The manifest has the rest.

@@ -5,10 +5,10 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/provisionr/provisionr/internal/attention"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
-	"github.com/provisionr/provisionr/internal/waveplan"
+	"github.com/provisionr/provisionr/internal/manifest/waveplan"
+	"github.com/provisionr/provisionr/internal/status/attention"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

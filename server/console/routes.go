@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/signin"
+	"github.com/provisionr/provisionr/server/access/signin"
 )
 
 func pages() map[string]handler {

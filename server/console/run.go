@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/provisionr/provisionr/internal/attention"
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/attention"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

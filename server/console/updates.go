@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/fold"
-	"github.com/provisionr/provisionr/internal/updates"
+	"github.com/provisionr/provisionr/internal/status/updates"
+	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/provisionr/provisionr/internal/firewall"
-	"github.com/provisionr/provisionr/internal/spec"
-	"github.com/provisionr/provisionr/internal/spec/lint"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/lint"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/crossing"
-	"github.com/provisionr/provisionr/server/replacement"
+	"github.com/provisionr/provisionr/server/network/routes"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // consequences describes how a pool change affects its machines, and reports whether any come or go. The future state determines which
@@ -67,17 +67,17 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 				deleted++
 			}
 		}
-		heir := snapshot.Machine(snapshot.Slot(o.slot).GetHeir())
-		if heir == nil || leaving(heir) {
+		replacement := snapshot.Machine(snapshot.Slot(o.slot).GetHeir())
+		if replacement == nil || leaving(replacement) {
 			continue
 		}
-		if end := decide(future, then, heir); !o.stays || end.Differs != "" {
+		if end := decide(future, then, replacement); !o.stays || end.Differs != "" {
 			lines.add("delete the replacement of %s", o.slot)
-			r.loseMachine(ReplacementDeleted, heir)
-			if o.stays && replacement.Interim(future, then, o.To.GetIndex()) != nil {
+			r.loseMachine(ReplacementDeleted, replacement)
+			if o.stays && replace.Interim(future, then, o.To.GetIndex()) != nil {
 				said.of(o.slot)(&c.Warnings, "the replacement of SLOTS may still take over before the waves bring this change")
 			}
-			lost.add("the replacement of %s at provider %s is deleted before it takes over, with %s", o.slot, heir.GetSpec().GetProvider(), end.Loss())
+			lost.add("the replacement of %s at provider %s is deleted before it takes over, with %s", o.slot, replacement.GetSpec().GetProvider(), end.Loss())
 		}
 	}
 	for n := range then.GetSpec().GetScaling().GetMax() {
@@ -137,7 +137,7 @@ func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
 func (r *Plan) deleteMachine(m *provisionrv1.Machine, c *provisionrv1.Change) {
 	r.loseMachine(MachineDeleted, m)
 	c.Machines = append(c.Machines, "delete "+m.GetSpec().GetSlot())
-	c.Losses = append(c.Losses, fmt.Sprintf("machine %s is deleted, with %s", m.GetSpec().GetSlot(), replacement.Of(r.Before, m, r.Now).Loss()))
+	c.Losses = append(c.Losses, fmt.Sprintf("machine %s is deleted, with %s", m.GetSpec().GetSlot(), replace.Of(r.Before, m, r.Now).Loss()))
 }
 
 // unknownMachines returns the machines that a pool's firewall refers to and that no pool will have.
@@ -162,7 +162,7 @@ func meshLimitWarnings(future *state.Snapshot, name string) []string {
 	if vpn == nil {
 		return nil
 	}
-	machines, relays := crossing.Members(future, name)
+	machines, relays := routes.Members(future, name)
 	limit := cmp.Or(vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)
 	if len(relays) > 0 || machines <= limit {
 		return nil

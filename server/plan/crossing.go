@@ -6,7 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/crossing"
+	"github.com/provisionr/provisionr/server/network/routes"
 )
 
 // cross adds to the changes how the pools that are in several places are reached. It returns an error for the first that would not be.
@@ -20,7 +20,7 @@ func (r *Plan) cross(changes []*provisionrv1.Change) (refusal error) {
 	for _, c := range changes {
 		r.warnOfUnknownNetworks(c)
 	}
-	for _, v := range crossing.Judge(r.Before, r.After) {
+	for _, v := range routes.Judge(r.Before, r.After) {
 		i := slices.IndexFunc(changes, func(c *provisionrv1.Change) bool { return c.Kind == "Pool" && c.Name == v.From.Pool })
 		if i < 0 {
 			i = slices.IndexFunc(changes, func(c *provisionrv1.Change) bool { return c.Kind == "Pool" && c.Name == v.To.Pool })
@@ -41,7 +41,7 @@ func (r *Plan) cross(changes []*provisionrv1.Change) (refusal error) {
 }
 
 // end names an end of a verdict.
-func (r *Plan) end(e crossing.End) string {
+func (r *Plan) end(e routes.End) string {
 	switch {
 	case e.Pool == "":
 		return "the servers"

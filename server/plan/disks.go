@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // describeDisks says which kept disks of a slot do not simply go on as they are.
@@ -29,17 +29,17 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 		}
 		switch {
 		case d.Number == 0, o.Block != nil:
-		case d.Fate == replacement.LeftBehind && (soon || changes):
+		case d.Fate == replace.LeftBehind && (soon || changes):
 			lose(DiskLeftBehind, o.From, "the next machine of SLOTS starts without the data on kept %s: that is not copied, and stays at %s")
 			if soon && slices.Contains(state.KeptDisks(o.Via.GetHardware()), d.Number) {
 				say(&c.Losses, "until SLOTS has moved, it serves from all its old disks, with data that may be outdated on kept %s", d)
 			}
-		case d.Fate == replacement.Returns && (soon || changes):
+		case d.Fate == replace.Returns && (soon || changes):
 			lose(DiskReturned, o.To.GetProvider(),
 				"the next machine of SLOTS gets the outdated kept %s back, unless you have deleted it: see `provisionr audit cloud %s`")
-		case d.Fate == replacement.Deleted && o.stays && !o.Misplaced && slices.Contains(state.KeptDisks(o.To.GetHardware()), d.Number):
+		case d.Fate == replace.Deleted && o.stays && !o.Misplaced && slices.Contains(state.KeptDisks(o.To.GetHardware()), d.Number):
 			say(&c.Warnings, "keep applies only to new machines: %s of SLOTS is still deleted with the machine, so copy its data first", d)
-		case d.Fate == replacement.Reattached && losesLabel(pool, d):
+		case d.Fate == replace.Reattached && losesLabel(pool, d):
 			say(&c.Warnings, "kept %s of SLOTS is known by its label: write `label: %s` for its file system", d, d.Label)
 		}
 		o.describeSize(d, say, c)
@@ -51,12 +51,12 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 
 // describeFallback names outdated disks at another provider of a pool that falls back. A slot without a machine may go to any of them.
 func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, soon bool, say sayer, c *provisionrv1.Change) {
-	home := replacement.Data(r.After, o.slot)
+	home := replace.Data(r.After, o.slot)
 	if !home.GetReleased() || home.GetProvider() == o.To.GetProvider() {
 		return
 	}
 	for _, mount := range home.GetDisks() {
-		d := replacement.Disk{Number: mount.GetNumber(), Path: mount.GetPath()}
+		d := replace.Disk{Number: mount.GetNumber(), Path: mount.GetPath()}
 		mayReturn := func(p *provisionrv1.Pool) bool {
 			return state.FallsBack(p) && state.Names(p, home.GetProvider()) && slices.Contains(state.KeptDisks(p.GetSpec().GetHardware()), d.Number)
 		}
@@ -75,23 +75,23 @@ func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, soon bool, s
 }
 
 // losesLabel reports whether a pool looks for another label on a disk, as it does by default with another path.
-func losesLabel(pool *provisionrv1.Pool, d replacement.Disk) bool {
+func losesLabel(pool *provisionrv1.Pool, d replace.Disk) bool {
 	return d.Path != "" && slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool {
-		return f.GetDisk() == d.Number && replacement.LabelOf(f) != d.Label
+		return f.GetDisk() == d.Number && replace.LabelOf(f) != d.Label
 	})
 }
 
 // describeSize says what comes of a size that differs from that of a kept disk.
-func (o outcome) describeSize(d replacement.Disk, say sayer, c *provisionrv1.Change) {
+func (o outcome) describeSize(d replace.Disk, say sayer, c *provisionrv1.Change) {
 	has, wanted := state.DiskGib(o.machine, d.Number), state.SizeOf(o.To, cmp.Or(d.Onto, d.Number))
 	switch resized := wanted != state.SizeOf(o.was.To, d.Number); {
 	case !o.stays:
-	case d.Fate == replacement.Copied && has > wanted:
+	case d.Fate == replace.Copied && has > wanted:
 		say(&c.Warnings, "disk %d of SLOTS is copied from %d GiB onto %d GiB: if the data does not fit, the copy fails and the old machine "+
 			"stays; set sizeGib to %[2]d to be sure", d.Number, has, wanted)
-	case resized && slices.Contains(o.Growths, replacement.Growth{Disk: d.Number, Gib: wanted}):
+	case resized && slices.Contains(o.Growths, replace.Growth{Disk: d.Number, Gib: wanted}):
 		say(&c.Outlook, "disk %d grows in place to %d GiB on SLOTS, and cannot shrink again", d.Number, wanted)
-	case resized && d.Fate == replacement.Reattached && has > wanted:
+	case resized && d.Fate == replace.Reattached && has > wanted:
 		say(&c.Warnings, "disk %d stays larger than %d GiB on SLOTS: a kept disk never shrinks", d.Number, wanted)
 	}
 }

@@ -6,4 +6,9 @@
 // the work early.
 //
 // Of a pool that the caller may not see, a plan says only that it exists.
+//
+// As a room, with the packages below it, it owns what people are told before and after a change: its effects, what providers say to it,
+// and why a machine or a rollout is as it is.
+//
+// May import the rooms: provider, state, network, pool.
 package plan

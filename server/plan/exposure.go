@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/port"
-	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/reach"
+	"github.com/provisionr/provisionr/server/network/reach"
 	"github.com/provisionr/provisionr/server/state"
 )
 

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/dnszone"
+	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
 )
 

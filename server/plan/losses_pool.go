@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/firewall"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/feature"
-	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/feature"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // maxMissing limits the machines that are listed although they do not exist yet.
@@ -20,8 +20,8 @@ const maxHolds = 10
 
 // outcome is what a request makes of a slot, and was is what would become of it without the request.
 type outcome struct {
-	replacement.Replacement
-	was     replacement.Replacement
+	replace.Decision
+	was     replace.Decision
 	slot    string
 	machine *provisionrv1.Machine
 	stays   bool
@@ -38,20 +38,20 @@ func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
 	for _, n := range slices.Compact(numbers) {
 		o := outcome{slot: state.SlotNamed(name, n), stays: state.Stays(pool, n)}
 		o.machine = r.Before.Machine(r.Before.Slot(o.slot).GetHolder())
-		o.Replacement = replacement.Decide(r.After, replacement.Slot{Pool: pool, Index: n, Old: o.machine})
-		o.was = replacement.Decide(r.Before, replacement.Slot{Pool: r.Before.Pool(name), Index: n, Old: o.machine})
+		o.Decision = replace.Decide(r.After, replace.Slot{Pool: pool, Index: n, Old: o.machine})
+		o.was = replace.Decide(r.Before, replace.Slot{Pool: r.Before.Pool(name), Index: n, Old: o.machine})
 		all = append(all, o)
 	}
 	return all
 }
 
-func decide(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) replacement.Replacement {
-	return replacement.Decide(s, replacement.Slot{Pool: pool, Index: m.GetSpec().GetIndex(), Old: m})
+func decide(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) replace.Decision {
+	return replace.Decide(s, replace.Slot{Pool: pool, Index: m.GetSpec().GetIndex(), Old: m})
 }
 
 // describeInterim says what comes of a machine that a slot gets before the change reaches it.
 func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots, c *provisionrv1.Change) {
-	o := outcome{slot: state.SlotNamed(c.Name, n), machine: replacement.Interim(r.After, pool, n), stays: true}
+	o := outcome{slot: state.SlotNamed(c.Name, n), machine: replace.Interim(r.After, pool, n), stays: true}
 	if o.machine == nil {
 		return
 	}
@@ -59,16 +59,16 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots,
 	holder := r.Before.Machine(r.Before.Slot(o.slot).GetHolder())
 	if holder != nil && state.SkipsCopy(pool) && !state.SkipsCopy(r.Before.Pool(c.Name)) {
 		// That policy holds at once, and so for the move that brings this machine.
-		is, was := replacement.Of(r.After, holder, time.Time{}), replacement.Of(r.Before, holder, time.Time{})
-		r.describeDisks(pool, outcome{Replacement: is, was: was, slot: o.slot, machine: holder, stays: true}, say, c)
+		is, was := replace.Of(r.After, holder, time.Time{}), replace.Of(r.Before, holder, time.Time{})
+		r.describeDisks(pool, outcome{Decision: is, was: was, slot: o.slot, machine: holder, stays: true}, say, c)
 	}
-	o.Replacement, o.was = decide(r.After, pool, o.machine), replacement.Of(r.After, o.machine, time.Time{})
+	o.Decision, o.was = decide(r.After, pool, o.machine), replace.Of(r.After, o.machine, time.Time{})
 	if o.Differs != "" {
 		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which is then replaced, with %s: %s",
 			o.Loss(), o.Differs)
 	}
-	for _, d := range o.With(replacement.Copied) {
-		if data := replacement.Data(r.After, o.slot); data == nil || data.GetReleased() {
+	for _, d := range o.With(replace.Copied) {
+		if data := replace.Data(r.After, o.slot); data == nil || data.GetReleased() {
 			say(&c.Losses, "if the move reaches SLOTS before it has ever been ready, the next machine starts without the data on kept %s", d)
 			r.lose(DiskLeftBehind, c.Name, fmt.Sprint(o.slot, d))
 		}

@@ -7,24 +7,24 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // describeMove says what becomes of a machine that a pool's new spec takes to another provider or network.
 func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
 	made, why := o.machine.GetSpec(), ""
 	from, to := state.PlaceOf(o.machine), state.Place{Provider: o.To.GetProvider(), Network: o.To.GetNetwork()}
-	underWay := cmp.Or(r.After.Machine(r.After.Slot(o.slot).GetHeir()), replacement.Interim(r.After, pool, made.GetIndex()))
+	underWay := cmp.Or(r.After.Machine(r.After.Slot(o.slot).GetHeir()), replace.Interim(r.After, pool, made.GetIndex()))
 	switch first := underWay.GetSpec().GetProvider(); {
 	case state.FallsBack(pool) && state.Names(pool, first) && first != to.Provider:
 		why = ", or to " + first + " if the move that is under way gets there first"
 	case from.Provider == to.Provider:
-		if anew := state.ProviderFor(pool, made.GetIndex()); anew != to.Provider && len(o.With(replacement.Reattached)) == 0 {
+		if anew := state.ProviderFor(pool, made.GetIndex()); anew != to.Provider && len(o.With(replace.Reattached)) == 0 {
 			why = ", or to " + anew + " if the machine dies first"
 		}
 	case state.Names(pool, from.Provider):
@@ -66,7 +66,7 @@ func orderOf(pool *provisionrv1.Pool) string {
 func (o outcome) describeTurn(pool *provisionrv1.Pool, say sayer, c *provisionrv1.Change) {
 	const deletes = "each machine is deleted before its replacement starts, %d at a time, because %s"
 	switch atOnce := max(1, state.MaxUnavailable(pool)); {
-	case o.Order != replacement.DeleteFirst:
+	case o.Order != replace.DeleteFirst:
 		say(&c.Moves, "each replacement starts before the old machine goes, with at most %s", text.Count(o.Surge, "extra machine"))
 	case o.Surge > 0:
 		say(&c.Moves, "SLOTS: not in service, and deleted before the replacement starts")
@@ -75,14 +75,14 @@ func (o outcome) describeTurn(pool *provisionrv1.Pool, say sayer, c *provisionrv
 	default:
 		say(&c.Moves, deletes, atOnce, "safety.maxSurge is 0")
 	}
-	if o.Order == replacement.StopThenRename {
+	if o.Order == replace.StopThenRename {
 		say(&c.Moves, "in a slot's turn, its services stop on the old machine before they start on the new one")
 	}
 }
 
 // describeData says which data moves with a slot.
 func (o outcome) describeData(say sayer, c *provisionrv1.Change) {
-	if len(o.With(replacement.Reattached)) > 0 {
+	if len(o.With(replace.Reattached)) > 0 {
 		say(&c.Moves, "the kept disks are attached to the replacements")
 	}
 	if paths := o.CopiedPaths(); len(paths) > 0 {
@@ -91,7 +91,7 @@ func (o outcome) describeData(say sayer, c *provisionrv1.Change) {
 	if len(o.Empty) > 0 && o.Block == nil {
 		say(&c.Losses, "what is in %s on SLOTS does not move: the new kept disk starts empty", strings.Join(o.Empty, ", "))
 	}
-	if slices.ContainsFunc(o.Disks, func(d replacement.Disk) bool { return d.Fate == replacement.Copied || d.Fate == replacement.LeftBehind }) {
+	if slices.ContainsFunc(o.Disks, func(d replace.Disk) bool { return d.Fate == replace.Copied || d.Fate == replace.LeftBehind }) {
 		say(&c.Moves, "the kept disks of SLOTS stay at %s until you delete them: "+
 			"`provisionr audit cloud %[1]s` lists them for `provisionr delete disk %[1]s/ID`", o.From)
 	}

@@ -9,12 +9,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/firewall"
-	"github.com/provisionr/provisionr/internal/spec"
-	"github.com/provisionr/provisionr/internal/tmpl"
-	"github.com/provisionr/provisionr/internal/tmpl/sites"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/dnszone"
+	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
 )
 

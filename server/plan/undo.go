@@ -7,10 +7,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // NotUndone tells what a pool's return to a revision cannot take back. Every generation since counts, because even one that failed may
@@ -54,7 +54,7 @@ func (r *Plan) automaticUndo(pool *provisionrv1.Pool) *provisionrv1.Pool {
 
 // describeUndo warns if the return to undone would replace a slot's machine.
 func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
-	m := cmp.Or(replacement.Successor(r.After, pool, o.To.GetIndex()), o.machine)
+	m := cmp.Or(replace.Successor(r.After, pool, o.To.GetIndex()), o.machine)
 	if m == nil {
 		return
 	}

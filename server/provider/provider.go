@@ -1,8 +1,3 @@
-// Package provider is the contract between the control plane and the clouds or hosts that run machines.
-//
-// Every call but Restart must be safe to delay or repeat. Launch is idempotent by machine id and attempt. An error never means that a machine is
-// absent: only a complete List without it, or a successful Terminate, does. A provider waits for its [Limiter] before each API call.
-// It does not retry a call that may have taken effect; it returns Unknown and the caller retries.
 package provider
 
 import (
@@ -17,7 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

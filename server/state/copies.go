@@ -23,15 +23,15 @@ func FinalPass(holder *provisionrv1.Machine) int64 {
 	return 0
 }
 
-// CopyProgress returns what an heir has reported of the pass that is due, or nil.
-func CopyProgress(holder, heir *provisionrv1.Machine) *provisionrv1.CopyProgress {
-	if c := heir.GetStatus().GetAgent().GetCopy(); c.GetFinal() == FinalPass(holder) {
+// CopyProgress returns what a replacement has reported of the pass that is due, or nil.
+func CopyProgress(holder, replacement *provisionrv1.Machine) *provisionrv1.CopyProgress {
+	if c := replacement.GetStatus().GetAgent().GetCopy(); c.GetFinal() == FinalPass(holder) {
 		return c
 	}
 	return nil
 }
 
-// DiskHome returns the record of a slot's kept disks, or nil. It is first written when they lose their machine, or when an heir takes over.
+// DiskHome returns the record of a slot's kept disks, or nil. It is first written when they lose their machine, or when a replacement takes over.
 func (s *Snapshot) DiskHome(slot string) *raftlogv1.DiskHome {
 	return get[*raftlogv1.DiskHome](s, TableDiskHomes, key(slot))
 }

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

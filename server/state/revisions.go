@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/provisionr/provisionr/internal/tmpl"
-	"github.com/provisionr/provisionr/internal/tmpl/sites"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 const canary = `{name: work, onFailure: pause, machines: {pool: web, waves: ["1"], approve: {minimum: 2, notStarter: true, role: admin, expires: 5m},

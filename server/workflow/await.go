@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -144,18 +144,18 @@ type awaitCheck struct {
 
 func (a awaitCheck) execute(ctx context.Context, x *executor) outcome {
 	checks := []*provisionrv1.Check{a.check}
-	questions := change.Questions(checks)
+	questions := state.Questions(checks)
 	ask := &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Checks: questions}}}
 	return x.await(ctx, func() string {
 		s := x.Store.Read()
-		answers := parallel(a.ids(s), func(id string) *change.Answer {
-			answer, _ := x.ask(ctx, id, change.Patience(questions), ask) // A missing answer is judged below.
-			return &change.Answer{Machine: s.Machine(id).GetSpec().GetSlot(), Asked: questions, Result: answer.GetExamination()}
+		answers := parallel(a.ids(s), func(id string) *rollout.Answer {
+			answer, _ := x.ask(ctx, id, state.Patience(questions), ask) // A missing answer is judged below.
+			return &rollout.Answer{Machine: s.Machine(id).GetSpec().GetSlot(), Asked: questions, Result: answer.GetExamination()}
 		})
 		if len(answers) == 0 {
 			return "pool " + a.pool + " has no machines"
 		}
-		return change.Judge(checks, answers)
+		return rollout.Judge(checks, answers)
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )

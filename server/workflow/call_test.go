@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/server/state"
 )
 

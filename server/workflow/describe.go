@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -7,8 +7,12 @@
 // Invariants:
 //   - An operation is derived from the committed record only, and its id is the same under every leader. Receivers deduplicate by
 //     that id. Where they cannot, or a result is lost, the run pauses instead of repeating the operation.
-//   - A machine in a wave runs a step only while it holds a turn from package change, and for one run at a time.
+//   - A machine in a wave runs a step only while it holds a turn from package rollout, and for one run at a time.
 //   - A plan for approvers (draft.go) is rendered by the functions that later execute it. An approved step that would change other
 //     things than its plan said asks again (binding.go).
 //   - A run changes pools with the lower of two roles: the workflow's and its starter's current one.
+//
+// As a room, with the packages below it, it owns workflow runs, their triggers and their output.
+//
+// May import the rooms: state, pool, plan.
 package workflow

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/spec"
-	"github.com/provisionr/provisionr/internal/waveplan"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/meaning"
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"

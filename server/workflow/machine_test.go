@@ -8,7 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )

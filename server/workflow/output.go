@@ -10,13 +10,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/mask"
-	"github.com/provisionr/provisionr/internal/meaning"
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/text/mask"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/feature"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/feature"
 )
 
 // unreadable replaces the bytes of an output that a template or a variable cannot carry.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	"github.com/provisionr/provisionr/server/state"
 )

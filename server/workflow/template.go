@@ -2,12 +2,12 @@ package workflow
 
 import (
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/mask"
-	"github.com/provisionr/provisionr/internal/meaning"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/internal/tmpl"
+	"github.com/provisionr/provisionr/internal/text/mask"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/feature"
+	"github.com/provisionr/provisionr/server/state/feature"
 )
 
 // maxOutput bounds the output of a step or a command, in bytes.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/pool/rollout"
 )
 
 const forTurn = "for its turn"
@@ -32,12 +32,12 @@ func (w *wavePlanner) inOrder(machines []*provisionrv1.MachineRun) []*provisionr
 	var failing, free, held []*provisionrv1.MachineRun
 	for _, m := range machines {
 		record := w.snapshot.Machine(m.GetId())
-		status, rollout := record.GetStatus(), w.snapshot.Pool(record.GetSpec().GetPool()).GetRollout()
-		fails := rollout.GetFailed() == m.GetName() || status.GetTurn() != nil || status.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED
+		status, brakes := record.GetStatus(), w.snapshot.Pool(record.GetSpec().GetPool()).GetRollout()
+		fails := brakes.GetFailed() == m.GetName() || status.GetTurn() != nil || status.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED
 		switch {
-		case status.GetHold() != nil, change.HaltKeeps(w.snapshot, record, w.steps):
+		case status.GetHold() != nil, rollout.HaltKeeps(w.snapshot, record, w.steps):
 			held = append(held, m)
-		case rollout.GetHalted() != "" && fails:
+		case brakes.GetHalted() != "" && fails:
 			failing = append(failing, m)
 		default:
 			free = append(free, m)

@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/why"
 )
 
 const oneByOne = `waves: ["1"], steps: [{run: [a]}]`

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/runstate"
-	"github.com/provisionr/provisionr/internal/waveplan"
+	"github.com/provisionr/provisionr/internal/manifest/waveplan"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/why"
 )
 
 // maxNamed bounds the machines that a reason or an event lists by name.

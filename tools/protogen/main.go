@@ -77,7 +77,7 @@ func run(root string) error {
 			return fmt.Errorf("%s: %w", g.plugin, err)
 		}
 	}
-	return writeOpenAPI(filepath.Join(root, "server/rest/openapi.yaml"), compiled)
+	return writeOpenAPI(filepath.Join(root, "server/api/rest/openapi.yaml"), compiled)
 }
 
 func protoFiles(dir string) ([]string, error) {

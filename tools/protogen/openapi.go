@@ -21,7 +21,7 @@ var openAPIBase []byte
 
 type object = map[string]any
 
-// openAPI is an OpenAPI 3.1 document. It describes what server/rest adds to the generated gateway as well.
+// openAPI is an OpenAPI 3.1 document. It describes what server/api/rest adds to the generated gateway as well.
 type openAPI struct {
 	OpenAPI    string
 	Info       object

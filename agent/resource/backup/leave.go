@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
-	"github.com/provisionr/provisionr/internal/schedule/job"
+	"github.com/provisionr/provisionr/internal/machine/job"
 )
 
 // Restoring reports whether a restore has begun to replace data and is unfinished. Only the agent can finish it.

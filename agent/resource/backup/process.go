@@ -19,7 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
 	"github.com/provisionr/provisionr/agent/resource/internal/render"
-	"github.com/provisionr/provisionr/internal/shebang"
+	"github.com/provisionr/provisionr/internal/manifest/shebang"
 	"github.com/provisionr/provisionr/internal/text"
 )
 

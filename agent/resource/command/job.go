@@ -20,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/shebang"
+	"github.com/provisionr/provisionr/internal/manifest/shebang"
 	"github.com/provisionr/provisionr/internal/text"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
-	"github.com/provisionr/provisionr/internal/mask"
+	"github.com/provisionr/provisionr/internal/text/mask"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -23,7 +23,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/pkgconf"
+	"github.com/provisionr/provisionr/internal/machine/pkgconf"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -1,7 +1,7 @@
 // Package file manages the pool's files, directories and symbolic links, with their mode and owner, or their absence. A
 // file's content is a literal, a rendered template or a secret.
 //
-// Every check compares content, so it also finds a change that preserves size and times. Templates (see internal/tmpl) can
+// Every check compares content, so it also finds a change that preserves size and times. Templates (see internal/manifest/tmpl) can
 // use the machine, the pool's members, variables and secrets; their output depends only on the desired state. Secrets are
 // fetched on first use, and no diff or error shows a secret or the content it replaced. Owners are looked up in passwd(5)
 // and group(5) at every check, because packages and users earlier in the run may create them.

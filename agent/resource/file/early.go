@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/internal/pkgconf"
+	"github.com/provisionr/provisionr/internal/machine/pkgconf"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

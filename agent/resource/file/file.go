@@ -21,7 +21,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/resource/internal/writers"
-	"github.com/provisionr/provisionr/internal/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

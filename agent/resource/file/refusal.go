@@ -8,9 +8,9 @@ import (
 	"unicode"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/vitals"
-	"github.com/provisionr/provisionr/internal/mask"
+	"github.com/provisionr/provisionr/internal/text/mask"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/implied"
+	"github.com/provisionr/provisionr/internal/machine/implied"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/metadata"
+	"github.com/provisionr/provisionr/internal/machine/metadata"
 	"github.com/provisionr/provisionr/internal/port"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/internal/distro"
+	"github.com/provisionr/provisionr/internal/machine/distro"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

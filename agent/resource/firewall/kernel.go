@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/internal/rtnl"
+	"github.com/provisionr/provisionr/internal/machine/rtnl"
 )
 
 // Messages and attributes of linux/netfilter/nf_tables.h. The fingerprint covers only attributes that affect behaviour, and not

@@ -12,7 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/e2e/support/firewalltest"
-	policy "github.com/provisionr/provisionr/internal/firewall"
+	policy "github.com/provisionr/provisionr/internal/manifest/firewall"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/internal/machine/roster"
 	"github.com/provisionr/provisionr/internal/port"
-	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/rtnl"
+	"github.com/provisionr/provisionr/internal/machine/rtnl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
-	"github.com/provisionr/provisionr/internal/distro"
+	"github.com/provisionr/provisionr/internal/machine/distro"
 )
 
 const (

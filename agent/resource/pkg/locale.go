@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/internal/implied"
+	"github.com/provisionr/provisionr/internal/machine/implied"
 )
 
 // allLocales are the packages that a pool may list in place of the implied one.

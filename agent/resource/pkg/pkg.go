@@ -13,9 +13,9 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
-	"github.com/provisionr/provisionr/internal/distro"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/implied"
+	"github.com/provisionr/provisionr/internal/machine/distro"
+	"github.com/provisionr/provisionr/internal/machine/implied"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

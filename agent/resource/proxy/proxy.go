@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
-	"github.com/provisionr/provisionr/internal/distro"
+	"github.com/provisionr/provisionr/internal/machine/distro"
 	"github.com/provisionr/provisionr/internal/text"
 )
 

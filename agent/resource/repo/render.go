@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/internal/aptsources"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/aptsources"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
-	"github.com/provisionr/provisionr/internal/aptsources"
-	"github.com/provisionr/provisionr/internal/distro"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/aptsources"
+	"github.com/provisionr/provisionr/internal/machine/distro"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

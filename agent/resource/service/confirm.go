@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/vitals"
 	"github.com/provisionr/provisionr/internal/times"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/prove"
-	"github.com/provisionr/provisionr/agent/vitals"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

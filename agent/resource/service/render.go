@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/resource/internal/render"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/vitals"
 )
 
 // Down implements converge.Service.

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/resource/internal/once"
-	"github.com/provisionr/provisionr/internal/roster"
+	"github.com/provisionr/provisionr/internal/machine/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/internal/schedule"
-	"github.com/provisionr/provisionr/internal/schedule/job"
+	"github.com/provisionr/provisionr/internal/machine/job"
+	"github.com/provisionr/provisionr/internal/manifest/schedule"
 )
 
 // clockFile is a drop-in for a timer's unit. It exists only if a change of the clocks touches the schedule.

@@ -19,7 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/script"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/schedule/job"
+	"github.com/provisionr/provisionr/internal/machine/job"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/timer"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
-	"github.com/provisionr/provisionr/internal/schedule/job"
+	"github.com/provisionr/provisionr/internal/machine/job"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/desired"
-	"github.com/provisionr/provisionr/internal/rtnl"
+	"github.com/provisionr/provisionr/internal/machine/rtnl"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/rtnl"
+	"github.com/provisionr/provisionr/internal/machine/rtnl"
 )
 
 const (

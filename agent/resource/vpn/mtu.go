@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/desired"
-	"github.com/provisionr/provisionr/internal/rtnl"
+	"github.com/provisionr/provisionr/internal/machine/rtnl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
-	"github.com/provisionr/provisionr/internal/rtnl"
+	"github.com/provisionr/provisionr/internal/machine/rtnl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/desired"
-	store "github.com/provisionr/provisionr/agent/programs"
+	store "github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/rtnl"
+	"github.com/provisionr/provisionr/internal/machine/rtnl"
 )
 
 // Link is the name of the interface.

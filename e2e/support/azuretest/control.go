@@ -10,7 +10,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/compute/armcompute/v9"
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/network/armnetwork/v8"
 
-	"github.com/provisionr/provisionr/internal/permissions"
+	"github.com/provisionr/provisionr/internal/api/permissions"
 )
 
 // Documented returns the actions that `provider policy azure` prints for every pool, and with all features.

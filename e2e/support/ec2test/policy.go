@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/provisionr/provisionr/internal/permissions"
+	"github.com/provisionr/provisionr/internal/api/permissions"
 )
 
 // Documented returns the actions that `provider policy aws` prints with these features.

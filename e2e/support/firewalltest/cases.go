@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
 	"github.com/provisionr/provisionr/internal/port"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/memnet"
-	"github.com/provisionr/provisionr/internal/permissions"
+	"github.com/provisionr/provisionr/internal/api/permissions"
 )
 
 // Config of a server. The zero value is a project with unlimited capacity and quota, whose operations take 20 ms.

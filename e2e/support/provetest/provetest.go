@@ -20,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
-	"github.com/provisionr/provisionr/internal/ntp"
+	"github.com/provisionr/provisionr/internal/machine/ntp"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/e2e/support/firewalltest"
-	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
 	"github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/server/provider"
 )

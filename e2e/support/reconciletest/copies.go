@@ -2,11 +2,11 @@ package reconciletest
 
 import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// SetCopies sets what edits the reports of heirs that copy kept disks. With nil, each pass is done at once.
+// SetCopies sets what edits the reports of replacements that copy kept disks. With nil, each pass is done at once.
 func (w *World) SetCopies(edit func(*provisionrv1.CopyProgress)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -17,7 +17,7 @@ func (w *World) SetCopies(edit func(*provisionrv1.CopyProgress)) {
 func (w *World) copyProgress(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.CopyProgress {
 	slot := s.Slot(m.GetSpec().GetSlot())
 	holder := s.Machine(slot.GetHolder())
-	if slot.GetHeir() != m.GetMetadata().GetName() || !replacement.Copies(s, holder.GetSpec(), m.GetSpec()) {
+	if slot.GetHeir() != m.GetMetadata().GetName() || !replace.Copies(s, holder.GetSpec(), m.GetSpec()) {
 		return nil
 	}
 	progress := &provisionrv1.CopyProgress{Final: state.FinalPass(holder), Done: true}

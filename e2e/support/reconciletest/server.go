@@ -13,9 +13,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/pool/reconcile"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
-	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -51,7 +52,8 @@ func (w *World) Start(ctx context.Context, hook Hook) *Server {
 		registry.Set(name, s.mortal(p))
 	}
 	c := reconcile.Config{
-		Member: "s1", Leadership: s, Store: w.store, Providers: &registry, Sessions: w, Tokens: s, Agents: s,
+		NotUndone: plan.NotUndone,
+		Member:    "s1", Leadership: s, Store: w.store, Providers: &registry, Sessions: w, Tokens: s, Agents: s,
 		Logger: slog.New(slog.DiscardHandler), DesiredHash: DesiredHash,
 		// A hash depends only on the records of the machine's own slot and pool, and on secrets, which the loop follows anyway.
 		DesiredChanges: func(_, _ *state.Snapshot) (map[string]bool, bool) { return nil, false },

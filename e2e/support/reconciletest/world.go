@@ -20,11 +20,11 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/fsm"
-	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/pool/reconcile"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // ClusterID is the id of every world's cluster.
@@ -321,7 +321,7 @@ func (w *World) Describe() string {
 		case slot.GetHolder():
 			role = " (holder)"
 		case slot.GetHeir():
-			role = " (heir)"
+			role = " (replacement)"
 		}
 		fmt.Fprintf(&b, "%s %s%s %s %s, proven %d, turn %q, waits %v\n", m.GetMetadata().GetName(), m.GetSpec().GetSlot(), role,
 			state.PhaseName(m.GetStatus().GetPhase()), m.GetStatus().GetReason(), m.GetStatus().GetProvenGeneration(),

@@ -1,4 +1,4 @@
-// Reads the JSON Schema of manifests, as far as internal/spec/schemagen uses that standard.
+// Reads the JSON Schema of manifests, as far as internal/tools/schemagen uses that standard.
 
 export interface Schema {
   $defs?: Record<string, Schema>;

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
-	iam "github.com/provisionr/provisionr/internal/permissions"
+	iam "github.com/provisionr/provisionr/internal/api/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/api/compute/v1"
 
 	"github.com/provisionr/provisionr/e2e/support/gcetest"
-	"github.com/provisionr/provisionr/internal/permissions"
+	"github.com/provisionr/provisionr/internal/api/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )

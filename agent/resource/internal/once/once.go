@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/internal/roster"
+	"github.com/provisionr/provisionr/internal/machine/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/vitals"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/managed"
-	"github.com/provisionr/provisionr/internal/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/provisionr/provisionr/internal/linediff"
+	"github.com/provisionr/provisionr/internal/text/linediff"
 )
 
 // Max is the size limit of a converge.Diff, in bytes.

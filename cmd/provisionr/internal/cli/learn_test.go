@@ -10,7 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
-	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/api/contexts"
 )
 
 // TestTheOnlyServerOfTheContextIsGone: a command that ran before has learned of the others, and the context file is as it was.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
-	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/pki"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server"
-	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/signin"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/access/signin"
 )
 
 // accessFlags configure sign-in and rate limits.

@@ -18,10 +18,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
-	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/cluster"
-	"github.com/provisionr/provisionr/server/provider/hosting"
+	"github.com/provisionr/provisionr/server/cluster/hosting"
 	"github.com/provisionr/provisionr/server/provider/qemu"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/provisionr/provisionr/server/cluster"
-	"github.com/provisionr/provisionr/server/provider/hosting"
+	"github.com/provisionr/provisionr/server/cluster/hosting"
 )
 
 // newReleaseHost is for packaging/preremove. A purge cannot do this itself, because the program is gone by then.

@@ -20,8 +20,8 @@ import (
 	ports "github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/version"
 	"github.com/provisionr/provisionr/server"
-	"github.com/provisionr/provisionr/server/backup"
-	"github.com/provisionr/provisionr/server/notify"
+	"github.com/provisionr/provisionr/server/cluster/backup"
+	"github.com/provisionr/provisionr/server/monitoring/notify"
 	"github.com/provisionr/provisionr/server/provider"
 )
 

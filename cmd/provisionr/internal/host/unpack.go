@@ -10,7 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/backup"
+	"github.com/provisionr/provisionr/server/cluster/backup"
 )
 
 func newOpenBackup(s render.Streams) *cobra.Command {

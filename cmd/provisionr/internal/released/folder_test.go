@@ -24,9 +24,9 @@ import (
 	"golang.org/x/tools/txtar"
 
 	"github.com/provisionr/provisionr/agent"
-	"github.com/provisionr/provisionr/agent/cache"
+	"github.com/provisionr/provisionr/agent/desired/cache"
 	agenthost "github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/identity"
+	"github.com/provisionr/provisionr/agent/link/identity"
 )
 
 // Folders in cluster.txtar; its other files are what the command line of their name printed.

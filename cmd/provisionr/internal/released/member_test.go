@@ -13,7 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/simulated"
 	"github.com/provisionr/provisionr/e2e/support/porttest"
-	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/server"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/aptsources"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/aptsources"
 )
 
 // Source is one apt source of the Debian archive (sources.list(5)).

@@ -18,7 +18,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	manifest "github.com/provisionr/provisionr/internal/spec"
+	manifest "github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/network"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
-	"github.com/provisionr/provisionr/internal/auditchain"
+	"github.com/provisionr/provisionr/internal/api/auditchain"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 

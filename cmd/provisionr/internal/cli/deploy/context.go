@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
-	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"

@@ -23,8 +23,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/internal/api/filecopy"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/filecopy"
 )
 
 // maxUpload bounds a file that is copied to machines, in bytes. Each MiB of it is one call.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/internal/filecopy"
+	"github.com/provisionr/provisionr/internal/api/filecopy"
 )
 
 func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {

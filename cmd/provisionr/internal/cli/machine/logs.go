@@ -17,8 +17,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
+	"github.com/provisionr/provisionr/internal/api/journal"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/journal"
 	"github.com/provisionr/provisionr/internal/text"
 )
 

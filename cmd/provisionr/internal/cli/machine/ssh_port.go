@@ -7,7 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
-	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
 )
 
 // poolGeneration identifies a revision.

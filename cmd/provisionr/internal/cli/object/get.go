@@ -15,9 +15,9 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
+	"github.com/provisionr/provisionr/internal/api/query"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/query"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
 // fetch asks for the objects of a kind; pool and gone select machines, slots and events.

@@ -19,9 +19,9 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/linediff"
-	"github.com/provisionr/provisionr/internal/origin"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/origin"
+	"github.com/provisionr/provisionr/internal/text/linediff"
 )
 
 // NewEdit returns the command `edit`.

@@ -20,8 +20,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/source"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
-	"github.com/provisionr/provisionr/internal/spec/compose"
+	"github.com/provisionr/provisionr/internal/manifest/compose"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
 // maxManifest bounds what is read from one file, in bytes. The parser has its own, lower bound.

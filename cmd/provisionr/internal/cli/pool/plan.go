@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/plantext"
+	"github.com/provisionr/provisionr/internal/status/plantext"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

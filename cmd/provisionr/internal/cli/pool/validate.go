@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/docs/schema"
-	"github.com/provisionr/provisionr/internal/meaning"
-	"github.com/provisionr/provisionr/internal/spec/lint"
+	"github.com/provisionr/provisionr/internal/manifest/lint"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
 )
 
 // NewValidate returns the command `validate`.

@@ -9,7 +9,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/status/findings"
 )
 
 // proven is a matrix of n machines with all assumptions proven, but for those of the second machine that fail.

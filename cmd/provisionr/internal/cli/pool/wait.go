@@ -18,11 +18,11 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/internal/api/query"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
-	"github.com/provisionr/provisionr/internal/fold"
-	"github.com/provisionr/provisionr/internal/query"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
 type conditionFlags struct {

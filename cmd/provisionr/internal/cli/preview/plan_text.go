@@ -11,8 +11,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
-	"github.com/provisionr/provisionr/internal/fold"
-	"github.com/provisionr/provisionr/internal/plantext"
+	"github.com/provisionr/provisionr/internal/status/plantext"
+	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
 // Text prints plans for people. Whatever it leaves out it counts, and --full shows.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
-	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
 // The time between two summaries is as long as the wait has been, within these bounds. CI systems end jobs that are silent for longer.

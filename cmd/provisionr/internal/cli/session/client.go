@@ -14,7 +14,7 @@ import (
 	apiclient "github.com/provisionr/provisionr/client"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
-	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 

@@ -16,7 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec/compose"
+	"github.com/provisionr/provisionr/internal/manifest/compose"
 )
 
 const outsideHint = "to allow that, name a directory that contains it with --source-root"

@@ -12,9 +12,9 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
-	"github.com/provisionr/provisionr/internal/attention"
-	"github.com/provisionr/provisionr/internal/delivery"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/attention"
+	"github.com/provisionr/provisionr/internal/status/delivery"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

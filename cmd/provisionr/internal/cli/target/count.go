@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/api/journal"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/fold"
-	"github.com/provisionr/provisionr/internal/journal"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
 // leading counts the targets that other words follow. After the first, a word is a target only if it cannot be anything else:

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
 // Hint adds what was probably meant to a command's error, if that is about its only target, which does not exist.

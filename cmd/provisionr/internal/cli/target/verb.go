@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
 // Kind is what a verb acts on.

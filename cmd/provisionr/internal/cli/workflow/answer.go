@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/runplan"
+	"github.com/provisionr/provisionr/internal/status/runplan"
 )
 
 func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {

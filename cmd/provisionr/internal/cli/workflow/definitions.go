@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/provisionr/provisionr/examples/workflows"
-	"github.com/provisionr/provisionr/internal/meaning"
-	"github.com/provisionr/provisionr/internal/triggerstate"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
@@ -19,7 +19,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
 func newWorkflowList(o *session.Options) *cobra.Command {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
-	"github.com/provisionr/provisionr/internal/fold"
-	"github.com/provisionr/provisionr/internal/linediff"
-	"github.com/provisionr/provisionr/internal/runplan"
+	"github.com/provisionr/provisionr/internal/status/runplan"
+	"github.com/provisionr/provisionr/internal/text/fold"
+	"github.com/provisionr/provisionr/internal/text/linediff"
 )
 
 // planWidth is the column at which a plan's prose is wrapped. Commands and scripts are neither wrapped nor cut.

@@ -3,7 +3,7 @@ package workflow
 import (
 	"time"
 
-	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
-	"github.com/provisionr/provisionr/internal/triggerstate"
+	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -1,0 +1,39 @@
+package cache_test
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/desired/cache"
+)
+
+func TestFullDiskKeepsTheStateInMemory(t *testing.T) {
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"); err != nil {
+		t.Skipf("cannot mount: %v", err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	c, filler := open(t, dir), filepath.Join(dir, "filler")
+	fill(t, c, "one")
+	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); err == nil {
+		t.Fatal("the disk is not full")
+	}
+	fill(t, c, "two")
+	if got := c.Load().Pool.Variables["v"]; got != "two" {
+		t.Errorf("in memory: got %q, want two", got)
+	}
+	if s, err := cache.Read(dir, acceptAll); s != nil || err != nil {
+		t.Errorf("on the full disk: got %v, %v, want no outdated state", s, err)
+	}
+	if err := os.Remove(filler); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	if s, err := cache.Read(dir, acceptAll); s == nil || s.Pool.Variables["v"] != "two" {
+		t.Errorf("after space was freed: got %v, %v, want two", s, err)
+	}
+}

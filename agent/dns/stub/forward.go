@@ -1,0 +1,174 @@
+package stub
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/dns/dnsclient"
+	"github.com/provisionr/provisionr/dnsserver/zone"
+)
+
+const headerSize = 12
+
+const (
+	// holdDown is how long cached answers are served without trying the servers, after none of them answered.
+	holdDown = 5 * time.Second
+	// maxServers bounds how many servers are tried for one question, and so how long it takes.
+	maxServers = 5
+	// maxAlike is how many queries with one question may be in flight.
+	maxAlike = 16
+	// maxUpstream bounds the queries that wait for upstreams. The rest of [dnsserver.Config.MaxFallback], 256, is left for cluster names.
+	maxUpstream = 192
+	// staleTTL is the TTL of cached answers, in seconds (RFC 8767 section 5).
+	staleTTL = 30
+)
+
+// forward answers what the replica does not.
+func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
+	key, question := zone.Key(query)
+	if key == "" {
+		return zone.Failure(nil, query, zone.FormatError)
+	}
+	w := s.snapshot.Load()
+	if w.cluster.Covers(query) {
+		return s.askServers(ctx, w.servers, query, key, question, tcp)
+	}
+	upstreams := slices.DeleteFunc(slices.Clone(s.cfg.Upstreams()), func(a netip.AddrPort) bool { return a == s.cfg.Addr })
+	if len(upstreams) == 0 {
+		return zone.Failure(nil, query, zone.Refused)
+	}
+	defer s.upstream.Add(-1)
+	if s.upstream.Add(1) > maxUpstream {
+		return zone.Failure(nil, query, zone.ServerFailure)
+	}
+	answer, _ := s.calls.do(query, key, tcp, func() []byte { return queryInOrder(ctx, upstreams, query, tcp, s.cfg.UpstreamTimeout) })
+	if answer == nil {
+		return zone.Failure(nil, query, zone.ServerFailure)
+	}
+	return readdress(answer, query, question)
+}
+
+// askServers queries the cluster's servers, and falls back to the cache.
+func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query []byte, key string, question int, tcp bool) []byte {
+	if time.Now().UnixNano() < s.down.Load() {
+		if answer := s.cachedAnswer(query, key, question, tcp); answer != nil {
+			return answer
+		}
+	}
+	answer, asked := s.calls.do(query, key, tcp, func() []byte { return queryInOrder(ctx, servers, query, tcp, s.cfg.ServerTimeout) })
+	switch {
+	case answer != nil && conclusive(answer):
+		s.down.Store(0)
+		s.remember(key, answer)
+		return readdress(answer, query, question)
+	case answer == nil && asked && ctx.Err() == nil:
+		s.down.Store(time.Now().Add(holdDown).UnixNano())
+	}
+	if cached := s.cachedAnswer(query, key, question, tcp); cached != nil {
+		return cached
+	}
+	if answer != nil {
+		return readdress(answer, query, question)
+	}
+	return zone.Failure(nil, query, zone.ServerFailure)
+}
+
+// cachedAnswer returns the servers' last answer, or nil. It may have been fetched over TCP or for another client, so it is truncated if it
+// exceeds this client's UDP size.
+func (s *Stub) cachedAnswer(query []byte, key string, question int, tcp bool) []byte {
+	answer, ok := s.stale.Get(key)
+	if !ok {
+		return nil
+	}
+	var q zone.Query
+	if zone.Parse(query, &q); !tcp && len(answer) > q.Size() {
+		return dnsclient.Cut(answer, query)
+	}
+	return readdress(answer, query, question)
+}
+
+// queryInOrder tries the servers in turn, each with the timeout. It returns the first conclusive answer, or else the last one, or nil.
+func queryInOrder(ctx context.Context, servers []netip.AddrPort, query []byte, tcp bool, timeout time.Duration) (last []byte) {
+	network := "udp"
+	if tcp {
+		network = "tcp"
+	}
+	for _, server := range servers[:min(len(servers), maxServers)] {
+		asking, cancel := context.WithTimeout(ctx, timeout)
+		answer, err := dnsclient.Exchange(asking, network, server.String(), query)
+		cancel()
+		if ctx.Err() != nil {
+			return last
+		}
+		if err != nil {
+			continue
+		}
+		if last = answer; conclusive(answer) {
+			return answer
+		}
+	}
+	return last
+}
+
+// conclusive reports whether an answer is a result, as opposed to a server failure.
+func conclusive(answer []byte) bool {
+	code := zone.Rcode(answer[3] & 0xf)
+	return code == zone.Success || code == zone.NameError
+}
+
+// readdress returns a copy of an answer with another query's ID and spelling of the name.
+func readdress(answer, query []byte, question int) []byte {
+	out := slices.Clone(answer)
+	copy(out, query[:2])
+	copy(out[headerSize:headerSize+question], query[headerSize:])
+	return out
+}
+
+// calls are the questions in flight. Equal queries wait for one answer.
+type calls struct {
+	mu        sync.Mutex
+	running   map[string]*call
+	questions map[string]int
+}
+
+type call struct {
+	done   chan struct{}
+	answer []byte
+}
+
+// do calls ask once for identical concurrent queries. If too many queries with the same question are in flight, it returns without asking,
+// which breaks forwarding loops. key comes from [zone.Key].
+func (c *calls) do(query []byte, key string, tcp bool, ask func() []byte) (answer []byte, asked bool) {
+	alike, name := string(query[2:]), key[:len(key)-1]
+	if tcp {
+		alike += "tcp"
+	}
+	c.mu.Lock()
+	if running := c.running[alike]; running != nil {
+		c.mu.Unlock()
+		<-running.done
+		return running.answer, true
+	}
+	if c.questions[name] >= maxAlike {
+		c.mu.Unlock()
+		return nil, false
+	}
+	own := &call{done: make(chan struct{})}
+	c.running[alike] = own
+	c.questions[name]++
+	c.mu.Unlock()
+	defer func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.running, alike)
+		if c.questions[name]--; c.questions[name] == 0 {
+			delete(c.questions, name)
+		}
+		close(own.done)
+	}()
+	own.answer = ask()
+	return own.answer, true
+}

@@ -1,0 +1,180 @@
+package stub
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/machine/roster"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const (
+	// replicaTTL is the TTL of local answers, in seconds. It is short because they are cheap.
+	replicaTTL = 5
+	// foreignOrigin is the zone for the PTR records of members whose reverse zone belongs to somebody else (RFC 2317).
+	foreignOrigin = "arpa"
+)
+
+// errContested means that a change concerns a name that something unchanged may have too.
+var errContested = errors.New("stub: a changed name has several sources")
+
+// replica holds the names of a desired state. It is immutable, and keeps no index of the members: the zones are the index.
+type replica struct {
+	state *desired.State
+	// zones has a partial zone for each of the cluster's, and for foreignOrigin.
+	zones map[string]*zone.Zone
+	// sharers are, by pool, the members behind its shared names.
+	sharers map[string][]*agentv1.Member
+	// contested are the names with several sources, such as the reverse name of an address that two members claim. Servers avoid those.
+	contested map[string]bool
+}
+
+// newReplica builds the replica of a state from nothing.
+func newReplica(state *desired.State) (*replica, error) {
+	empty := &replica{state: &desired.State{}, zones: map[string]*zone.Zone{}, contested: map[string]bool{}}
+	for _, origin := range append([]string{foreignOrigin}, state.Machine.GetZones()...) {
+		z, err := zone.Build(zone.Config{Origin: origin, TTL: replicaTTL, Partial: true})
+		if err != nil {
+			return nil, err
+		}
+		empty.zones[origin] = z
+	}
+	return empty.advance(state)
+}
+
+// with returns the replica of another state. It costs what differs, unless zones, aliases or a contested name do. r may be nil.
+func (r *replica) with(state *desired.State) (*replica, error) {
+	if r == nil || !sameLayout(r.state, state) {
+		return newReplica(state)
+	}
+	next, err := r.advance(state)
+	if errors.Is(err, errContested) {
+		return newReplica(state)
+	}
+	return next, err
+}
+
+func sameLayout(a, b *desired.State) bool {
+	return a.Machine.GetPool() == b.Machine.GetPool() &&
+		slices.Equal(a.Machine.GetZones(), b.Machine.GetZones()) &&
+		slices.Equal(a.Pool.GetAliases(), b.Pool.GetAliases())
+}
+
+// advance returns a copy of r with the members of another state.
+func (r *replica) advance(state *desired.State) (*replica, error) {
+	next := &replica{state: state, zones: maps.Clone(r.zones), sharers: map[string][]*agentv1.Member{}, contested: maps.Clone(r.contested)}
+	pools := slices.AppendSeq(slices.Collect(maps.Keys(r.state.Members)), maps.Keys(state.Members))
+	slices.Sort(pools) // An address that two members claim must always get the same PTR target.
+	var gone, come names
+	for _, pool := range slices.Compact(pools) {
+		sharers := r.sharers[pool]
+		candidates := slices.Clone(sharers)
+		for was, is := range roster.Pairs(r.state.Members[pool], state.Members[pool]) {
+			if !sameNames(was, is) {
+				if err := errors.Join(gone.addMember(was), come.addMember(is)); err != nil {
+					return nil, err
+				}
+			} else if was.GetName() == is.GetName() && was.GetReady() == is.GetReady() {
+				continue // Nothing differs for DNS.
+			}
+			if shares(was, sharers) {
+				candidates = slices.DeleteFunc(candidates, func(m *agentv1.Member) bool { return m.GetName() == was.GetName() })
+			}
+			if shares(is, sharers) {
+				candidates = append(candidates, is)
+			}
+		}
+		if !slices.Equal(candidates, sharers) {
+			if len(candidates) < len(sharers) {
+				candidates = state.Members[pool] // Any other member may move up.
+			}
+			gone.addShared(state, pool, sharers)
+			sharers = sharersOf(candidates)
+			come.addShared(state, pool, sharers)
+		}
+		if len(sharers) > 0 {
+			next.sharers[pool] = sharers
+		}
+	}
+	if err := next.replace(gone, come); err != nil {
+		return nil, err
+	}
+	return next, nil
+}
+
+// replace removes and adds names in a replica that is not published yet.
+func (r *replica) replace(gone, come names) error {
+	records := make(map[string][]zone.Record, len(come))
+	for _, c := range gone {
+		if r.contested[c.Name] {
+			return errContested
+		}
+		records[c.Name] = nil
+	}
+	for _, c := range come {
+		earlier, known := records[c.Name]
+		if !known && r.has(c.Name) {
+			return errContested
+		}
+		if len(earlier) > 0 {
+			r.contested[c.Name] = true
+			if c.Records[0].Type == zone.TypePTR {
+				continue
+			}
+		}
+		// Like the servers, drop the addresses beyond what an answer can hold.
+		records[c.Name] = append(earlier, c.Records[:min(len(c.Records), zone.MaxAddresses-len(earlier))]...)
+	}
+	changes := map[string][]zone.Change{}
+	for name, records := range records {
+		if origin := r.originOf(name); origin != "" {
+			changes[origin] = append(changes[origin], zone.Change{Name: name, Records: records})
+		}
+	}
+	for origin, changes := range changes {
+		z, err := r.zones[origin].With(0, changes)
+		if err != nil {
+			return err
+		}
+		r.zones[origin] = z
+	}
+	return nil
+}
+
+// has reports whether a name has records.
+func (r *replica) has(name string) bool {
+	if z := r.zones[r.originOf(name)]; z != nil && z.Len() > 0 {
+		for range z.Records(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// originOf returns the longest origin that a name lies in, or "".
+func (r *replica) originOf(name string) string {
+	for name != "" && r.zones[name] == nil {
+		_, name, _ = strings.Cut(name, ".")
+	}
+	return name
+}
+
+// sets returns all zones, and those of the cluster.
+func (r *replica) sets() (all, cluster *zone.Set, err error) {
+	zones := make([]*zone.Zone, 0, len(r.zones))
+	for origin, z := range r.zones {
+		if origin != foreignOrigin {
+			zones = append(zones, z)
+		}
+	}
+	all, err = zone.NewSet(append(zones, r.zones[foreignOrigin]))
+	if err != nil || slices.Contains(r.state.Machine.GetZones(), foreignOrigin) {
+		return all, all, err
+	}
+	cluster, err = zone.NewSet(zones)
+	return all, cluster, err
+}

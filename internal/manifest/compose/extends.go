@@ -1,0 +1,145 @@
+package compose
+
+import (
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/internal/manifest/tree"
+)
+
+// notInherited are the fields of a pool's spec that spec.extends leaves out.
+var notInherited = []string{"size", "minSize", "scaling", "aliases", "records", "endpoints", "roles", "backups"}
+
+// TakesNames reports whether an entry of a list in a pool's spec may be only a name, as in packages: [nginx].
+func TakesNames(field string) bool {
+	return slices.Contains([]string{"packages", "services", "groups", "users", "modules"}, field)
+}
+
+// inherit resolves spec.extends. An unknown name stays, for validation to report. replacements are the pools that wait for this one.
+func (s *Set) inherit(p *pool, replacements []string) {
+	if p.step != written {
+		return
+	}
+	extends := tree.Child(p.spec, "extends")
+	base := s.named[extends.Value]
+	if base == nil {
+		p.step = complete
+		return
+	}
+	p.step, replacements = inheriting, append(replacements, p.name)
+	s.inherit(base, replacements)
+	switch base.step {
+	case inheriting:
+		cycle := slices.Concat([]string{p.name}, replacements[slices.Index(replacements, base.name):])
+		s.complain(extends, "spec.extends", "remove one extends", "the pool inherits from itself: %s", strings.Join(cycle, " extends "))
+		p.step = cyclic
+	case cyclic:
+		p.step = cyclic
+	default:
+		if merged, ok := s.merge(tree.Without(base.spec, notInherited...), tree.Without(p.spec, "extends")); ok {
+			p.spec = merged
+		}
+		p.step = complete
+	}
+}
+
+// merge combines two specs, and reports whether that was possible within the limits.
+func (s *Set) merge(base, own *yaml.Node) (*yaml.Node, bool) {
+	m := merger{left: s.limits.Merge, maxDepth: s.limits.Depth}
+	if s.visited > s.limits.Total {
+		return nil, false
+	}
+	// Either way of naming providers overrides the other.
+	switch {
+	case tree.Has(own, "provider"):
+		base = tree.Without(base, "providers", "providerPolicy")
+	case tree.Has(own, "providers"):
+		base = tree.Without(base, "provider")
+	}
+	merged := m.merge(base, own, "", 0)
+	s.visited += s.limits.Merge - m.left
+	return merged, m.left > 0
+}
+
+type merger struct {
+	// left is the number of nodes that may still be visited.
+	left, maxDepth int
+}
+
+// merge combines mappings key by key, and lists of named entries entry by entry. In all other cases own wins. field is the one of the
+// spec that the nodes are in.
+func (m *merger) merge(base, own *yaml.Node, field string, depth int) *yaml.Node {
+	base, own = tree.Unaliased(base), tree.Unaliased(own)
+	if m.left -= 1 + len(base.Content) + len(own.Content); m.left <= 0 || depth > m.maxDepth || base.Kind != own.Kind {
+		return own
+	}
+	merged := *own
+	switch {
+	case own.Kind == yaml.MappingNode:
+		merged.Content = m.mergeKeys(base, own, field, depth)
+	case own.Kind == yaml.SequenceNode && field != "variables" && len(own.Content) > 0 && identify(own.Content[0], field).name != "":
+		merged.Content = mergeEntries(base.Content, own.Content, field)
+	}
+	return &merged
+}
+
+func (m *merger) mergeKeys(base, own *yaml.Node, field string, depth int) []*yaml.Node {
+	merged, index := slices.Clone(own.Content), map[string]int{}
+	for i := 0; i+1 < len(own.Content); i += 2 {
+		index[own.Content[i].Value] = i + 1
+	}
+	for pair := range slices.Chunk(base.Content, 2) {
+		if depth == 0 {
+			field = pair[0].Value
+		}
+		if i, ok := index[pair[0].Value]; ok {
+			merged[i] = m.merge(pair[1], own.Content[i], field, depth+1)
+		} else {
+			merged = append(merged, pair...)
+		}
+	}
+	return merged
+}
+
+// identity says which inherited entry an entry replaces.
+type identity struct {
+	name string
+	// part tells the lines and blocks of one file apart. It is empty for a whole file.
+	part string
+}
+
+func identify(entry *yaml.Node, field string) identity {
+	if entry = tree.Unaliased(entry); entry.Kind == yaml.ScalarNode && TakesNames(field) {
+		return identity{name: entry.Value}
+	}
+	id := identity{name: tree.EntryName(entry)}
+	if field == "files" {
+		id.part = tree.PartName(entry)
+	}
+	return id
+}
+
+// mergeEntries puts a pool's own entries before the inherited ones. Commands and the parts of a file take effect in order, so those
+// take the place of the entry that they replace, or else come last.
+func mergeEntries(base, own []*yaml.Node, field string) (merged []*yaml.Node) {
+	var ordered []*yaml.Node
+	first, place := map[identity]bool{}, map[identity]int{}
+	for _, entry := range own {
+		if id := identify(entry, field); field == "commands" || id.part != "" {
+			place[id], ordered = len(ordered), append(ordered, entry)
+		} else {
+			first[id], merged = true, append(merged, entry)
+		}
+	}
+	for _, entry := range base {
+		id := identify(entry, field)
+		if i, ok := place[id]; ok {
+			merged, ordered[i] = append(merged, ordered[i]), nil
+		} else if !first[identity{name: id.name}] {
+			merged = append(merged, entry)
+		}
+	}
+	return slices.DeleteFunc(append(merged, ordered...), func(entry *yaml.Node) bool { return entry == nil })
+}

@@ -1,0 +1,130 @@
+package compose
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/tree"
+)
+
+// Field is a value for a field of one pool's spec.
+type Field struct {
+	pool string
+	// spec has only that field.
+	spec *yaml.Node
+}
+
+// Variable is a value for one of spec.variables.
+type Variable struct {
+	name, value *yaml.Node
+	// structured is the value for a pool in which the variable is a list or a map. If nil, it is value.
+	structured *yaml.Node
+}
+
+// ParseField reads the argument of --set, POOL.FIELD=VALUE. FIELD may have dots, and VALUE is YAML.
+func ParseField(argument string) (Field, error) {
+	path, text, _ := strings.Cut(argument, "=")
+	keys := strings.Split(path, ".")
+	value := parseArgument(text, "--set "+path)
+	if len(keys) < 2 || slices.Contains(keys, "") || value == nil {
+		return Field{}, errs.New(errs.Invalid, "cannot use --set %s: it must be POOL.FIELD=VALUE, with a value in YAML", path).
+			WithHint("for example --set web.size=5 or --set web.hardware.cpus=4")
+	}
+	for _, key := range slices.Backward(keys[1:]) {
+		value = tree.Wrap(key, value)
+	}
+	return Field{pool: keys[0], spec: value}, nil
+}
+
+// ParseVariable reads the argument of --var, NAME=VALUE. VALUE is text, but YAML where it replaces a list or a map.
+func ParseVariable(argument string) (Variable, error) {
+	name, text, ok := strings.Cut(argument, "=")
+	if !ok || name == "" {
+		return Variable{}, errs.New(errs.Invalid, "cannot use --var: it must be NAME=VALUE").WithHint("for example --var workers=8")
+	}
+	origin := "--var " + name
+	at := tree.Stamp(&yaml.Node{}, origin)
+	return Variable{name: tree.Text(name, at), value: tree.Text(text, at), structured: parseArgument(text, origin)}, nil
+}
+
+// Variables returns the entries of a YAML map.
+func Variables(root *yaml.Node) (variables []Variable) {
+	for pair := range slices.Chunk(root.Content, 2) {
+		variables = append(variables, Variable{name: pair[0], value: pair[1]})
+	}
+	return variables
+}
+
+// parseArgument returns nil if the text is empty or not YAML.
+func parseArgument(text, origin string) *yaml.Node {
+	var document yaml.Node
+	if yaml.Unmarshal([]byte(text), &document) != nil || len(document.Content) == 0 {
+		return nil
+	}
+	return tree.Stamp(withoutLines(document.Content[0]), origin)
+}
+
+func withoutLines(node *yaml.Node) *yaml.Node {
+	node.Line, node.Column = 0, 0
+	for _, c := range node.Content {
+		withoutLines(c)
+	}
+	return node
+}
+
+func (s *Set) setFields() {
+	for _, f := range s.inputs.Fields {
+		p := s.named[f.pool]
+		if p == nil {
+			names := strings.Join(slices.Sorted(maps.Keys(s.named)), ", ")
+			s.complain(f.spec, "", "the pools are: "+names, "the manifests have no pool %q", f.pool)
+			continue
+		}
+		merged, ok := s.merge(p.spec, f.spec)
+		if !ok {
+			s.complain(f.spec, "", "use fewer YAML aliases", "pool %s is too large", f.pool)
+			continue
+		}
+		spec := *p.spec // It keeps its position, where missing fields are reported.
+		spec.Content = merged.Content
+		p.spec = &spec
+	}
+}
+
+func (s *Set) setVariables(spec *yaml.Node) *yaml.Node {
+	declared := *tree.Child(spec, "variables")
+	if declared.Kind != yaml.MappingNode || len(s.variables) == 0 {
+		return spec
+	}
+	declared.Content = slices.Clone(declared.Content)
+	for pair := range slices.Chunk(declared.Content, 2) {
+		v, given := s.variables[pair[0].Value]
+		if !given {
+			continue
+		}
+		old, value := tree.Unaliased(pair[1]), v.value
+		s.declared[v.name.Value] = true
+		if tree.Structured(old) && v.structured != nil {
+			value = v.structured
+		}
+		if tree.Structured(old) && !tree.Structured(tree.Unaliased(value)) {
+			s.complain(v.name, "", "write it like [a, b] or {a: 1}", "variable %s must be a list or a map, as in the manifest", v.name.Value)
+			continue
+		}
+		pair[1] = value
+	}
+	return tree.With(spec, "variables", &declared)
+}
+
+// RefuseUndeclared adds a problem for each variable of the inputs that no completed pool has. It is probably misspelt.
+func (s *Set) RefuseUndeclared() {
+	for _, v := range s.inputs.Variables {
+		if !s.declared[v.name.Value] {
+			s.complain(v.name, "", "correct the name, or add it to spec.variables", "no pool declares the variable %q", v.name.Value)
+		}
+	}
+}

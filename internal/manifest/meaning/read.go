@@ -1,0 +1,195 @@
+package meaning
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/manifest/schedule"
+	"github.com/provisionr/provisionr/internal/manifest/shebang"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/fill"
+	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/times"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Reader renders templates in one meaning. What could not work with 0.2.0 has the current meaning in every workflow.
+type Reader struct {
+	Release Release
+	Budget  *tmpl.Budget
+	Data    tmpl.Run
+	Output  tmpl.Outputs
+}
+
+// old renders a template as 0.2.0 did. ok is false if that meaning does not come into question.
+func (r Reader) old(template string) (out string, ok bool) {
+	if r.Release == Current || tmpl.Marked(template) {
+		return "", false
+	}
+	out, err := r.Budget.OldText(template, r.Data, r.Output)
+	return out, err == nil || errors.Is(err, tmpl.ErrBudget) // Callers render again, and report that.
+}
+
+// Text renders a template whose values need no escaping.
+func (r Reader) Text(template string) (string, error) {
+	if !strings.Contains(template, "quote") {
+		r.Release = Current
+	}
+	old, ok := r.old(template)
+	current, err := r.Budget.Text(template, r.Data, r.Output)
+	if !ok || err != nil {
+		return current, err
+	}
+	return choose(r.Release, old, current)
+}
+
+// Condition evaluates a step's condition. known is as for [text.Truth].
+func (r Reader) Condition(template string) (value, known bool, err error) {
+	out, err := r.Text(cmp.Or(template, "true"))
+	if err != nil {
+		return false, true, err
+	}
+	current, known := text.Truth(out)
+	value, err = choose(r.Release, !slices.Contains([]string{"", "false", "0"}, strings.TrimSpace(out)), current)
+	return value, known && value == current, err
+}
+
+// URL renders the URL of a call.
+func (r Reader) URL(template string) (string, error) {
+	old, ok := r.escaping().old(template)
+	pieces, err := r.Budget.Pieces(template, r.Data, r.Output)
+	if err != nil {
+		return "", err
+	}
+	current, err := fill.URL(pieces)
+	parsed, invalid := url.Parse(old)
+	if !ok || invalid != nil {
+		return current, err
+	}
+	// With printf, a value that seems to end the host may be the author's own slash.
+	otherHost := errors.Is(err, fill.ErrHost) && !strings.Contains(template, "print")
+	if otherHost || err != nil && slices.Contains(strings.Split(parsed.EscapedPath(), "/"), "..") {
+		return "", Refusal(err.Error() + "; if that is meant, write `| asIs` after the value")
+	}
+	return choose(r.Release, old, current)
+}
+
+// escaping returns a reader whose values are escaped before the template sees them, as they were in the URLs of 0.2.0.
+func (r Reader) escaping() Reader {
+	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
+	r.Data.Params = maps.Clone(r.Data.Params)
+	for name, value := range r.Data.Params {
+		if s, ok := value.(string); ok {
+			r.Data.Params[name] = escape(s)
+		}
+	}
+	output := r.Output
+	r.Output = func(reference string) (string, error) {
+		value, err := output(reference)
+		return escape(value), err
+	}
+	return r
+}
+
+// Body renders the body of a call, for its content type.
+func (r Reader) Body(c *provisionrv1.HttpCall) (string, error) {
+	old, ok := r.old(c.GetBody())
+	pieces, err := r.Budget.Pieces(c.GetBody(), r.Data, r.Output)
+	if err != nil {
+		return "", err
+	}
+	current, err := fill.Body(pieces, contentType(c))
+	switch {
+	case !ok:
+		return current, err
+	case r.Release == Old && !fill.OneValue(pieces) && (err != nil || !sameFields(old, current, contentType(c))):
+		return "", errStructure
+	}
+	return choose(r.Release, old, current)
+}
+
+// contentType returns the header that is sent: of names that differ only in case, the last.
+func contentType(c *provisionrv1.HttpCall) (value string) {
+	for _, name := range slices.Sorted(maps.Keys(c.GetHeaders())) {
+		if strings.EqualFold(name, "Content-Type") {
+			value = c.GetHeaders()[name]
+		}
+	}
+	return value
+}
+
+// Manifest renders the manifest of an apply step.
+func (r Reader) Manifest(template string) (string, error) {
+	old, ok := r.old(template)
+	pieces, err := r.Budget.ManifestPieces(template, r.Data, r.Output)
+	if err != nil {
+		return "", err
+	}
+	current, err := fill.Manifest(pieces)
+	if !ok {
+		return current, err
+	}
+	was, is := readYAML(old), readYAML(current)
+	if err != nil { // A value on a line of its own is not YAML as a word, but it may be empty.
+		is = readYAML(fill.WithoutEmptyValues(pieces))
+	}
+	switch {
+	case err == nil && was.valid && slices.Equal(was.nodes, is.nodes), old == current:
+		return current, err
+	case r.Release == Old && !was.within(is):
+		return "", errStructure
+	}
+	return choose(r.Release, old, current)
+}
+
+var (
+	anyShell   = regexp.MustCompile(`^\s*#!.*\b(a|ba|da|k|z)?sh\b`)
+	plainShell = regexp.MustCompile(`^\s*#! ?(/usr)?/bin/(env )?sh( -e)?\n`)
+)
+
+// Script returns the command that runs a script. 0.2.0 gave every script to /bin/sh, which could work only for those of a shell.
+func (r Release) Script(script string) ([]string, error) {
+	fault := shebang.Check(script)
+	differs := fault != nil || anyShell.MatchString(script) && !plainShell.MatchString(script)
+	ignoresLine, err := choose(r, differs, false)
+	if ignoresLine {
+		return []string{"/bin/sh", "-ec", script}, nil
+	}
+	return shebang.Command(script), cmp.Or(err, fault)
+}
+
+// Schedule has the times of each meaning that comes into question.
+type Schedule []schedule.Schedule
+
+// Schedule reads the schedule of a trigger.
+func (r Release) Schedule(t *provisionrv1.WorkflowTrigger) (Schedule, error) {
+	s, err := schedule.Parse(t.GetSchedule(), t.GetTimezone())
+	if r == Current {
+		return Schedule{s}, err
+	}
+	old := s.WithOldDays(t.GetSchedule())
+	if r == Old || old == s {
+		return Schedule{old}, err
+	}
+	return Schedule{old, s}, err
+}
+
+// Next returns the first time after the given one in any of the meanings, or zero.
+func (s Schedule) Next(after time.Time) (next time.Time) {
+	for _, one := range s {
+		next = times.Earliest(next, one.Next(after))
+	}
+	return next
+}
+
+// Disputed reports whether only one of two meanings has a time that Next returned.
+func (s Schedule) Disputed(at time.Time) bool {
+	before := at.Add(-time.Second)
+	return len(s) > 1 && !s[0].Next(before).Equal(s[1].Next(before))
+}

@@ -1,0 +1,268 @@
+package spec
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// apexName stands for the domain itself.
+const apexName = "@"
+
+// maxFullName bounds a whole name without final dot (RFC 1035 section 2.3.4), in bytes.
+const maxFullName = 253
+
+// checkRecords checks the static records of one zone or pool. The domain may be unknown (empty). Only zones may use the apex.
+func checkRecords(d *document, path, domain string, apex bool, records []*provisionrv1.StaticRecord) {
+	d.unique(path, len(records), func(i int) (string, string) { return "name", records[i].Name })
+	for i, r := range records {
+		p := at(path, i)
+		checkRecordName(d, p, domain, apex, r)
+		checkRecordData(d, p, domain, r)
+	}
+	checkLoops(d, path, domain, records)
+}
+
+func checkRecordName(d *document, path, domain string, apex bool, r *provisionrv1.StaticRecord) {
+	switch {
+	case r.GetName() != apexName:
+	case !apex:
+		d.complain(path+".name", "move the record to the Zone", "a pool cannot define records at the zone apex")
+		return
+	case len(r.GetAddresses()) > 0:
+		d.complain(path+".addresses", "", "the zone apex cannot have addresses")
+	case r.GetCname() != "":
+		d.complain(path+".cname", "", "the zone apex cannot have a cname")
+	}
+	name := r.GetName()
+	switch {
+	case strings.HasSuffix(name, ".role"):
+		d.complain(path+".name", "names ending in .role are generated from spec.roles", "%s is reserved", show(name))
+	case len(name)+1+len(domain) > maxFullName && domain != "":
+		d.complain(path+".name", "", "is too long: with the domain it has %d characters, but at most %d are allowed", len(name)+1+len(domain), maxFullName)
+	}
+}
+
+func checkRecordData(d *document, path, domain string, r *provisionrv1.StaticRecord) {
+	others := len(r.GetAddresses()) + len(r.GetText()) + len(r.GetServices()) + len(r.GetCaa())
+	switch {
+	case r.GetCname() == "" && others == 0:
+		d.complain(path, "set addresses, cname, text, services or caa", "has no record data")
+	case r.GetCname() != "" && others > 0:
+		d.complain(path+".cname", "remove either the cname or the other data; see RFC 1034 section 3.6.2", "cannot be combined with other record types")
+	case r.GetCname() != "":
+		checkTarget(d, path+".cname", r.GetCname(), domain)
+	}
+	d.unique(path+".addresses", len(r.GetAddresses()), func(i int) (string, string) { return "", r.Addresses[i] })
+	for i, a := range r.GetAddresses() {
+		if addr, err := netip.ParseAddr(a); err == nil && (addr.Zone() != "" || addr.Is4In6()) {
+			d.complain(at(path+".addresses", i), "", "%s cannot be used in an A or AAAA record", show(a))
+		}
+	}
+	d.unique(path+".text", len(r.GetText()), func(i int) (string, string) { return "", r.Text[i] })
+	for i, s := range r.GetServices() {
+		checkTarget(d, at(path+".services", i)+".target", s.GetTarget(), domain)
+	}
+	for i, c := range r.GetCaa() {
+		if !isCAA(c) {
+			d.complain(at(path+".caa", i), `for example 0 issue "ca.example.net"`, "%s is not a CAA record (RFC 8659)", show(c))
+		}
+	}
+}
+
+// checkTarget checks the name that a record refers to.
+func checkTarget(d *document, path, target, domain string) {
+	if target == "" {
+		return // left to the annotated rule
+	}
+	full := absolute(target, domain)
+	if domain != "" && strings.HasSuffix(target, "."+domain) {
+		d.complain(path, "for example "+strings.TrimSuffix(target, "."+domain)+", or "+target+".", "%s is relative to the domain, so it would expand to %s", show(target), full)
+		return
+	}
+	for label := range strings.SplitSeq(full, ".") {
+		if label == "" || len(label) > 63 || label[0] == '-' || label[len(label)-1] == '-' {
+			d.complain(path, "use a relative name such as db, or an absolute name with a trailing dot such as db.example.org.", "%s is not a DNS name", show(target))
+			return
+		}
+	}
+	if len(full) > maxFullName {
+		d.complain(path, "", "is too long: the whole name has %d characters, but at most %d are allowed", len(full), maxFullName)
+	}
+}
+
+// absolute returns the fully qualified name without a trailing dot. A name that does not end in a dot is relative to domain.
+func absolute(name, domain string) string {
+	if full, ok := strings.CutSuffix(name, "."); ok || domain == "" {
+		return full
+	}
+	return name + "." + domain
+}
+
+// checkLoops reports CNAME cycles.
+func checkLoops(d *document, path, domain string, records []*provisionrv1.StaticRecord) {
+	targets := map[string]string{}
+	for _, r := range records {
+		if r.GetCname() != "" {
+			targets[absolute(r.GetName(), domain)] = absolute(r.GetCname(), domain)
+		}
+	}
+	// Each name is visited once: a walk that meets a name of its own has found a loop.
+	walk, looping := map[string]int{}, map[string]bool{}
+	for i, r := range records {
+		start := absolute(r.GetName(), domain)
+		name := start
+		for ; name != "" && walk[name] == 0; name = targets[name] {
+			walk[name] = i + 1
+		}
+		for ; walk[name] == i+1 && !looping[name]; name = targets[name] {
+			looping[name] = true
+		}
+		if looping[start] {
+			d.complain(at(path, i)+".cname", "a cname chain must end at a name with other records", "%s is an alias of itself", show(r.GetName()))
+		}
+	}
+}
+
+// isCAA reports whether a text is the data of a CAA record (RFC 8659 section 4.1.1), with a value without escapes.
+func isCAA(text string) bool {
+	flags, rest, _ := strings.Cut(strings.TrimSpace(text), " ")
+	tag, value, found := strings.Cut(strings.TrimSpace(rest), " ")
+	value = strings.TrimSpace(value)
+	if _, err := strconv.ParseUint(flags, 10, 8); err != nil || !found || len(tag) == 0 || len(tag) > 15 {
+		return false
+	}
+	if inner, quoted := strings.CutPrefix(value, `"`); quoted {
+		if value, found = strings.CutSuffix(inner, `"`); !found {
+			return false
+		}
+	} else if strings.ContainsAny(value, " \t") {
+		return false
+	}
+	foreign := func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }
+	odd := func(r rune) bool { return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') }
+	return !strings.ContainsFunc(value, foreign) && !strings.ContainsFunc(tag, odd)
+}
+
+func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
+	t := z.GetTransfer()
+	if t == nil {
+		return
+	}
+	if z.GetDnssec() == "online" {
+		d.complain("spec.transfer", "set dnssec to presigned, or remove transfer", "a zone that is signed online cannot be transferred, because secondaries cannot sign its answers")
+		return
+	}
+	d.unique("spec.transfer.keys", len(t.Keys), func(i int) (string, string) { return "name", t.Keys[i].Name })
+	names := make([]string, 0, len(t.Keys))
+	for i, k := range t.Keys {
+		p := at("spec.transfer.keys", i)
+		names = append(names, k.Name)
+		for label := range strings.SplitSeq(k.Name, ".") {
+			if k.Name != "" && (label == "" || len(label) > 63) {
+				d.complain(p+".name", "for example ns2.example.org", "%s is not the name of a key", show(k.Name))
+				break
+			}
+		}
+		if k.Secret != "" {
+			checkLabel(d, p+".secret", k.Secret, "secret")
+		}
+	}
+	d.unique("spec.transfer.secondaries", len(t.Secondaries), func(i int) (string, string) { return "address", t.Secondaries[i].Address })
+	for i, s := range t.Secondaries {
+		p := at("spec.transfer.secondaries", i)
+		if s.Address != "" && !isSecondary(s.Address) {
+			d.complain(p+".address", `for example "192.0.2.53" or "192.0.2.53:5353"`, "%s is not the address of a server", show(s.Address))
+		}
+		if s.Key != "" && !slices.Contains(names, s.Key) {
+			hint := cmp.Or(didYouMean(s.Key, names), oneOf(names))
+			d.complain(p+".key", hint, "there is no key %s in spec.transfer.keys", show(s.Key))
+		}
+	}
+}
+
+// isSecondary reports whether a text is IP or IP:PORT of another server.
+func isSecondary(text string) bool {
+	address, err := netip.ParseAddr(text)
+	if err != nil {
+		both, err := netip.ParseAddrPort(text)
+		if err != nil || both.Port() == 0 {
+			return false
+		}
+		address = both.Addr()
+	}
+	return address.Zone() == "" && !address.IsUnspecified() && !address.IsMulticast() && !address.Is4In6()
+}
+
+func checkEndpoints(d *document, endpoints []*provisionrv1.PoolEndpoint) {
+	d.unique("spec.endpoints", len(endpoints), func(i int) (string, string) {
+		if endpoints[i].Service == "" {
+			return "", ""
+		}
+		return "service", endpoints[i].Service + "/" + cmp.Or(endpoints[i].Protocol, "tcp")
+	})
+}
+
+func checkReverse(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
+	switch {
+	case n.GetReverse() != "classless":
+	case prefix.Addr().Is6():
+		d.complain("spec.reverse", "remove it", "classless reverse zones require an IPv4 range")
+	case prefix.Bits() <= 24:
+		d.complain("spec.reverse", "remove it", "%s is too large: classless reverse zones require a prefix longer than /24 (RFC 2317)", prefix)
+	}
+}
+
+// claimRecordNames registers static records and endpoints. A conflict with a machine's generated name is reported at the record.
+func (s *set) claimRecordNames(docs []*document) {
+	for _, d := range docs {
+		if d.object == nil || s.objects[KindOf(d.object)+"/"+Name(d.object)] != d {
+			continue
+		}
+		var zone, owner string
+		var records []*provisionrv1.StaticRecord
+		switch o := d.object.GetKind().(type) {
+		case *provisionrv1.Object_Zone:
+			zone = o.Zone.GetMetadata().GetName()
+			owner, records = "zone "+zone, o.Zone.GetSpec().GetRecords()
+		case *provisionrv1.Object_Pool:
+			zone, owner, records = zoneOf(o.Pool), "pool "+Name(d.object), o.Pool.GetSpec().GetRecords()
+			for i, e := range o.Pool.GetSpec().GetEndpoints() {
+				s.claim(d, zone, owner, at("spec.endpoints", i), "_"+e.GetService()+"._"+cmp.Or(e.GetProtocol(), "tcp")+"."+Name(d.object))
+			}
+		}
+		for i, r := range records {
+			path := at("spec.records", i) + ".name"
+			if pool, index := firewall.SplitSlot(r.GetName()); index > 0 {
+				if other := s.objects["Pool/"+pool].poolSpec(); other != nil && cmp.Or(other.GetZone(), defaultName) == zone && index <= uint64(other.GetSize()) {
+					d.complain(path, "use another name", "%s is the name of a machine of pool %s", show(r.GetName()), pool)
+					continue
+				}
+			}
+			s.claim(d, zone, owner, path, r.GetName())
+			s.checkRecordLength(d, path, zone, r.GetName())
+		}
+	}
+}
+
+// checkRecordLength checks the length of a pool's record if its zone is in the set.
+func (s *set) checkRecordLength(d *document, path, zone, name string) {
+	if other := s.objects["Zone/"+zone]; other != nil && other != d {
+		if n := len(name) + 1 + len(other.object.GetZone().GetSpec().GetDomain()); n > maxFullName {
+			d.complain(path, "", "is too long: with the domain it has %d characters, but at most %d are allowed", n, maxFullName)
+		}
+	}
+}
+
+// poolSpec returns nil unless d is a pool.
+func (d *document) poolSpec() *provisionrv1.PoolSpec {
+	if d == nil {
+		return nil
+	}
+	return d.object.GetPool().GetSpec()
+}

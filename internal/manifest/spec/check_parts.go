@@ -1,0 +1,88 @@
+package spec
+
+import (
+	"cmp"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// IsPart reports whether an entry gives a line or a block of its file, or lines to remove from it.
+func IsPart(f *provisionrv1.File) bool { return PartName(f) != "" }
+
+// PartName tells apart the entries of one path, as in `line "Port 22"`. It is empty for a whole file.
+func PartName(f *provisionrv1.File) string {
+	switch {
+	case f.GetBlock() != "":
+		return strings.TrimSpace("block " + f.GetMarker())
+	case f.GetMatch() != "":
+		return `match "` + f.GetMatch() + `"`
+	case f.GetLine() != "":
+		return `line "` + f.GetLine() + `"`
+	}
+	return ""
+}
+
+// checkFileFields reports fields that do not go with the kind of their entry.
+func checkFileFields(d *document, p string, f *provisionrv1.File) {
+	needs := func(field string, given, allowed bool, what string) {
+		if given && !allowed {
+			d.complain(join(p, field), "remove it", "%s needs %s", field, what)
+		}
+	}
+	adds := f.Line != "" || f.Block != ""
+	whole := !adds && !f.Absent && !f.Directory && f.Link == ""
+	needs("match", f.Match != "", f.Line != "" || f.Absent, "line or absent")
+	needs("insertBefore", f.InsertBefore != "", adds, "line or block")
+	needs("marker", f.Marker != "", f.Block != "", "block")
+	needs("comment", f.Comment != "", f.Block != "", "block")
+	needs("ifMissing", f.IfMissing, whole, "content, template, source or secret")
+	needs("render", f.Render, adds || f.Validate != "" || f.Source != "" || f.Template != nil, "source, line, block or validate")
+	checkPattern(d, join(p, "match"), f.Match)
+	checkPattern(d, join(p, "insertBefore"), f.InsertBefore)
+	if strings.Contains(f.Line, "\r") {
+		d.complain(join(p, "line"), "remove it: a line ends as the others in the file do", "the line contains a carriage return")
+	}
+}
+
+func checkPattern(d *document, p, pattern string) {
+	if _, err := regexp.Compile(pattern); err != nil {
+		d.complain(p, "write it in the syntax of RE2, in single quotes", "%v", err)
+	}
+}
+
+// checkParts checks that the entries of one path agree.
+func checkParts(d *document, spec *provisionrv1.PoolSpec) {
+	type given struct{ where, value string }
+	first := map[[2]string]given{}
+	for i, f := range spec.Files {
+		if !IsPart(f) {
+			continue
+		}
+		p, name := at("spec.files", i), [2]string{f.Path, PartName(f)}
+		if other, twice := first[name]; twice {
+			d.complain(p, "give each line its own match, and each block its own marker",
+				"%s of %s is given twice, first in %s", name[1], show(f.Path), other.where)
+		}
+		first[name] = given{where: p}
+		for _, field := range [][2]string{{"mode", f.Mode}, {"owner", f.Owner}, {"group", f.Group}, {"validate", f.Validate}} {
+			switch key := [2]string{f.Path, field[0]}; {
+			case field[1] == "":
+			case first[key].value == "":
+				first[key] = given{p, field[1]}
+			case first[key].value != field[1]:
+				d.complain(join(p, field[0]), "give it once: it applies to the whole file", "%s differs from that in %s", field[0], first[key].where)
+			}
+		}
+	}
+	for i, f := range spec.Files {
+		mode, _ := strconv.ParseUint(cmp.Or(first[[2]string{f.Path, "mode"}].value, defaultMode), 8, 12)
+		if f.Render && mode&0o004 != 0 && len(tmpl.Secrets(f.Line+f.Block)) > 0 {
+			d.complain(at("spec.files", i), `give a mode such as "0640", and the group that reads the file`,
+				"a secret goes into %s, which everybody may be able to read", show(f.Path))
+		}
+	}
+}

@@ -1,0 +1,136 @@
+package spec
+
+import (
+	"cmp"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/machine/distro"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+var looksLikeSlot = regexp.MustCompile(`^.+-[1-9][0-9]*$`)
+
+func checkPool(d *document, p *provisionrv1.Pool) {
+	spec, name := p.GetSpec(), p.GetMetadata().GetName()
+	if last := slotName(name, max(spec.GetSize(), spec.GetScaling().GetMax(), 1)); len(last) > 63 {
+		d.complain("metadata.name", "use a shorter name: a DNS label has at most 63 characters",
+			"is too long: machine %s would have a name of %d characters", last, len(last))
+	}
+	if spec == nil {
+		return
+	}
+	if spec.MinSize != nil && spec.GetMinSize() > maxSize(spec) {
+		d.complain("spec.minSize", "", "is %d, which exceeds the pool's size of %d", spec.GetMinSize(), maxSize(spec))
+	}
+	if spec.Extends != "" {
+		d.complain("spec.extends", "pass the file with that pool too, with -f or --base", "cannot inherit from %s", show(spec.Extends))
+	}
+	for i, f := range spec.Files {
+		if f.Source != "" {
+			d.complain(at("spec.files", i)+".source", "use `provisionr apply -f FILE`, or write content, template or data", "cannot be read here")
+		}
+	}
+	if least := spec.GetSafety().GetKeepAtLeast(); least > maxSize(spec) {
+		d.complain("spec.size", "lower safety.keepAtLeast only if the data fits on fewer machines", "is %d, but safety.keepAtLeast is %d", spec.Size, least)
+	}
+	if spec.KeepSize && spec.Size > 0 {
+		d.complain("spec.size", "remove one of them", "cannot be combined with keepSize")
+	}
+	checkMachines(d, spec)
+	checkRelease(d, spec.GetOs())
+	checkAliases(d, name, spec.Aliases)
+	checkRecords(d, "spec.records", "", false, spec.Records)
+	checkEndpoints(d, spec.Endpoints)
+	checkRepositories(d, spec)
+	checkPackages(d, spec)
+	checkDownloads(d, spec)
+	checkFiles(d, spec)
+	checkTemplates(d, name, spec)
+	checkServiceCertificates(d, spec)
+	checkPaths(d, spec)
+	checkGroups(d, spec)
+	checkUsers(d, spec.Users)
+	checkLimits(d, spec.Users)
+	checkSSH(d, spec.Ssh)
+	for i, s := range spec.GetNtp().GetServers() {
+		if !isHost(s) {
+			d.complain(at("spec.ntp.servers", i), "", "%s is not a host name or address", show(s))
+		}
+	}
+	for i, s := range spec.GetNtp().GetPools() {
+		if _, err := netip.ParseAddr(s); err == nil || !isHost(s) {
+			d.complain(at("spec.ntp.pools", i), "for example 2.debian.pool.ntp.org; addresses go into servers", "%s is not a host name", show(s))
+		}
+	}
+	checkFirewall(d, spec)
+	checkServices(d, spec)
+	checkCommands(d, spec)
+	checkTimers(d, spec)
+	checkBackups(d, name, spec)
+	checkSystem(d, spec)
+	checkNetworking(d, spec)
+	checkRollout(d, spec.Rollout)
+	checkChecks(d, spec.Checks)
+	if dir := spec.GetVerify().GetHadoopConfig(); dir != "" {
+		checkAbsolute(d, "spec.verify.hadoopConfig", dir)
+		if !slices.Contains(spec.Verify.Profiles, "hadoop") {
+			d.complain("spec.verify.hadoopConfig", "add profiles: [hadoop]", "requires the hadoop profile")
+		}
+	}
+	checkJobs(d, spec.Jobs)
+	checkScaling(d, name, spec)
+	for i, a := range spec.GetVerify().GetUnprovable() {
+		if !slices.Contains(Assumptions(), a) {
+			hint := cmp.Or(didYouMean(a, Assumptions()), "one of "+list(Assumptions()))
+			d.complain(at("spec.verify.unprovable", i), hint, "there is no assumption %s", show(a))
+		}
+	}
+}
+
+// maxPoolSize repeats the limit of PoolSpec.size.
+const maxPoolSize = 10000
+
+// maxSize returns the largest size that the manifest allows. A manifest without a size imposes no limit of its own.
+func maxSize(s *provisionrv1.PoolSpec) uint32 {
+	if s.GetScaling() != nil {
+		return s.GetScaling().GetMax()
+	}
+	if s.GetKeepSize() {
+		return maxPoolSize
+	}
+	return s.GetSize()
+}
+
+func checkRelease(d *document, os *provisionrv1.OperatingSystem) {
+	if strings.ContainsFunc(os.GetRelease(), func(r rune) bool { return r <= ' ' || r > '~' }) {
+		d.complain("spec.os.release", `for example "12"`, "%s is not a release", show(os.GetRelease()))
+	} else if known := distro.Releases(os.GetDistribution()); known != nil && os.Release != "" && !slices.Contains(known, os.Release) {
+		d.complain("spec.os.release", "use a major release: "+strings.Join(known, ", "), "%s is not supported", show(os.Release))
+	}
+}
+
+// checkLabel rejects a reference that is not a valid object name.
+func checkLabel(d *document, path, name, what string) {
+	if toLabel(name) != name || name == "" {
+		hint := "lower-case letters, digits and hyphens"
+		if label := toLabel(name); label != "" {
+			hint = "for example " + label
+		}
+		d.complain(path, hint, "%s is not the name of a %s", show(name), what)
+	}
+}
+
+func checkAliases(d *document, pool string, aliases []string) {
+	d.unique("spec.aliases", len(aliases), func(i int) (string, string) { return "", aliases[i] })
+	for i, a := range aliases {
+		switch {
+		case a == pool:
+			d.complain(at("spec.aliases", i), "remove it", "%s is the pool's own name, which is always an alias", show(a))
+		case looksLikeSlot.MatchString(a):
+			d.complain(at("spec.aliases", i), "names ending in a hyphen and a number are reserved for machines", "%s looks like the name of a machine", show(a))
+		}
+	}
+}

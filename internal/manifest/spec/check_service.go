@@ -1,0 +1,90 @@
+package spec
+
+import (
+	"path"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// UnitName completes the name of a systemd unit: nginx is nginx.service.
+func UnitName(name string) string {
+	switch path.Ext(name) {
+	case ".service", ".socket", ".timer", ".path", ".mount", ".target", ".automount", ".swap", ".slice":
+		return name
+	}
+	return name + ".service"
+}
+
+func checkServices(d *document, spec *provisionrv1.PoolSpec) {
+	services := spec.Services
+	d.unique("spec.services", len(services), func(i int) (string, string) {
+		if services[i].Name == "" {
+			return "name", ""
+		}
+		return "name", UnitName(services[i].Name)
+	})
+	restarts := WatchableOf(spec)
+	for i, s := range services {
+		p := at("spec.services", i)
+		if UnitName(s.Name) == "provisionr-agent.service" {
+			d.complain(join(p, "name"), "", "the agent cannot be managed as a pool service")
+		}
+		checkUnit(d, p, s)
+		checkStartup(d, p, s, spec)
+		restarts.checkAll(d, join(p, "restartOn"), s.RestartOn)
+		restarts.checkAll(d, join(p, "reloadOn"), s.ReloadOn)
+		if len(s.ReloadOn) > 0 && strings.Contains(UnitName(s.Name), "@.") {
+			d.complain(join(p, "reloadOn"), "give it to each instance", "a template unit cannot be reloaded")
+		}
+		if s.Confirm != "" && len(s.ReloadOn) == 0 {
+			d.complain(join(p, "confirm"), "add reloadOn, or put the command into checks", "would never run: it follows a reload")
+		}
+	}
+	for _, site := range sites.Templates(spec) {
+		if site.Kind == "service" && !strings.HasSuffix(site.Path, ".validate") && len(tmpl.Secrets(site.Text)) > 0 {
+			d.complain(site.Path, "put it in a file of this pool, and read that, for example with EnvironmentFile= or LoadCredential=",
+				"cannot hold a secret, because every account can read units and the arguments of commands")
+		}
+	}
+}
+
+// checkUnit checks a unit's definition and its consistency with the desired state.
+func checkUnit(d *document, p string, s *provisionrv1.Service) {
+	if s.Masked {
+		switch {
+		case s.State != "stopped":
+			d.complain(join(p, "masked"), "write state: stopped", "a masked unit cannot run")
+		case s.GetEnabled():
+			d.complain(join(p, "enabled"), "remove enabled or masked", "a masked unit cannot be enabled")
+		case s.Content != nil || s.Override != nil:
+			d.complain(join(p, "masked"), "remove masked, or content and override", "a masked unit has no content")
+		}
+	}
+	if s.Content != nil && s.Override != nil {
+		d.complain(join(p, "override"), "move the settings into content", "cannot be combined with content")
+	}
+	for _, text := range []struct {
+		field string
+		is    *string
+	}{{"content", s.Content}, {"override", s.Override}} {
+		if text.is == nil {
+			continue
+		}
+		first := ""
+		for line := range strings.Lines(*text.is) {
+			if first = strings.TrimSpace(line); first != "" && first[0] != '#' && first[0] != ';' {
+				break
+			}
+		}
+		switch {
+		case strings.ContainsRune(*text.is, 0):
+			d.complain(join(p, text.field), "", "contains a NUL character")
+		case s.Render && strings.HasPrefix(first, "{{"):
+		case !strings.HasPrefix(first, "["):
+			d.complain(join(p, text.field), "begin with a section, for example [Service]", "is not a systemd unit file")
+		}
+	}
+}

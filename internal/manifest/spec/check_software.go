@@ -1,0 +1,117 @@
+package spec
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/machine/distro"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func checkRepositories(d *document, spec *provisionrv1.PoolSpec) {
+	d.unique("spec.repositories", len(spec.Repositories), func(i int) (string, string) { return "name", spec.Repositories[i].Name })
+	for i, r := range spec.Repositories {
+		p := at("spec.repositories", i)
+		if r.SignedBy != "" && !strings.Contains(r.SignedBy, "-----END PGP PUBLIC KEY BLOCK-----") {
+			d.complain(join(p, "signedBy"), "paste the whole key, including its BEGIN and END lines", "the key has no END line")
+		}
+		for j, uri := range r.Uris {
+			checkLine(d, at(join(p, "uris"), j), uri)
+		}
+		checkLine(d, join(p, "signedByUrl"), r.SignedByUrl)
+		switch distribution := spec.GetOs().GetDistribution(); {
+		case distro.UsesDnf(distribution) && len(r.Suites) > 0:
+			d.complain(join(p, "suites"), "remove it", "repositories of %s have no suites", distribution)
+		case distro.UsesDnf(distribution) && len(r.Components) > 0:
+			d.complain(join(p, "components"), "remove it", "repositories of %s have no components", distribution)
+		case (distribution == "debian" || distribution == "ubuntu") && len(r.Suites) == 0:
+			d.complain(join(p, "suites"), "for example suites: [bookworm], or [stable/] for a repository without suites", "is missing")
+		}
+		for j, suite := range r.Suites {
+			if strings.HasSuffix(suite, "/") && len(r.Components) > 0 {
+				d.complain(at(join(p, "suites"), j), "remove the slash, or components", "%s is a directory, which has no components", show(suite))
+			}
+		}
+	}
+}
+
+func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
+	d.unique("spec.packages", len(spec.Packages), func(i int) (string, string) { return "name", spec.Packages[i].Name })
+	var repositories []string
+	for _, r := range spec.Repositories {
+		repositories = append(repositories, r.Name)
+	}
+	for i, p := range spec.Packages {
+		at := at("spec.packages", i)
+		if p.Absent && p.Version != "" {
+			d.complain(join(at, "version"), "remove version or absent", "an absent package has no version")
+		}
+		if p.Absent && p.Hold {
+			d.complain(join(at, "hold"), "remove hold or absent", "an absent package cannot be held")
+		}
+		if p.Absent && p.Repository != "" {
+			d.complain(join(at, "repository"), "remove repository or absent", "an absent package cannot have a repository")
+		}
+		if p.Repository != "" && !slices.Contains(repositories, p.Repository) {
+			hint := cmp.Or(didYouMean(p.Repository, repositories), "declare it in spec.repositories")
+			d.complain(join(at, "repository"), hint, "%s is not a repository of this pool", show(p.Repository))
+		}
+	}
+}
+
+func checkDownloads(d *document, spec *provisionrv1.PoolSpec) {
+	generated := generatedPaths(spec)
+	for i, v := range spec.Downloads {
+		p := at("spec.downloads", i)
+		checkPath(d, join(p, "path"), v.Path, generated)
+		d.unique(join(p, "urls"), len(v.Urls), func(j int) (string, string) { return "", v.Urls[j] })
+		for j, url := range v.Urls {
+			checkLine(d, at(join(p, "urls"), j), url)
+		}
+		switch {
+		case v.Sha256 == "" && v.Sha512 == "" && !d.misspelt[p] && !d.hasProblem(join(p, "sha512")):
+			d.complain(join(p, "sha256"), sha256Hint+"; or set sha512", "is missing")
+		case v.Sha256 != "" && v.Sha512 != "":
+			d.complain(join(p, "sha512"), "remove one of them", "cannot be combined with sha256")
+		}
+		if v.Extract && v.Decompress {
+			d.complain(join(p, "decompress"), "keep extract for an archive, or decompress for one file", "cannot be combined with extract")
+		}
+		if v.Strip > 0 && !v.Extract {
+			d.complain(join(p, "strip"), "add extract: true", "applies only to extracted archives")
+		}
+		if v.Extract && (systemDirectory(v.Path) || sharedDirectory(v.Path)) {
+			d.complain(join(p, "path"), "for example /opt/kafka", "%s is a shared directory, and extracting would replace all of it", v.Path)
+		}
+	}
+}
+
+// systemDirectory reports whether a path belongs to the operating system, and so must not be mounted over or replaced.
+func systemDirectory(file string) bool {
+	if file == "/" || file == "/usr" || file == "/etc" {
+		return true
+	}
+	for _, dir := range []string{"/boot", "/proc", "/sys", "/dev", "/run", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/usr/bin", "/usr/sbin", "/usr/lib"} {
+		if file == dir || strings.HasPrefix(file, dir+"/") && !strings.HasPrefix(file, "/usr/lib/") {
+			return true
+		}
+	}
+	return false
+}
+
+// sharedDirectory reports whether a directory holds the files of many programs.
+func sharedDirectory(file string) bool {
+	shared := []string{
+		"/home", "/media", "/mnt", "/opt", "/root", "/srv", "/tmp", "/var", "/usr/include", "/usr/libexec", "/usr/share", "/usr/src", "/usr/local",
+		"/etc/apt", "/etc/default", "/etc/ssh", "/etc/ssl", "/etc/systemd", "/etc/systemd/system", "/etc/pam.d", "/etc/security", "/etc/yum.repos.d",
+	}
+	switch path.Dir(file) {
+	case "/usr/local":
+		return slices.Contains([]string{"bin", "etc", "games", "include", "lib", "libexec", "man", "sbin", "share", "src"}, path.Base(file))
+	case "/var":
+		return slices.Contains([]string{"backups", "cache", "lib", "local", "lock", "log", "mail", "opt", "run", "spool", "tmp"}, path.Base(file))
+	}
+	return slices.Contains(shared, file)
+}

@@ -1,0 +1,90 @@
+package spec
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func checkTemplates(d *document, pool string, spec *provisionrv1.PoolSpec) {
+	data := tmpl.Sample(pool, "provisionr.internal", int(maxSize(spec)), spec.Variables)
+	for _, name := range slices.Sorted(maps.Keys(spec.StructuredVariables)) {
+		if err := data.AddStructured(name, spec.StructuredVariables[name]); err != nil {
+			d.complain(under("spec.structuredVariables", name), "give each name once, with its list or map under variables", "%v", err)
+		}
+	}
+	for _, site := range sites.Templates(spec) {
+		if d.left.stopped() {
+			return
+		}
+		checkTemplate(d, site.Path, site.Text, data)
+		for _, name := range tmpl.Pools(site.Text) {
+			checkLabel(d, site.Path, name, "pool")
+		}
+		for _, name := range tmpl.Secrets(site.Text) {
+			checkLabel(d, site.Path, name, "secret")
+		}
+	}
+}
+
+// checkTemplate checks a template, and maps the position of an error to the manifest if possible.
+func checkTemplate(d *document, p, text string, data tmpl.Data) {
+	err := d.left.templates.Check(text, data)
+	if err == nil || d.overBudget(p) || d.hasProblem(p) {
+		return
+	}
+	hint := "see docs/templates.md"
+	if sites.IsJinja(text, err) {
+		hint = sites.JinjaHint
+	}
+	var e *tmpl.Error
+	if !errors.As(err, &e) {
+		d.complain(p, hint, "%v", err)
+		return
+	}
+	place, ok := d.places[p]
+	if !ok || place.firstLine == place.value.line {
+		// Escapes and folding shift the lines of a quoted or plain scalar, so point at its beginning.
+		d.complain(p, hint, "%v", err)
+		return
+	}
+	line := place.firstLine + e.Line - 1
+	d.complainAt(position{place.value.file, line, max(e.Column+d.indent(p), 1)}, p, hint, "%s", e.Message)
+}
+
+// indent estimates the indentation of a block scalar as two columns more than its key. A source has no key, and no indentation.
+func (d *document) indent(p string) int {
+	if key := d.places[p].key; key.line > 0 {
+		return key.column + 1
+	}
+	return 0
+}
+
+// warnOfMistakes reports the texts that look like templates but are not rendered. A text that several pools inherit is reported once.
+func warnOfMistakes(docs []*document, warn func(Problem)) {
+	seen := map[Problem]bool{}
+	for _, d := range docs {
+		var found Problems
+		for _, m := range sites.Mistakes(d.object.GetPool().GetSpec()) {
+			at := d.find(m.Path)
+			if place, ok := d.places[m.Path]; ok && place.firstLine != at.line {
+				at = position{at.file, place.firstLine + m.Line - 1, d.indent(m.Path) + 1}
+			}
+			p := Problem{File: cmp.Or(at.file, d.file), Line: at.line, Column: at.column, Message: m.Message, Hint: m.Hint}
+			if !seen[p] {
+				seen[p] = true
+				p.Path = m.Path
+				found = append(found, p)
+			}
+		}
+		slices.SortStableFunc(found, func(a, b Problem) int { return cmp.Compare(a.Line, b.Line) })
+		for _, p := range found {
+			warn(p)
+		}
+	}
+}

@@ -1,0 +1,316 @@
+package spec
+
+import (
+	"cmp"
+	"fmt"
+
+	"go.yaml.in/yaml/v3"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/internal/manifest/compose"
+	"github.com/provisionr/provisionr/internal/manifest/spec/foreign"
+	"github.com/provisionr/provisionr/internal/manifest/tree"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	nullTag  = "!!null"
+	strTag   = "!!str"
+	intTag   = "!!int"
+	floatTag = "!!float"
+	boolTag  = "!!bool"
+	mergeTag = "!!merge"
+
+	timestampTag = "!!timestamp"
+)
+
+// decoder walks one document.
+type decoder struct {
+	*document
+	nodes int
+	full  bool
+}
+
+// decode fills the document's object from its root node.
+func decode(d *document, root *yaml.Node) {
+	dec := &decoder{document: d}
+	d.places[""] = place{key: where(root), value: where(root)}
+	root = dec.resolveAlias(root, "")
+	if root == nil {
+		return
+	}
+	if root.Kind != yaml.MappingNode {
+		d.complain("", "a manifest begins with apiVersion: "+APIVersion, "must be an object with fields, not %s", describe(root))
+		return
+	}
+	if !dec.identify(root) {
+		return
+	}
+	dec.message(root, Message(d.object).ProtoReflect(), "", 0)
+	if s := d.object.GetPool().GetSpec(); s != nil {
+		s.KeepSize = !d.given("spec.size")
+		d.refuseEmpty(s)
+	}
+}
+
+// identify reads apiVersion and kind, and creates an empty object of that kind.
+func (d *decoder) identify(root *yaml.Node) bool {
+	var kindNode, versionNode *yaml.Node
+	for i := 0; i+1 < len(root.Content); i += 2 {
+		switch root.Content[i].Value {
+		case "kind":
+			kindNode = root.Content[i+1]
+		case "apiVersion":
+			versionNode = root.Content[i+1]
+		}
+	}
+	if kindNode == nil {
+		d.complain("kind", "one of "+list(Kinds()), "is missing")
+		return false
+	}
+	d.places["kind"] = place{key: where(kindNode), value: where(kindNode)}
+	for _, k := range kinds() {
+		if k.name == kindNode.Value {
+			d.object = k.make()
+		}
+	}
+	if d.object == nil {
+		d.unknownKind(kindNode.Value)
+		return false
+	}
+	if versionNode == nil {
+		d.complain("apiVersion", "begin with apiVersion: "+APIVersion, "is missing")
+	}
+	return true
+}
+
+func (d *decoder) unknownKind(name string) {
+	if instead, ok := generatedKind(name); ok {
+		d.complain("kind", instead, "%s cannot be declared in a manifest", show(name))
+		return
+	}
+	hint := cmp.Or(didYouMean(name, Kinds()), "one of "+list(Kinds()))
+	d.complain("kind", hint, "unknown kind %s", show(name))
+}
+
+// resolveAlias resolves YAML aliases and counts nodes. If a limit is exceeded, it records a problem and returns nil.
+func (d *decoder) resolveAlias(node *yaml.Node, path string) *yaml.Node {
+	if d.full || !d.expand(where(node), path, 1, 0) {
+		return nil
+	}
+	for hops := 0; node.Kind == yaml.AliasNode; hops++ {
+		if hops > maxDepth || node.Alias == nil {
+			d.complain(path, "", "the YAML alias cannot be resolved")
+			return nil
+		}
+		node = node.Alias
+	}
+	if d.nodes++; d.nodes > maxNodes {
+		d.full = true
+		d.complainAt(where(node), path, "split the document, or use fewer YAML aliases", "the document is larger than %d values", maxNodes)
+		return nil
+	}
+	return node
+}
+
+// message fills m from a mapping.
+func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, depth int) {
+	if node = d.resolveAlias(node, path); node == nil || !d.withinDepth(depth, path) {
+		return
+	}
+	seen := map[string]position{}
+	for i := 0; i+1 < len(node.Content) && !d.left.stopped(); i += 2 {
+		key, value := node.Content[i], node.Content[i+1]
+		if !d.key(key, value, path, seen, func(name string) string { return join(path, name) }) {
+			continue
+		}
+		field := m.Descriptor().Fields().ByJSONName(key.Value)
+		switch {
+		case field == nil:
+			d.unknownField(key, m.Descriptor(), path)
+		case OutputOnly(field):
+			d.complainAt(where(key), join(path, key.Value), "remove it: the server sets this field", "cannot be set")
+		default:
+			if other := conflictingField(m, field); other != "" {
+				d.complainAt(where(key), join(path, key.Value), "remove one of them", "cannot be combined with %s", other)
+				continue
+			}
+			d.field(value, m, field, join(path, key.Value), depth+1)
+		}
+	}
+}
+
+// conflictingField returns the other field of the same oneof that is already set, or "".
+func conflictingField(m protoreflect.Message, field protoreflect.FieldDescriptor) string {
+	group := field.ContainingOneof()
+	if group == nil || group.IsSynthetic() {
+		return ""
+	}
+	if set := m.WhichOneof(group); set != nil && set != field {
+		return set.JSONName()
+	}
+	return ""
+}
+
+// freshKey reports whether a key of the mapping at path is a string that is not in seen yet, and adds it. p is the key's own path.
+func (d *decoder) freshKey(key *yaml.Node, path, p string, seen map[string]position) bool {
+	first, twice := seen[key.Value]
+	switch {
+	case key.ShortTag() == mergeTag:
+		d.complainAt(where(key), path, "write the fields out, or use an alias for a whole value", "merge keys are not supported")
+	case key.Kind != yaml.ScalarNode:
+		d.complainAt(where(key), path, "", "a field name must be a string, not %s", describe(key))
+	case twice:
+		d.complainAt(where(key), p, "", "is given twice, first on line %d", first.line)
+	default:
+		seen[key.Value] = where(key)
+		return true
+	}
+	return false
+}
+
+// key checks a mapping key and records its position. It returns false if the value must be skipped.
+func (d *decoder) key(key, value *yaml.Node, path string, seen map[string]position, full func(string) string) bool {
+	p := full(key.Value)
+	if !d.freshKey(key, path, p, seen) {
+		return false
+	}
+	first := value.Line
+	if value.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 {
+		first++
+	}
+	d.places[p] = place{key: where(key), value: where(value), firstLine: first}
+	return true
+}
+
+func (d *decoder) unknownField(key *yaml.Node, m protoreflect.MessageDescriptor, path string) {
+	d.misspelt[path] = true
+	var names []string
+	for i := range m.Fields().Len() {
+		if f := m.Fields().Get(i); !OutputOnly(f) {
+			names = append(names, f.JSONName())
+		}
+	}
+	hint, meant := foreign.Field(string(m.Name()), text.Loose(key.Value))
+	if near := text.Nearest(key.Value, names); hint == "" && near != "" {
+		hint, meant = fmt.Sprintf("did you mean %s?", near), near
+	}
+	if meant != "" {
+		d.failed[join(path, meant)] = true // Do not also report it as missing.
+	}
+	d.complainAt(where(key), join(path, key.Value), cmp.Or(hint, "valid fields: "+list(names)), "there is no such field")
+}
+
+// field sets one field of m.
+func (d *decoder) field(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
+	if node = d.resolveAlias(node, path); node == nil || !d.withinDepth(depth, path) {
+		return
+	}
+	composite := f.IsList() || f.IsMap() || f.Message() != nil
+	if node.Kind == yaml.ScalarNode && node.ShortTag() == nullTag && composite {
+		return // `packages:` with every item commented out is an empty list
+	}
+	switch {
+	case f.IsMap():
+		d.mapField(node, m, f, path, depth)
+	case f.IsList():
+		d.list(node, m, f, path, depth)
+	default:
+		if v, ok := d.value(node, m.NewField, f, path, depth); ok {
+			m.Set(f, v)
+		}
+	}
+}
+
+func (d *decoder) list(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
+	if node.Kind != yaml.SequenceNode {
+		d.complain(path, "begin each item with a dash", "must be a list, not %s", describe(node))
+		return
+	}
+	items := m.Mutable(f).List()
+	element := func(protoreflect.FieldDescriptor) protoreflect.Value { return items.NewElement() }
+	for i, item := range node.Content {
+		p := at(path, i)
+		d.places[p] = place{key: where(item), value: where(item), firstLine: item.Line}
+		if item = d.resolveAlias(item, p); item == nil {
+			return
+		}
+		if item.Kind == yaml.ScalarNode && item.ShortTag() != nullTag && TakesNames(f) {
+			item = tree.Wrap("name", item)
+		}
+		v, ok := d.value(item, element, f, p, depth+1)
+		if !ok {
+			v = items.NewElement() // Preserves the indexes of later items.
+		}
+		items.Append(v)
+	}
+}
+
+// TakesNames reports whether an entry of a list may be written as only its name.
+func TakesNames(f protoreflect.FieldDescriptor) bool {
+	return f.Parent().Name() == "PoolSpec" && compose.TakesNames(f.JSONName())
+}
+
+func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
+	if node.Kind != yaml.MappingNode {
+		d.complain(path, "", "must be a map, not %s", describe(node))
+		return
+	}
+	entries, seen := m.Mutable(f).Map(), map[string]position{}
+	element := func(protoreflect.FieldDescriptor) protoreflect.Value { return entries.NewValue() }
+	for i := 0; i+1 < len(node.Content) && !d.left.stopped(); i += 2 {
+		key, value := node.Content[i], node.Content[i+1]
+		if !d.key(key, value, path, seen, func(name string) string { return under(path, name) }) {
+			continue
+		}
+		p := under(path, key.Value)
+		if value = d.resolveAlias(value, p); value == nil || !d.expand(where(key), p, 0, len(key.Value)+len(value.Value)) {
+			return
+		}
+		if s, ok := m.Interface().(*provisionrv1.PoolSpec); ok && f.Name() == "variables" && tree.Structured(value) {
+			d.structuredVariable(s, key.Value, value, p)
+			continue
+		}
+		var v protoreflect.Value
+		var ok bool
+		if f.MapValue().Message() == nil {
+			v, ok = d.scalar(value, f.MapValue(), p)
+		} else {
+			v, ok = d.value(value, element, f.MapValue(), p, depth+1)
+		}
+		if ok {
+			entries.Set(protoreflect.ValueOfString(key.Value).MapKey(), v)
+		}
+	}
+}
+
+// value decodes a message or a scalar; empty makes an empty message.
+func (d *decoder) value(node *yaml.Node, empty func(protoreflect.FieldDescriptor) protoreflect.Value, f protoreflect.FieldDescriptor, path string, depth int) (protoreflect.Value, bool) {
+	if !d.expand(where(node), path, 0, len(node.Value)) {
+		return protoreflect.Value{}, false
+	}
+	if f.Message() == nil {
+		return d.scalar(node, f, path)
+	}
+	v := empty(f)
+	if f.Message().FullName() == "google.protobuf.Duration" {
+		return v, d.duration(node, v.Message(), path)
+	}
+	if node.Kind != yaml.MappingNode {
+		d.complain(path, foreign.Shape(string(f.FullName())), "must be an object with fields, not %s", describe(node))
+		return v, false
+	}
+	d.message(node, v.Message(), path, depth)
+	return v, !d.failed[path]
+}
+
+func (d *decoder) withinDepth(depth int, path string) bool {
+	if depth <= maxDepth {
+		return true
+	}
+	d.complain(path, "", "is nested deeper than %d levels", maxDepth)
+	return false
+}
+
+func where(n *yaml.Node) position { return position{tree.File(n), n.Line, n.Column} }

@@ -1,0 +1,193 @@
+package spec
+
+import (
+	"cmp"
+	"net/netip"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/port"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+)
+
+const (
+	// LocalName is the name of the built-in provider and of its network.
+	LocalName = "local"
+
+	defaultName = "default"
+	defaultMode = "0644"
+	programMode = "0755"
+	secretMode  = "0600"
+	root        = "root"
+
+	checkTimeout = 10 * time.Second
+)
+
+// Default fills, in place, every default that does not depend on other objects or on other fields that may change
+// later. It is idempotent. minSize, safety.maxUnavailable and ntp.servers stay unset: they follow size and network.
+func Default(o *provisionrv1.Object) {
+	switch o := o.GetKind().(type) {
+	case *provisionrv1.Object_Pool:
+		p := o.Pool
+		p.ApiVersion, p.Kind = cmp.Or(p.ApiVersion, APIVersion), cmp.Or(p.Kind, "Pool")
+		if p.Spec != nil {
+			defaultPool(p.Spec)
+		}
+	case *provisionrv1.Object_Zone:
+		z := o.Zone
+		z.ApiVersion, z.Kind = cmp.Or(z.ApiVersion, APIVersion), cmp.Or(z.Kind, "Zone")
+		if z.Spec != nil {
+			z.Spec.Ttl = cmp.Or(z.Spec.Ttl, 30)
+			for _, r := range z.Spec.Records {
+				r.Name = RelativeName(z.Spec.Domain, r.Name)
+			}
+			for _, k := range z.Spec.GetTransfer().GetKeys() {
+				k.Algorithm = cmp.Or(k.Algorithm, "hmac-sha256")
+			}
+		}
+	case *provisionrv1.Object_Network:
+		n := o.Network
+		n.ApiVersion, n.Kind = cmp.Or(n.ApiVersion, APIVersion), cmp.Or(n.Kind, "Network")
+		if prefix, err := netip.ParsePrefix(n.GetSpec().GetCidr()); err == nil && n.Spec.Gateway == "" {
+			n.Spec.Gateway = prefix.Masked().Addr().Next().String()
+		}
+	case *provisionrv1.Object_Provider:
+		p := o.Provider
+		p.ApiVersion, p.Kind = cmp.Or(p.ApiVersion, APIVersion), cmp.Or(p.Kind, "Provider")
+	case *provisionrv1.Object_User:
+		u := o.User
+		u.ApiVersion, u.Kind = cmp.Or(u.ApiVersion, APIVersion), cmp.Or(u.Kind, "User")
+	case *provisionrv1.Object_Vpn:
+		v := o.Vpn
+		v.ApiVersion, v.Kind = cmp.Or(v.ApiVersion, APIVersion), cmp.Or(v.Kind, "Vpn")
+		if v.Spec != nil {
+			v.Spec.Port, v.Spec.MeshLimit, v.Spec.Mtu = cmp.Or(v.Spec.Port, port.WireGuard), cmp.Or(v.Spec.MeshLimit, 64), cmp.Or(v.Spec.Mtu, 1420)
+		}
+	case *provisionrv1.Object_VpnPeer:
+		p := o.VpnPeer
+		p.ApiVersion, p.Kind = cmp.Or(p.ApiVersion, APIVersion), cmp.Or(p.Kind, "VpnPeer")
+	case *provisionrv1.Object_Workflow:
+		w := o.Workflow
+		w.ApiVersion, w.Kind = cmp.Or(w.ApiVersion, APIVersion), cmp.Or(w.Kind, "Workflow")
+	}
+}
+
+// RelativeName strips the domain from a fully qualified name.
+func RelativeName(domain, name string) string {
+	name = strings.TrimSuffix(name, ".")
+	if domain != "" && name == domain {
+		return "@"
+	}
+	return strings.TrimSuffix(name, "."+domain)
+}
+
+// releases maps code names to the release numbers in /etc/os-release.
+var releases = map[string]map[string]string{
+	"debian": {"bullseye": "11", "bookworm": "12", "trixie": "13", "forky": "14"},
+	"ubuntu": {"focal": "20.04", "jammy": "22.04", "noble": "24.04", "resolute": "26.04"},
+}
+
+func defaultPool(s *provisionrv1.PoolSpec) {
+	if number := releases[s.GetOs().GetDistribution()][strings.ToLower(s.GetOs().GetRelease())]; number != "" {
+		s.Os.Release = number
+	}
+	s.Zone = cmp.Or(s.Zone, defaultName)
+	if len(s.Providers) == 0 {
+		s.Provider = cmp.Or(s.Provider, LocalName)
+	}
+	if s.Provider == LocalName {
+		s.Network = cmp.Or(s.Network, LocalName)
+	}
+	for _, f := range s.Files {
+		// Only files with secrets get a default mode. Others keep the mode that they have on the machine.
+		if f.Secret != "" || len(tmpl.Secrets(f.GetTemplate())) > 0 {
+			f.Mode = cmp.Or(f.Mode, secretMode)
+		}
+	}
+	for _, v := range s.Downloads {
+		v.Mode, v.Owner, v.Group = cmp.Or(v.Mode, programMode), cmp.Or(v.Owner, root), cmp.Or(v.Group, root)
+	}
+	s.Ntp = cmp.Or(s.Ntp, &provisionrv1.Ntp{})
+	s.Ntp.MaxOffset = orDuration(s.Ntp.MaxOffset, 100*time.Millisecond)
+	s.Firewall = cmp.Or(s.Firewall, &provisionrv1.Firewall{})
+	if len(s.Firewall.SshFrom) == 0 {
+		s.Firewall.SshFrom = []string{"any"}
+	}
+	for _, r := range s.Firewall.Rules {
+		r.Protocol = cmp.Or(r.Protocol, "tcp")
+	}
+	for _, r := range s.Firewall.Egress {
+		r.Protocol = cmp.Or(r.Protocol, "tcp")
+	}
+	for _, e := range s.Endpoints {
+		e.Protocol = cmp.Or(e.Protocol, "tcp")
+	}
+	for _, v := range s.Services {
+		v.State = cmp.Or(v.State, "running")
+		if v.Enabled == nil {
+			v.Enabled = proto.Bool(v.State == "running")
+		}
+	}
+	defaultSystem(s)
+	defaultRollout(s)
+	defaultFleet(s)
+	s.Safety = cmp.Or(s.Safety, &provisionrv1.Safety{})
+	s.Safety.SilentAfter = orDuration(s.Safety.SilentAfter, 120*time.Second)
+	s.Safety.BootDeadline = orDuration(s.Safety.BootDeadline, 600*time.Second)
+	s.Safety.ConvergeDeadline = orDuration(s.Safety.ConvergeDeadline, 1800*time.Second)
+}
+
+// defaultSystem completes the system settings that are present. Omitted ones keep the image's values.
+func defaultSystem(s *provisionrv1.PoolSpec) {
+	if s.GetSwap().GetSizeMib() > 0 {
+		s.Swap.Path = cmp.Or(s.Swap.Path, "/swapfile")
+	}
+	for _, f := range s.Filesystems {
+		f.Type = cmp.Or(f.Type, "ext4")
+		if len(f.Options) == 0 {
+			f.Options = []string{"defaults", "nofail"}
+		}
+	}
+}
+
+// defaultRollout completes the rollout policy and checks only if present, because older feature levels reject both.
+func defaultRollout(s *provisionrv1.PoolSpec) {
+	if r := s.Rollout; r != nil {
+		r.Deadline, r.OnFailure = orDuration(r.Deadline, 10*time.Minute), cmp.Or(r.OnFailure, "halt")
+		if len(r.BeforeLeaving) > 0 {
+			r.LeaveWithin = orDuration(r.LeaveWithin, 5*time.Minute)
+		}
+		for _, w := range r.Windows {
+			w.Timezone = cmp.Or(w.Timezone, "UTC")
+		}
+	}
+	for _, c := range s.Checks {
+		c.On, c.Timeout = cmp.Or(c.On, "all"), orDuration(c.Timeout, checkTimeout)
+	}
+}
+
+func defaultFleet(s *provisionrv1.PoolSpec) {
+	if j := s.Jobs; j != nil {
+		j.Every = orDuration(j.Every, 10*time.Second)
+	}
+	if c := s.Scaling; c != nil {
+		c.Every, c.ShrinkAfter = orDuration(c.Every, 15*time.Second), orDuration(c.ShrinkAfter, 5*time.Minute)
+		for _, entry := range c.Schedule {
+			if w := entry.GetDuring(); w != nil {
+				w.Timezone = cmp.Or(w.Timezone, "UTC")
+			}
+		}
+	}
+}
+
+func orDuration(d *durationpb.Duration, byDefault time.Duration) *durationpb.Duration {
+	if d == nil {
+		return durationpb.New(byDefault)
+	}
+	return d
+}

@@ -1,0 +1,55 @@
+package spec_test
+
+import (
+	"errors"
+	"flag"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+)
+
+var update = flag.Bool("update", false, "write the golden files anew")
+
+// Every malformed manifest is refused with the words of its golden file, and says where.
+func TestMalformed(t *testing.T) {
+	files, err := filepath.Glob("testdata/bad/*.yaml")
+	if err != nil || len(files) < 45 {
+		t.Fatalf("%d malformed manifests, %v", len(files), err)
+	}
+	for _, file := range files {
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".yaml"), func(t *testing.T) {
+			data, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			objects, err := spec.Parse(filepath.Base(file), data)
+			if err == nil || objects != nil {
+				t.Fatalf("accepted: %v", objects)
+			}
+			var problems spec.Problems
+			if !errs.Is(err, errs.Invalid) || !errors.As(err, &problems) {
+				t.Fatalf("%T %v is not of kind invalid with problems", err, err)
+			}
+			golden := strings.TrimSuffix(file, ".yaml") + ".golden"
+			if *update {
+				if err := os.WriteFile(golden, []byte(err.Error()+"\n"), 0o644); err != nil {
+					t.Fatal(err)
+				}
+				return
+			}
+			want, readErr := os.ReadFile(golden)
+			if readErr != nil {
+				t.Fatal(readErr)
+			}
+			if diff := cmp.Diff(string(want), err.Error()+"\n"); diff != "" {
+				t.Error(diff)
+			}
+		})
+	}
+}

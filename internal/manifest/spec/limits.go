@@ -1,0 +1,131 @@
+package spec
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/compose"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+)
+
+// The limits of a manifest as a whole. Those of single fields are annotated in the .proto files.
+const (
+	// maxBytes bounds one manifest file.
+	maxBytes = 8 << 20
+	// MaxVariablesBytes bounds a file of variables.
+	MaxVariablesBytes = 16 << 20
+	// maxObjects bounds the objects of a set, as the API does.
+	maxObjects = 1000
+	// maxMachines bounds the sizes of all pools, because even a plan creates their slots.
+	maxMachines = 100_000
+	// maxNodes and maxDepth bound a document after alias expansion.
+	maxNodes = 200_000
+	maxDepth = 64
+	// maxAddedNodes and maxAddedBytes bound how much larger than its files a manifest gets through aliases and spec.extends.
+	maxAddedNodes = 1_000_000
+	maxAddedBytes = 8 << 20
+	// mergesPerNode is how many nodes spec.extends merges in the time that decoding one takes.
+	mergesPerNode = 8
+	// All templates share baseOperations, plus objectOperations for each object.
+	baseOperations   = 10_000_000
+	objectOperations = 50_000
+	// maxFound is after how many problems checking stops.
+	maxFound = 1000
+	// maxSearches bounds the hints that compare a name with all files of a pool.
+	maxSearches = 20
+)
+
+// Limits describes the limits of a manifest as a whole, for the reference: what is limited, and to what.
+func Limits() [][2]string {
+	return [][2]string{
+		{"A file, and a request to the API", fmt.Sprintf("%d MiB", maxBytes>>20)},
+		{"Objects in a request", fmt.Sprint(maxObjects)},
+		{"Machines of all pools in a request", fmt.Sprint(maxMachines)},
+		{"One document, with its aliases expanded", fmt.Sprintf("%d values, nested %d deep", maxNodes, maxDepth)},
+		{"What aliases and `extends` add to all files", fmt.Sprintf("%d values and %d MiB", maxAddedNodes, maxAddedBytes>>20)},
+		{"[Sources](composing.md#files-beside-the-manifest)", fmt.Sprintf("%d MiB for a file, %d MiB for a pool, %d MiB for a request",
+			compose.MaxFileBytes>>20, compose.MaxPoolBytes>>20, compose.MaxSetBytes>>20)},
+		{"[Work of all templates](templates.md#limits)", fmt.Sprintf("%d operations, plus %d for each object", baseOperations, objectOperations)},
+		{"Problems", fmt.Sprintf("%d are listed, and checking stops after %d", maxProblems, maxFound)},
+	}
+}
+
+// allowance is what the documents of one manifest may still use up together. It keeps a small manifest from causing much work.
+type allowance struct {
+	nodes, bytes    int
+	templates       tmpl.Budget
+	found, searches int
+	// exceeded is set once a problem says that a limit is exceeded. Nothing is checked after that.
+	exceeded bool
+}
+
+func newAllowance(sources []Source, options Options) *allowance {
+	size := 0
+	for _, s := range sources {
+		size += len(s.Data)
+	}
+	return &allowance{
+		nodes: size + maxAddedNodes, bytes: size + maxAddedBytes,
+		templates: tmpl.Budget{Operations: baseOperations, Done: options.Done},
+	}
+}
+
+// stopped reports whether decoding and checking must end.
+func (a *allowance) stopped() bool { return a.exceeded || a.found >= maxFound || a.cancelled() }
+
+func (a *allowance) cancelled() bool {
+	select {
+	case <-a.templates.Done:
+		return true
+	default:
+		return false
+	}
+}
+
+// verdict returns the error for the problems found. A check that was cancelled has none to give, and must not pass.
+func (a *allowance) verdict(problems Problems) error {
+	if a.cancelled() {
+		return errs.New(errs.Canceled, "cannot check the manifest: %w", context.Canceled)
+	}
+	return problems.err()
+}
+
+// expand counts decoded nodes and bytes, and reports whether they are within the limits.
+func (d *document) expand(at position, path string, nodes, bytes int) bool {
+	d.left.nodes -= nodes
+	d.left.bytes -= bytes
+	if !d.left.exceeded && (d.left.nodes < 0 || d.left.bytes < 0) {
+		d.complainAt(at, path, "apply fewer objects at a time, or move large content to spec.downloads",
+			"variables, aliases and extends add more than %d values or %d MiB to the manifest", maxAddedNodes, maxAddedBytes>>20)
+		d.left.exceeded = true
+	}
+	return !d.left.stopped()
+}
+
+// overBudget reports whether a template failed because all templates together take too much work, and complains once.
+func (d *document) overBudget(path string) bool {
+	if d.left.templates.Operations >= 0 {
+		return false
+	}
+	if !d.left.exceeded {
+		d.complainAt(d.find(path), path, "loop less, or apply fewer objects at a time; see docs/templates.md", "%v", tmpl.ErrBudget)
+		d.left.exceeded = true
+	}
+	return true
+}
+
+// checkMachineCount refuses the pool with which a manifest exceeds maxMachines.
+func checkMachineCount(docs []*document) {
+	total := 0
+	for _, d := range docs {
+		if total += int(min(d.object.GetPool().GetSpec().GetSize(), maxPoolSize)); total > maxMachines {
+			d.complain("spec.size", "apply fewer pools at a time", "brings the manifest to more than %d machines", maxMachines)
+			return
+		}
+	}
+}
+
+func tooManyObjects(file string) Problem {
+	return Problem{File: file, Message: "too many objects", Hint: fmt.Sprintf("apply at most %d at a time", maxObjects)}
+}

@@ -1,0 +1,219 @@
+package spec
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/internal/manifest/compose"
+	"github.com/provisionr/provisionr/internal/manifest/tree"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Source is one manifest file.
+type Source struct {
+	// Name is shown in errors.
+	Name string
+	Data []byte
+	// Base means that the file's objects are not part of the result. Its pools are only there to be extended.
+	Base bool
+}
+
+// Options give validation access to existing objects.
+type Options struct {
+	// Known reports whether an object of a kind, such as Pool, exists. If nil, references outside the set are not checked.
+	Known func(kind, name string) bool
+	// Provider looks up an existing provider. If nil, rules that depend on the provider's kind are skipped.
+	Provider func(name string) *provisionrv1.Provider
+	// ProviderNames are those of the existing providers, for the hint about a misspelt one.
+	ProviderNames []string
+	// Done ends the work with context.Canceled when it is closed. It may be nil.
+	Done <-chan struct{}
+	// Inputs are the values and files that the command line adds. Only ParseAll uses them.
+	Inputs compose.Inputs
+	// Warn receives what is probably a mistake in manifests that are valid. It may be nil.
+	Warn func(Problem)
+	// Files receives the name of the source that each object is in. It may be nil.
+	Files map[*provisionrv1.Object]string
+}
+
+// Parse reads the manifests in a file of YAML documents and checks them. The error is of kind Invalid and wraps Problems.
+func Parse(file string, data []byte) ([]*provisionrv1.Object, error) {
+	return ParseAll([]Source{{Name: file, Data: data}}, Options{})
+}
+
+// ParseAll is Parse for several files, which may refer to each other.
+func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error) {
+	left := newAllowance(sources, options)
+	docs, problems := documents(sources, options.Inputs, left)
+	if len(docs) == 0 && len(problems) == 0 {
+		p := Problem{Message: "the manifest contains no objects", Hint: "a manifest begins with apiVersion: " + APIVersion + " and kind: Pool"}
+		if len(sources) > 0 {
+			p.File = sources[0].Name
+		}
+		problems = append(problems, p)
+	}
+	if len(docs) > maxObjects {
+		problems = append(problems, tooManyObjects(docs[maxObjects].file))
+		return nil, problems.err()
+	}
+	var objects []*provisionrv1.Object
+	for _, d := range docs {
+		if d.object != nil {
+			objects = append(objects, d.object)
+		}
+		if options.Files != nil {
+			options.Files[d.object] = d.file
+		}
+	}
+	problems = append(problems, check(docs, options, left)...)
+	for _, s := range sources {
+		explainSpaces(s, problems)
+	}
+	if err := left.verdict(problems); err != nil {
+		return nil, err
+	}
+	if options.Warn != nil {
+		warnOfMistakes(docs, options.Warn)
+	}
+	return objects, nil
+}
+
+// ParseVariables reads a file with a YAML map of variables. Its errors are those of a manifest.
+func ParseVariables(s Source, warn func(Problem)) ([]compose.Variable, error) {
+	const hint = "write one NAME: VALUE on each line"
+	found, problems := roots(s, MaxVariablesBytes, newAllowance(nil, Options{}))
+	var variables []compose.Variable
+	for i, root := range found {
+		p := Problem{File: s.Name, Line: root.Line, Column: root.Column}
+		switch {
+		case i > 0:
+			p.Message, p.Hint = "the file has more than one YAML document", "remove the line ---, or use a --var-file for each"
+		case root.Kind != yaml.MappingNode:
+			p.Message, p.Hint = "the variables are not a YAML map", hint
+		default:
+			variables = compose.Variables(root)
+			continue
+		}
+		problems = append(problems, p)
+	}
+	if len(problems) == 0 && len(variables) == 0 {
+		warn(Problem{File: s.Name, Message: "the file sets no variables, so the pools keep the manifest's values", Hint: hint})
+	}
+	return variables, problems.err()
+}
+
+// documents decodes files. It returns the problems of the files as a whole; each document holds its own.
+func documents(sources []Source, inputs compose.Inputs, left *allowance) (docs []*document, problems Problems) {
+	var applied, bases []*yaml.Node
+	for _, s := range sources {
+		found, err := roots(s, maxBytes, left)
+		if problems = append(problems, err...); s.Base {
+			bases = append(bases, found...)
+		} else {
+			applied = append(applied, found...)
+		}
+	}
+	limits := compose.Limits{Merge: maxNodes, Total: left.nodes * mergesPerNode, Depth: maxDepth}
+	pools := compose.New(slices.Concat(applied, bases), inputs, limits)
+	for _, root := range applied {
+		if len(docs) > maxObjects || left.stopped() {
+			break
+		}
+		complete, visited := pools.Complete(root)
+		if left.nodes -= visited / mergesPerNode; complete != nil {
+			d := newDocument(tree.File(root), left)
+			decode(d, complete)
+			docs = append(docs, d)
+		}
+	}
+	if len(problems) == 0 && len(docs) == len(applied) {
+		pools.RefuseUndeclared()
+	}
+	for _, p := range pools.Problems {
+		at := where(p.At)
+		problems = append(problems, Problem{File: at.file, Line: at.line, Column: at.column, Path: p.Path, Message: p.Message, Hint: p.Hint})
+	}
+	return docs, problems
+}
+
+// roots returns the YAML documents of a file, up to its first syntax error.
+func roots(s Source, limit int, left *allowance) (found []*yaml.Node, _ Problems) {
+	if len(s.Data) > limit {
+		tooLarge := fmt.Sprintf("the file is larger than %d MiB", limit>>20)
+		return nil, Problems{{File: s.Name, Message: tooLarge, Hint: "split it, or move large content to spec.downloads"}}
+	}
+	data, problem := normalizeEncoding(s)
+	if problem != nil {
+		return nil, Problems{*problem}
+	}
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	for len(found) <= maxObjects && !left.stopped() {
+		var node yaml.Node
+		err := decoder.Decode(&node)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return found, Problems{syntaxProblem(s, err)}
+		}
+		if len(node.Content) == 0 || node.Content[0].ShortTag() == nullTag {
+			continue // an empty document, as after a final "---"
+		}
+		found = append(found, tree.Stamp(node.Content[0], s.Name))
+	}
+	return found, nil
+}
+
+var (
+	yamlLine      = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?s:(.*))$`)
+	unknownAnchor = regexp.MustCompile(`^unknown anchor '(.*)' referenced$`)
+)
+
+// syntaxProblem converts a YAML parser error, which has no column, into a Problem.
+func syntaxProblem(s Source, err error) Problem {
+	p := Problem{File: s.Name, Line: 1, Column: 1, Message: err.Error()}
+	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
+		p.Message = m[2]
+		if m[1] != "" {
+			p.Line, _ = strconv.Atoi(m[1])
+		}
+	}
+	line := lineOf(s.Data, p.Line)
+	switch {
+	case strings.HasPrefix(line, "```"):
+		p.Hint = "remove the Markdown fence lines (```)"
+	case strings.HasPrefix(strings.TrimLeft(line, " "), "\t"):
+		p.Hint = "the line is indented with a tab: use spaces"
+	case strings.Contains(p.Message, "cannot start any token"):
+		p.Hint = "quote a value that begins with a special character"
+	case strings.Contains(p.Message, "mapping values are not allowed"):
+		p.Hint = "check the indentation, and quote a value that has a colon and a space in it"
+	case strings.Contains(p.Message, "did not find expected"):
+		p.Hint = "check the indentation: the fields of an object must line up"
+	}
+	if m := unknownAnchor.FindStringSubmatch(p.Message); m != nil {
+		before, _, _ := bytes.Cut(s.Data, []byte("*"+m[1]))
+		p.Line = 1 + bytes.Count(before, []byte("\n"))
+		p.Column = len(before) - bytes.LastIndexByte(before, '\n')
+	}
+	p.Message = "this is not YAML: " + p.Message
+	return p
+}
+
+// lineOf returns a line by its number, from 1, or "".
+func lineOf(data []byte, number int) string {
+	for line := range bytes.Lines(data) {
+		if number--; number == 0 {
+			return string(bytes.TrimRight(line, "\r\n"))
+		}
+	}
+	return ""
+}

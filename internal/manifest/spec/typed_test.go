@@ -1,0 +1,110 @@
+package spec_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const typed = `apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: web}
+spec:
+  size: 2
+  os: {distribution: debian, release: 12}
+`
+
+// TestAsPeopleTypeIt: what is clear to a person needs neither quotes nor the unit that a field is stored in.
+func TestAsPeopleTypeIt(t *testing.T) {
+	for _, tt := range []struct {
+		more string
+		want any
+		got  func(*provisionrv1.PoolSpec) any
+	}{
+		{"", "12", func(s *provisionrv1.PoolSpec) any { return s.GetOs().GetRelease() }},
+		{"  os: {distribution: debian, release: Bookworm}", "12", func(s *provisionrv1.PoolSpec) any { return s.GetOs().GetRelease() }},
+		{"  sysctl: {net.core.somaxconn: 1024}", "1024", func(s *provisionrv1.PoolSpec) any { return s.GetSysctl()["net.core.somaxconn"] }},
+		{"  files: [{path: /etc/n, content: 1.10, mode: 0644}]", "1.10 0644", func(s *provisionrv1.PoolSpec) any {
+			return s.GetFiles()[0].GetContent() + " " + s.GetFiles()[0].GetMode()
+		}},
+		{"  files: [{path: /etc/on, content: yes}]", "yes", func(s *provisionrv1.PoolSpec) any { return s.GetFiles()[0].GetContent() }},
+		{"  files: [{path: /etc/on, content: true, group: Debian-exim}]", "true", func(s *provisionrv1.PoolSpec) any { return s.GetFiles()[0].GetContent() }},
+		{"  firewall: {rules: [{name: web, ports: [80], from: [any]}]}", "80", func(s *provisionrv1.PoolSpec) any {
+			return s.GetFirewall().GetRules()[0].GetPorts()[0]
+		}},
+		{"  hardware: {memoryMib: 2G, diskGib: 100 GB}", uint32(2048 + 100), func(s *provisionrv1.PoolSpec) any {
+			return s.GetHardware().GetMemoryMib() + s.GetHardware().GetDiskGib()
+		}},
+		{`  hardware: {memoryMib: "1.5GiB", cpus: "2"}`, uint32(1536 + 2), func(s *provisionrv1.PoolSpec) any {
+			return s.GetHardware().GetMemoryMib() + s.GetHardware().GetCpus()
+		}},
+		{"  safety: {silentAfter: 2 minutes, bootDeadline: 1 hour 5 min}", 67 * time.Minute, func(s *provisionrv1.PoolSpec) any {
+			return s.GetSafety().GetSilentAfter().AsDuration() + s.GetSafety().GetBootDeadline().AsDuration()
+		}},
+		{"  rollout: {healthyFor: 1.5 days}", 36 * time.Hour, func(s *provisionrv1.PoolSpec) any { return s.GetRollout().GetHealthyFor().AsDuration() }},
+	} {
+		text := typed
+		if strings.HasPrefix(tt.more, "  os:") {
+			text = strings.Replace(text, "  os: {distribution: debian, release: 12}\n", "", 1)
+		}
+		objects, err := spec.Parse("web.yaml", []byte(text+tt.more))
+		if err != nil {
+			t.Errorf("%s: %v", tt.more, err)
+			continue
+		}
+		spec.Default(objects[0])
+		if got := tt.got(objects[0].GetPool().GetSpec()); got != tt.want {
+			t.Errorf("%s: %v, want %v", tt.more, got, tt.want)
+		}
+	}
+}
+
+// TestAsEditorsSaveIt: what an editor or a page put into a file is passed over, or named.
+func TestAsEditorsSaveIt(t *testing.T) {
+	for name, tt := range map[string]struct{ text, want string }{
+		"windows":            {"\ufeff" + strings.ReplaceAll(typed, "\n", "\r\n"), ""},
+		"joined":             {typed + "---\n\ufeff" + strings.Replace(typed, "web", "db", 1), ""},
+		"latin-1":            {typed + "  files: [{path: /etc/motd, content: \"Gr\xfc\xdfe\"}]\n", "web.yaml:7:41: the file is not saved as UTF-8"},
+		"space from a page":  {strings.Replace(typed, "size: 2", "size:\u00a02", 1), "no-break space"},
+		"fence from a page":  {"```yaml\n" + typed + "```\n", "remove the Markdown fence lines"},
+		"tab":                {strings.Replace(typed, "  size", "\tsize", 1), "indented with a tab"},
+		"indent from a page": {strings.Replace(typed, "  size", "\u00a0\u00a0size", 1), "no-break space"},
+	} {
+		_, err := spec.Parse("web.yaml", []byte(tt.text))
+		switch {
+		case tt.want == "" && err != nil:
+			t.Errorf("%s: %v", name, err)
+		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
+			t.Errorf("%s: %v, want %q", name, err, tt.want)
+		}
+	}
+}
+
+// TestRecordsGivenWhole: a name with its domain is not served below that domain once more.
+func TestRecordsGivenWhole(t *testing.T) {
+	const zone = `apiVersion: provisionr/v1
+kind: Zone
+metadata: {name: lab}
+spec:
+  domain: lab.example.org
+  records:
+    - {name: www.lab.example.org, addresses: [192.0.2.1]}
+    - {name: lab.example.org, addresses: [192.0.2.2]}
+    - {name: ftp, addresses: [192.0.2.3]}
+`
+	objects, err := spec.Parse("lab.yaml", []byte(zone))
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec.Default(objects[0])
+	var got []string
+	for _, r := range objects[0].GetZone().GetSpec().GetRecords() {
+		got = append(got, r.GetName())
+	}
+	if strings.Join(got, " ") != "www @ ftp" {
+		t.Errorf("names %q", got)
+	}
+}

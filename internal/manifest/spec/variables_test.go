@@ -1,0 +1,55 @@
+package spec_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/testing/protocmp"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func parsedPool(t *testing.T, fields string) *provisionrv1.Object {
+	t.Helper()
+	objects, err := spec.Parse("pool.yaml", []byte(poolDocument("web", onDebian+fields)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return objects[0]
+}
+
+func TestStructuredVariablesKeepTypesAndDigits(t *testing.T) {
+	pool := parsedPool(t, `variables: {s: 1.10, l: [1.10, 0644, 7, "7", True, ~, a<b, "<<", 2026-01-02, "x\ny\n"], m: {b: {}, a: [], 80: no}}`)
+	want := map[string]string{
+		"l": `[1.10,"0644",7,"7",true,null,"a<b","<<","2026-01-02","x\ny\n"]`,
+		"m": `{"80":"no","a":[],"b":{}}`,
+	}
+	if diff := cmp.Diff(want, pool.GetPool().Spec.StructuredVariables); diff != "" {
+		t.Error(diff)
+	}
+	text, err := spec.Manifest(pool)
+	if err != nil || strings.Contains(string(text), "structured") {
+		t.Fatalf("%v:\n%s", err, text)
+	}
+	again, err := spec.Parse("again.yaml", text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff(pool, again[0], protocmp.Transform()); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestDiffOfVariablesAndData(t *testing.T) {
+	got := spec.Diff(parsedPool(t, `variables: {m: {a: 1}}`), parsedPool(t, `variables: {m: x}, files: [{path: /a, data: AA==}]`))
+	want := []*provisionrv1.FieldChange{
+		{Path: "spec.variables.m", Before: `{"a":1}`, After: "x"},
+		{Path: "spec.files[/a].path", After: "/a"},
+		{Path: "spec.files[/a].data", After: "1 bytes, sha256 6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d"},
+	}
+	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
+		t.Error(diff)
+	}
+}

@@ -1,0 +1,131 @@
+package fill
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tree"
+)
+
+// renderable lists the fields of a pool's entries that render: true makes templates. A test compares it with package sites.
+var renderable = map[string][]string{
+	"files":    {"line", "block", "validate"},
+	"services": {"content", "override", "validate", "initialize.command"},
+	"commands": {"run", "test", "environment"},
+	"timers":   {"run", "environment"},
+}
+
+// protect keeps the values in an object from being executed when its own templates are rendered.
+func protect(root *yaml.Node, scalars filled) (err error) {
+	if tree.Child(root, "kind").Value == "Workflow" {
+		for _, pieces := range scalars {
+			if slices.ContainsFunc(pieces, func(p tmpl.Piece) bool { return p.Kind != tmpl.Literal && opensAction(p.Text) }) {
+				return errors.New("a value with {{ cannot become part of a workflow, where it would be a template")
+			}
+		}
+	}
+	for _, n := range templatesOf(root) {
+		if pieces := scalars[n]; pieces != nil && err == nil {
+			n.Value, err = asTemplate(pieces)
+		}
+	}
+	return err
+}
+
+// templatesOf returns the scalars that a pool renders, each once.
+func templatesOf(root *yaml.Node) (all []*yaml.Node) {
+	seen := map[*yaml.Node]bool{}
+	first := func(n *yaml.Node) bool {
+		known := seen[n]
+		seen[n] = true
+		return !known
+	}
+	var add func(n *yaml.Node)
+	add = func(n *yaml.Node) {
+		if n = tree.Unaliased(n); !first(n) {
+			return
+		}
+		all = append(all, n)
+		for i, child := range n.Content {
+			if n.Kind != yaml.MappingNode || i%2 == 1 {
+				add(child)
+			}
+		}
+	}
+	for list, fields := range renderable {
+		entries := map[*yaml.Node]bool{}
+		for _, entry := range tree.Child(root, "spec", list).Content {
+			entries[tree.Unaliased(entry)] = true
+		}
+		for entry := range entries {
+			if add(tree.Child(entry, "template")); !strings.EqualFold(tree.Child(entry, "render").Value, "true") {
+				continue
+			}
+			for _, field := range fields {
+				add(tree.Child(entry, strings.Split(field, ".")...))
+			}
+		}
+	}
+	return all
+}
+
+// opensAction reports whether a text begins an action, by itself or with a brace that follows it.
+func opensAction(text string) bool { return strings.Contains(text+"{", "{{") }
+
+// asTemplate joins pieces into a template that prints each value as it is.
+func asTemplate(pieces []tmpl.Piece) (string, error) {
+	var out []byte
+	var at place
+	for _, p := range pieces {
+		text := p.Text
+		switch {
+		case p.Kind == tmpl.Literal:
+			at.read(text)
+		case p.Kind == tmpl.Code && at.inAction && at.quote == 0:
+		case at.quote == '"':
+			quoted := strconv.Quote(text)
+			text = quoted[1 : len(quoted)-1]
+		case at.inAction && !labels.MatchString(text):
+			return "", errors.New("a value inside an action of the pool must be one word, or stand in double quotes")
+		case !at.inAction:
+			// A brace before the value goes with it, because the two could begin an action together.
+			if n := len(out) - 1; n >= 0 && out[n] == '{' && opensAction("{"+text) {
+				out, text = out[:n], "{"+text
+			}
+			if opensAction(text) {
+				text = "{{ " + strconv.Quote(text) + " }}"
+			}
+		}
+		out = append(out, text...)
+	}
+	return string(out), nil
+}
+
+// place is a position in a pool's template.
+type place struct {
+	inAction bool
+	// quote is the character that began the current text inside an action, or 0.
+	quote byte
+}
+
+func (p *place) read(literal string) {
+	for i := 0; i < len(literal); i++ {
+		switch c := literal[i]; {
+		case !p.inAction:
+			p.inAction = strings.HasPrefix(literal[i:], "{{")
+		case p.quote == 0 && (c == '"' || c == '`'):
+			p.quote = c
+		case p.quote == 0:
+			p.inAction = !strings.HasPrefix(literal[i:], "}}")
+		case c == p.quote:
+			p.quote = 0
+		case c == '\\' && p.quote == '"':
+			i++
+		}
+	}
+}

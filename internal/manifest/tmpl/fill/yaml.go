@@ -1,0 +1,185 @@
+package fill
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+)
+
+// filled holds the pieces of each scalar that has a value in it.
+type filled map[*yaml.Node][]tmpl.Piece
+
+// Manifest returns YAML in which each value is text, a number or a boolean, or the data that it was for quote, toJson or toYaml. Where a
+// pool renders the text again, values are written so that this gives them back. A value that is a whole document is a manifest itself.
+func Manifest(pieces []tmpl.Piece) (string, error) {
+	o, err := NewOutline(pieces)
+	if err != nil {
+		return "", err
+	}
+	pieces = slices.Clone(pieces)
+	roots, _ := parse(o.Text) // inYAML reports the error.
+	for _, root := range roots {
+		if v := o.whole(root); v != nil && v.node == nil {
+			pieces[v.index].Kind = tmpl.Literal
+		}
+	}
+	return inYAML(pieces, protect)
+}
+
+// WithoutEmptyValues returns the outline of a YAML text in which empty values have left no trace, or "" if there is none.
+func WithoutEmptyValues(pieces []tmpl.Piece) string {
+	o, err := NewOutline(slices.DeleteFunc(slices.Clone(pieces), func(p tmpl.Piece) bool { return p.Text == "" }))
+	if err != nil {
+		return ""
+	}
+	return o.Text
+}
+
+// inYAML parses the outline, puts the values into its scalars, and writes it again. finish, which may be nil, sees each document.
+func inYAML(pieces []tmpl.Piece, finish func(root *yaml.Node, scalars filled) error) (string, error) {
+	if slices.ContainsFunc(pieces, func(p tmpl.Piece) bool { return !utf8.ValidString(p.Text) }) {
+		return "", tmpl.ErrNotText
+	}
+	o, err := NewOutline(pieces)
+	if err != nil {
+		return "", err
+	}
+	if len(o.values) == 0 {
+		return o.Text, nil
+	}
+	roots, err := parse(o.Text)
+	if err != nil {
+		return "", fmt.Errorf("with each value as one word, this is not YAML: %w", err)
+	}
+	for _, root := range roots {
+		scalars := filled{}
+		if o.fill(root, scalars); finish == nil {
+			continue
+		}
+		if err := finish(root, scalars); err != nil {
+			return "", err
+		}
+	}
+	// The encoder gets some block scalars wrong, such as those that begin with a tab. Double quotes are less readable, but always right.
+	if text, ok := write(roots); ok {
+		return text, nil
+	}
+	for _, root := range roots {
+		eachScalar(root, func(n *yaml.Node) {
+			if n.ShortTag() == "!!str" {
+				n.Style = yaml.DoubleQuotedStyle
+			}
+		})
+	}
+	if text, ok := write(roots); ok {
+		return text, nil
+	}
+	return "", errors.New("the values cannot be written as YAML")
+}
+
+// parse returns the documents that are not empty.
+func parse(text string) (roots []*yaml.Node, err error) {
+	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
+		var document yaml.Node
+		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
+			return roots, nil
+		} else if err != nil {
+			return nil, err
+		}
+		if root := document.Content[0]; root.ShortTag() != "!!null" {
+			roots = append(roots, root)
+		}
+	}
+}
+
+// write returns documents as text, and whether reading that gives them back.
+func write(roots []*yaml.Node) (text string, ok bool) {
+	var out strings.Builder
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	for _, root := range roots {
+		if encoder.Encode(root) != nil {
+			return "", false
+		}
+	}
+	if len(roots) > 0 && encoder.Close() != nil {
+		return "", false
+	}
+	again, err := parse(out.String())
+	return out.String(), err == nil && slices.EqualFunc(roots, again, same)
+}
+
+func same(a, b *yaml.Node) bool {
+	sameType := a.Kind != yaml.ScalarNode || a.ShortTag() == b.ShortTag()
+	return a.Kind == b.Kind && a.Value == b.Value && sameType && slices.EqualFunc(a.Content, b.Content, same)
+}
+
+func eachScalar(n *yaml.Node, f func(*yaml.Node)) {
+	if n.Kind == yaml.ScalarNode {
+		f(n)
+	}
+	for _, child := range n.Content {
+		eachScalar(child, f)
+	}
+}
+
+// fill replaces the words in and below a node by their values.
+func (o *Outline) fill(n *yaml.Node, scalars filled) {
+	n.HeadComment, n.LineComment, n.FootComment = "", "", ""
+	adopt := func(v *value) *yaml.Node {
+		eachScalar(v.node, func(s *yaml.Node) { scalars[s] = []tmpl.Piece{{Text: s.Value, Kind: tmpl.Plain}} })
+		return v.node
+	}
+	switch v := o.whole(n); {
+	case v != nil && v.node != nil:
+		v.node.Anchor = n.Anchor
+		*n, v.node = *v.node, n
+		adopt(v)
+	case n.Kind == yaml.ScalarNode:
+		o.fillScalar(n, scalars)
+	default:
+		var content []*yaml.Node
+		for i := 0; i < len(n.Content); i++ {
+			switch v := o.whole(n.Content[i]); {
+			case v != nil && v.before != "" && n.Kind == yaml.SequenceNode:
+				content = append(content, adopt(v).Content...)
+			case v != nil && v.after != "" && n.Kind == yaml.MappingNode:
+				content = append(content, adopt(v).Content...)
+				i++
+			default:
+				o.fill(n.Content[i], scalars)
+				content = append(content, n.Content[i])
+			}
+		}
+		n.Content = content
+	}
+}
+
+func (o *Outline) fillScalar(n *yaml.Node, scalars filled) {
+	if n.Style&yaml.FoldedStyle != 0 {
+		n.Style ^= yaml.FoldedStyle | yaml.LiteralStyle // The text is folded already.
+	}
+	if n.ShortTag() == "!!null" {
+		n.Value = "null"
+	}
+	pieces := o.split(n.Value)
+	if len(pieces) == 1 {
+		return
+	}
+	scalars[n] = pieces
+	n.Value, _ = join(pieces, plainText{})
+	if n.Style != 0 {
+		return
+	}
+	// Without quotes, a value may be a number or a boolean. It is never null, which would remove a field, nor a merge key.
+	if n.Tag = ""; !slices.Contains([]string{"!!int", "!!float", "!!bool"}, n.ShortTag()) {
+		n.Tag = "!!str"
+	}
+}

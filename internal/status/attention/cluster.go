@@ -1,0 +1,140 @@
+package attention
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/provisionr/provisionr/internal/status/delivery"
+	"github.com/provisionr/provisionr/internal/status/runstate"
+	"github.com/provisionr/provisionr/internal/status/triggerstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// maxRuns is the most that the API lists at once.
+const maxRuns = 1000
+
+// Cluster is what concerns that belong to no pool are found in.
+type Cluster struct {
+	// Runs are those that have not ended.
+	Runs      []*provisionrv1.WorkflowRun
+	Workflows []*provisionrv1.WorkflowInfo
+	Members   []*provisionrv1.MemberStatus
+	Providers []*provisionrv1.Provider
+}
+
+// ReadCluster reads one server's own state, so it works without a leader. The caller needs a role on the whole cluster.
+func ReadCluster(ctx context.Context, api grpc.ClientConnInterface) (Cluster, error) {
+	const own = provisionrv1.Consistency_CONSISTENCY_STALE
+	service := provisionrv1.NewWorkflowServiceClient(api)
+	runs, errRuns := service.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Active: true, Limit: maxRuns, Consistency: own})
+	workflows, errWorkflows := service.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: own})
+	members, errMembers := provisionrv1.NewClusterServiceClient(api).ListMembers(ctx, &provisionrv1.ListMembersRequest{})
+	providers, errProviders := provisionrv1.NewInfraServiceClient(api).ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: own})
+	c := Cluster{runs.GetRuns(), workflows.GetWorkflows(), members.GetMembers(), providers.GetProviders()}
+	return c, cmp.Or(errRuns, errWorkflows, errMembers, errProviders)
+}
+
+// Concerns returns approvals first, then stopped runs, failing workflows, servers, providers and the targets that the events show to fail.
+func (c Cluster) Concerns(events []*provisionrv1.Event, now time.Time) []Concern {
+	return slices.Concat(ofRuns(c.Runs), ofWorkflows(c.Workflows), ofMembers(c.Members), ofProviders(c.Providers), ofTargets(events, now))
+}
+
+// Gate returns the approval that a run waits for, or nil.
+func Gate(run *provisionrv1.WorkflowRun) *provisionrv1.Gate {
+	if steps := run.GetSteps(); run.GetState() == runstate.Waiting && len(steps) > 0 {
+		return steps[len(steps)-1].GetGate()
+	}
+	return nil
+}
+
+func ofRuns(runs []*provisionrv1.WorkflowRun) []Concern {
+	var approvals, paused []Concern
+	for _, run := range runs {
+		name := run.GetMetadata().GetName()
+		c := Concern{State: run.GetState(), Detail: run.GetReason(), Since: run.GetSince(), URL: "/runs/" + name}
+		if shown := Gate(run).GetShown(); len(shown) > 0 {
+			c.Title, c.Detail, c.Command = "Run "+name+" needs approval", shown[0], "provisionr workflow approve "+name
+			approvals = append(approvals, c)
+		} else if c.State == runstate.Paused {
+			c.Title, c.Command = "Run "+name+" is paused", "provisionr workflow resume "+name
+			paused = append(paused, c)
+		}
+	}
+	return append(approvals, paused...)
+}
+
+// ofWorkflows returns the workflows whose triggered runs fail.
+func ofWorkflows(workflows []*provisionrv1.WorkflowInfo) (concerns []Concern) {
+	for _, info := range workflows {
+		name, f := info.GetWorkflow().GetMetadata().GetName(), info.GetWorkflow().GetStatus().GetFailure()
+		if f == nil {
+			continue
+		}
+		command := "provisionr workflow triggers"
+		if f.GetRun() != "" {
+			command = "provisionr workflow show " + f.GetRun()
+		}
+		concerns = append(concerns, Concern{
+			State: "failing", Title: "Workflow " + name + " " + triggerstate.Headline(f), Detail: triggerstate.Detail(f),
+			Since: f.GetSince(), URL: "/workflows/" + name, Command: command,
+		})
+	}
+	return concerns
+}
+
+func ofMembers(members []*provisionrv1.MemberStatus) (concerns []Concern) {
+	for _, m := range members {
+		name := m.GetMember().GetMetadata().GetName()
+		add := func(state, what, detail string) {
+			concerns = append(concerns, Concern{
+				State: state, Title: "Server " + name + " " + what, Detail: detail, URL: "/cluster#server-" + name, Command: "provisionr cluster members",
+			})
+		}
+		switch {
+		case m.GetHealth() == "unreachable":
+			add("unreachable", "does not answer", "Start it again or, if it is lost, run: provisionr cluster remove "+name)
+		case m.GetFault() != "":
+			add("failing", "cannot write", m.GetFault())
+		case m.GetAuditError() != "":
+			add("failing", "cannot write its audit trail", m.GetAuditError())
+		case m.GetBackupError() != "":
+			add("failing", "cannot take backups", m.GetBackupError())
+		}
+	}
+	return concerns
+}
+
+func ofProviders(providers []*provisionrv1.Provider) (concerns []Concern) {
+	for _, p := range providers {
+		name := p.GetMetadata().GetName()
+		c := Concern{State: "failing", URL: "/providers#provider-" + name, Command: "provisionr provider check " + name}
+		switch outage, status := p.GetOutage(), p.GetStatus(); {
+		case status.GetOtherAccount() != "":
+			c.Title = "Provider " + name + " launches and deletes nothing"
+			c.Detail = "The leader's credentials reach the account " + status.GetOtherAccount() + " instead of " + status.GetAccount()
+		case outage != nil && outage.GetEnded() == nil:
+			c.State, c.Title, c.Detail, c.Since = "unreachable", "Provider "+name+" does not answer", outage.GetCause(), outage.GetSince()
+		default:
+			continue
+		}
+		concerns = append(concerns, c)
+	}
+	return concerns
+}
+
+// ofTargets returns the notification targets that fail, and so cannot say so themselves.
+func ofTargets(events []*provisionrv1.Event, now time.Time) (concerns []Concern) {
+	const test = "provisionr cluster test-notice"
+	for _, f := range delivery.FailingTargets(slices.Values(events), now) {
+		concerns = append(concerns, Concern{
+			State: "failing", Title: "Notifications do not reach " + f.Target, Detail: "Mend it and run " + test + ". Last: " + f.Latest,
+			Since: f.Since, URL: "/events?q=" + url.QueryEscape(f.Target), Command: test,
+		})
+	}
+	return concerns
+}

@@ -1,0 +1,250 @@
+package auditwords
+
+import (
+	"cmp"
+	"path"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/api/filecopy"
+	"github.com/provisionr/provisionr/internal/api/journal"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// words says what each audited method does, starting with a verb. {field} is a field of the target, and text in brackets is left out
+// unless the target has all its fields. "METHOD field=value" takes precedence for a target with that value.
+var words = map[string]string{
+	"Apply":      "apply[ {objects}]",
+	"DeletePool": "delete pool {name}",
+	"ScalePool":  "scale pool {name} to {size}",
+
+	"PauseRollout":  "pause {rollout}",
+	"ResumeRollout": "resume {rollout}",
+	"AbortRollout":  "abort {rollout}",
+	"UndoRollout":   "undo {rollout}[, back to generation {to}]",
+	"AdoptImage":    "adopt a new image for pool {pool}",
+
+	"Exec":                       "run `{command}` on {machines}",
+	"AdoptMachine":               "ask for the command that adopts {machines}",
+	"EnforceMachine":             "end the audit mode of {machines}",
+	"LeaveMachine":               "have {machines} leave the cluster",
+	"DeleteMachine":              "delete machine {machines}",
+	"GetConsole":                 "read the boot console of {machines}",
+	"GetUserData":                "read the user-data of {machines}",
+	"ListSnapshots":              "list the backups of {machines}",
+	"HoldMachine":                "hold {machines}",
+	"HoldMachine release=true":   "release {machines}",
+	"RebootMachine":              "reboot {machines}",
+	"RemoveMachine":              "remove {machines} from its pool",
+	"ReplaceMachine":             "replace {machines}",
+	"ReplaceMachine cancel=true": "cancel the replacement of {machines}",
+	"UpgradeAgents":              "upgrade the agent on {machines}",
+
+	"DeleteInfra":              "delete {kind} {name}",
+	"DeleteInfra abandon=true": "abandon {kind} {name}",
+	"CheckProvider":            "check provider {name}",
+	"LoseProvider":             "declare provider {name} lost",
+	"PutRecord":                "set the record {name} in zone {zone}",
+	"DeleteRecord":             "delete the record {name} in zone {zone}",
+	"RollZoneKey":              "start a key rollover in zone {origin}",
+	"ActivateZoneKey":          "activate a key of zone {origin}",
+	"GetVpnPeerConfig":         "read the configuration of VPN device {name}",
+	"DeleteVpn":                "delete {kind} {name}",
+	"PutSecret":                "set secret {name}",
+	"DeleteSecret":             "delete secret {name}",
+
+	"DeleteWorkflow":               "delete workflow {name}",
+	"RunWorkflow":                  "start workflow {name}",
+	"SteerWorkflow":                "{action} workflow {name}",
+	"SteerWorkflowRun":             "{action} run {name}",
+	"SteerWorkflowRun action=skip": "skip a step of run {name}",
+	"AnswerApproval":               "approve run {name}",
+	"AnswerApproval approve=false": "reject run {name}",
+	"GetWorkflowFiles":             "download the files of run {name}",
+
+	"CreateJoinToken":    "create a token for a new server",
+	"RemoveMember":       "remove server {name}",
+	"TransferLeadership": "transfer the leadership[ to server {to}]",
+	"RotateAuthority":    "rotate the [{purpose} ]authority",
+	"SaveSnapshot":       "save a snapshot",
+	"RestoreSnapshot":    "restore a snapshot",
+	"SetLogLevel":        "set the log level to {level}",
+	"SendTestNotice":     "send a test notice",
+	"ListAuditRecords":   "read the audit trail",
+	"ExportAuditTrail":   "export the audit trail",
+	"CaptureProfile":     "capture a [{kind} ]profile",
+
+	"SignIn":            "sign in",
+	"EndSession":        "sign out",
+	"CreateSignInLink":  "ask for a sign-in link",
+	"ListUsers":         "list the users",
+	"DeleteUser":        "delete user {name}",
+	"IssueCertificate":  "issue a certificate[ for user {user}]",
+	"RevokeCertificate": "revoke certificate {serial}",
+	"SignSshKey":        "get an SSH certificate",
+	"ListTokens":        "list the tokens",
+	"CreateToken":       "create token {name}[ with the role {role}][ for user {user}][ on {objects}]",
+	"DeleteToken":       "revoke token {name}",
+}
+
+// copyWords are for a copy that got as far as a step.
+var copyWords = map[string]string{
+	"part":   "start to copy {file} to {path} on {machines}",
+	"commit": "copy {file} to {path} on {machines}",
+	"clean":  "clean up after copying {file} to {path} on {machines}",
+	"mode":   "start to copy {path} from {machines}",
+}
+
+// Known reports whether a method has words of its own. Others are described by their name.
+func Known(method string) bool { return words[path.Base(method)] != "" }
+
+// maxShown bounds a value in a sentence, in bytes. The record has all of it.
+const maxShown = 300
+
+var (
+	placeholder = regexp.MustCompile(`\[[^]]*\]|\{\w+\}`)
+	capital     = regexp.MustCompile(`\B[A-Z]`)
+	separator   = regexp.MustCompile(`\[[^]]*\]|, ?`)
+)
+
+// target is the parsed target of a record.
+type target struct {
+	fields map[string]string
+	// logs is true if the command only reads the journal.
+	logs bool
+	// step is set if the command is part of a copy. In an action of several commands, it is the last that does more than clean up.
+	step filecopy.Step
+	// fetched is true if the step read has followed the step mode. Alone, it is just cat.
+	fetched bool
+}
+
+func parseTarget(s string) target {
+	s, quoted, _ := strings.Cut(s, " command=[")
+	t := target{fields: map[string]string{}}
+	var objects []string
+	for _, part := range strings.Fields(s) {
+		if name, value, ok := strings.Cut(part, "="); ok {
+			t.fields[name] = cmp.Or(t.fields[name], value)
+		} else if kind, name, ok := strings.Cut(part, "/"); ok {
+			objects = append(objects, noun(kind)+" "+name)
+		}
+	}
+	f := t.fields
+	if objects != nil {
+		f["objects"] = text.Few(objects)
+	}
+	f["kind"] = noun(f["kind"])
+	f["machines"] = spaced(strings.ReplaceAll(cmp.Or(f["machine"], f["selector"], f["name"]), "pool/", "pool "))
+	if f["machines"] == "all" {
+		f["machines"] = "all machines"
+	}
+	if f["rollout"] = "all rollouts"; f["pool"] != "" {
+		f["rollout"] = "the rollout of pool " + f["pool"]
+	}
+	command, whole := unquote(quoted)
+	if whole {
+		t.step = filecopy.Parse(command)
+		f["path"], f["file"] = typed([]string{t.step.Path}), typed([]string{t.step.Name})
+	}
+	units, reads := journal.Reads(command)
+	t.logs, f["units"], f["command"] = reads && whole, strings.Join(units, ", "), typed(command)
+	if !whole {
+		f["command"] += " ..."
+	}
+	return t
+}
+
+// spaced puts a space after the commas between names, but not within a range such as web-[1,3].
+func spaced(names string) string {
+	return separator.ReplaceAllStringFunc(names, func(match string) string {
+		if match[0] == ',' {
+			return ", "
+		}
+		return match
+	})
+}
+
+func noun(kind string) string {
+	kind = strings.ToLower(strings.ReplaceAll(kind, "_", ""))
+	return cmp.Or(map[string]string{"vpn": "VPN", "vpnpeer": "VPN device"}[kind], kind)
+}
+
+// unquote reads the rest of a list that was written with %q, and reports whether none of it was cut off.
+func unquote(s string) (list []string, whole bool) {
+	for {
+		quoted, err := strconv.QuotedPrefix(s)
+		if err != nil {
+			return list, s == "]"
+		}
+		item, _ := strconv.Unquote(quoted)
+		list, s = append(list, item), strings.TrimPrefix(s[len(quoted):], " ")
+	}
+}
+
+// typed returns a command as a person would type it into a shell.
+func typed(command []string) string {
+	if len(command) == 3 && command[0] == "sh" && command[1] == "-c" {
+		return command[2]
+	}
+	for i, arg := range command {
+		if arg == "" || strings.ContainsAny(arg, " \t\n'\"$;&|<>*") {
+			command[i] = text.ShellQuote(arg)
+		}
+	}
+	return strings.Join(command, " ")
+}
+
+// phrase says what a call is meant to do, as in "scale pool web to 3".
+func (t target) phrase(r *provisionrv1.AuditRecord) string {
+	method := path.Base(r.GetMethod())
+	pattern := words[method]
+	for name, value := range t.fields {
+		pattern = cmp.Or(words[method+" "+name+"="+value], pattern)
+	}
+	switch {
+	case r.GetMethod() == "":
+		return "exceed the day's quota of audit records"
+	case r.GetCaller() == nil && method != "SignIn":
+		return "call the API"
+	case t.logs:
+		pattern = "read the logs[ of {units}] on {machines}"
+	case t.fetched:
+		pattern = "copy {path} from {machines}"
+	case copyWords[t.step.Kind] != "":
+		pattern = copyWords[t.step.Kind]
+	case pattern == "": // Reads are recorded when they are refused.
+		pattern = strings.ToLower(capital.ReplaceAllString(method, " $0")) + "[ {machines}][ in pool {pool}]"
+	}
+	phrase, _ := t.fill(pattern)
+	return phrase
+}
+
+func (t target) fill(pattern string) (filled string, complete bool) {
+	complete = true
+	filled = placeholder.ReplaceAllStringFunc(pattern, func(match string) string {
+		inner := match[1 : len(match)-1]
+		if match[0] == '{' {
+			complete = complete && t.fields[inner] != ""
+			// A stream is refused before its request is read, if the caller may make none.
+			return text.Clip(cmp.Or(t.fields[inner], "?"), maxShown)
+		}
+		if optional, ok := t.fill(inner); ok {
+			return optional
+		}
+		return ""
+	})
+	return filled, complete
+}
+
+var irregular = map[string]string{
+	"get": "got", "hold": "held", "read": "read", "retry": "retried", "run": "ran", "send": "sent", "set": "set", "skip": "skipped",
+	"transfer": "transferred", "undo": "undid", "apply": "applied", "cancel": "cancelled", "copy": "copied",
+}
+
+// past puts a phrase into the past tense.
+func past(phrase string) string {
+	verb, _, _ := strings.Cut(phrase, " ")
+	return cmp.Or(irregular[verb], strings.TrimSuffix(verb, "e")+"ed") + phrase[len(verb):]
+}

@@ -1,0 +1,138 @@
+// Package runplan identifies the plans of workflow runs, and arranges them for the command line and the console alike.
+package runplan
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/text/fold"
+	"github.com/provisionr/provisionr/internal/text/linediff"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// linePrefix begins the last line of Gate.shown.
+const linePrefix = "plan fingerprint: "
+
+// Hash returns 128 bits that identify a message, in hexadecimal.
+func Hash(m proto.Message) string {
+	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m) // What cannot be encoded cannot be stored or sent either.
+	sum := sha256.Sum256(data)
+	return fmt.Sprintf("%x", sum[:16])
+}
+
+// Fingerprint identifies what a plan does. It ignores notes and forecasts, which vary with the health of machines.
+func Fingerprint(plan ...*provisionrv1.StepPlan) string {
+	return Hash(&provisionrv1.StepPlan{Steps: essence(plan)})
+}
+
+func essence(plan []*provisionrv1.StepPlan) (steps []*provisionrv1.StepPlan) {
+	for _, s := range plan {
+		steps = append(steps, &provisionrv1.StepPlan{
+			Step: s.GetStep(), Name: s.GetName(), User: s.GetUser(), Waves: s.GetWaves(), Actions: s.GetActions(), Undo: s.GetUndo(),
+			Changes: Edits(s.GetChanges()), Steps: essence(s.GetSteps()), Fingerprint: s.GetFingerprint(),
+		})
+	}
+	return steps
+}
+
+// Edits reduces changes to the objects that they create and the fields that they set.
+func Edits(changes []*provisionrv1.Change) (edits []*provisionrv1.Change) {
+	for _, c := range changes {
+		if len(c.GetFields()) > 0 || c.GetAction() == "create" {
+			edits = append(edits, &provisionrv1.Change{Kind: c.GetKind(), Name: c.GetName(), Fields: c.GetFields()})
+		}
+	}
+	return edits
+}
+
+// Line returns the line that ends Gate.shown, and so binds an answer to the plan.
+func Line(plan []*provisionrv1.StepPlan) string { return linePrefix + Fingerprint(plan...) }
+
+// Shown returns the fingerprint that a gate shows, or "" if it was asked without a plan.
+func Shown(gate *provisionrv1.Gate) string {
+	if lines := gate.GetShown(); len(lines) > 1 {
+		if fingerprint, ok := strings.CutPrefix(lines[len(lines)-1], linePrefix); ok {
+			return fingerprint
+		}
+	}
+	return ""
+}
+
+// Question returns what a gate asks. In its plan the message has the outputs for which Gate.shown has placeholders.
+func Question(gate *provisionrv1.Gate) string {
+	if plan := gate.GetPlan(); len(plan) > 0 && asks(plan[0]) {
+		return plan[0].GetActions()[0].GetText()
+	}
+	return gate.GetShown()[0]
+}
+
+// Ahead returns the plan of a gate without the step that only asks its question.
+func Ahead(gate *provisionrv1.Gate) []*provisionrv1.StepPlan {
+	if plan := gate.GetPlan(); len(plan) > 0 && asks(plan[0]) && len(plan[0].GetActions()) == 1 {
+		return plan[1:]
+	}
+	return gate.GetPlan()
+}
+
+func asks(s *provisionrv1.StepPlan) bool {
+	return len(s.GetActions()) > 0 && s.GetActions()[0].GetKind() == "approve"
+}
+
+// Changed names the steps of a plan that an earlier plan did not have in this form.
+func Changed(earlier, plan []*provisionrv1.StepPlan) (names []string) {
+	var known []string
+	for _, s := range earlier {
+		known = append(known, Fingerprint(s))
+	}
+	for _, s := range plan {
+		if !slices.Contains(known, Fingerprint(s)) {
+			names = append(names, s.GetName())
+		}
+	}
+	return names
+}
+
+// All returns the steps of a plan, each followed by those of the workflow that it runs.
+func All(plan []*provisionrv1.StepPlan) (steps []*provisionrv1.StepPlan) {
+	for _, s := range plan {
+		steps = append(append(steps, s), All(s.GetSteps())...)
+	}
+	return steps
+}
+
+// Losses returns what the steps of a plan remove or expose.
+func Losses(plan []*provisionrv1.StepPlan) (losses []string) {
+	for _, s := range All(plan) {
+		for _, c := range s.GetChanges() {
+			for _, loss := range c.GetLosses() {
+				losses = append(losses, fmt.Sprintf("step %s: %s %s: %s", s.GetName(), strings.ToLower(c.GetKind()), c.GetName(), loss))
+			}
+		}
+	}
+	return losses
+}
+
+// Waves returns a line for each wave of a step.
+func Waves(s *provisionrv1.StepPlan) (lines []string) {
+	for i, wave := range s.GetWaves() {
+		label := fmt.Sprint("wave ", i+1)
+		if len(s.GetWaves()) == 1 {
+			label = "machines"
+		}
+		lines = append(lines, label+": "+fold.List(wave.GetMachines()))
+	}
+	return lines
+}
+
+// Visible writes the hidden characters of a text as escapes, and keeps its lines.
+func Visible(text string) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		lines[i] = linediff.Visible(line)
+	}
+	return strings.Join(lines, "\n")
+}

@@ -1,0 +1,72 @@
+// Command eventgen generates docs/events.md from its catalogue of event reasons.
+//
+// Reasons are plain strings where they are recorded. The command reads the server's source, and fails if that has a reason which the
+// catalogue lacks, or the other way round.
+package main
+
+import (
+	"bytes"
+	_ "embed"
+	"errors"
+	"fmt"
+	"log"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+const page = "docs/events.md"
+
+//go:embed introduction.txt
+var introduction string
+
+func main() {
+	log.SetFlags(0)
+	if len(os.Args) != 2 {
+		log.Fatal("usage: eventgen REPOSITORY-ROOT")
+	}
+	text, err := generate(os.Args[1])
+	if err == nil {
+		err = os.WriteFile(filepath.Join(os.Args[1], page), text, 0o644)
+	}
+	if err != nil {
+		log.Fatal("eventgen: ", err)
+	}
+}
+
+func generate(root string) ([]byte, error) {
+	src, err := readSource(root)
+	if err != nil {
+		return nil, err
+	}
+	if err := compare(catalogue, src.reasons()); err != nil {
+		return nil, err
+	}
+	text := bytes.NewBufferString(introduction)
+	for _, g := range catalogue {
+		fmt.Fprintf(text, "\n## %s\n\n| Reason | Type | Meaning | What to do |\n|---|---|---|---|\n", g.title)
+		for _, e := range g.events {
+			fmt.Fprintf(text, "| `%s` | %s | %s | %s |\n", e.reason, e.kind, e.meaning, e.advice)
+		}
+	}
+	return text.Bytes(), nil
+}
+
+// compare returns the differences between a catalogue and the reasons in the source, which are given with their positions.
+func compare(groups []group, found map[string]string) error {
+	var faults []error
+	unlisted := maps.Clone(found)
+	for _, g := range groups {
+		for _, e := range g.events {
+			if _, ok := unlisted[e.reason]; !ok {
+				faults = append(faults, fmt.Errorf("the catalogue lists %s twice, or no server records it", e.reason))
+			}
+			delete(unlisted, e.reason)
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(unlisted)) {
+		faults = append(faults, fmt.Errorf("%s: add %s to internal/tools/eventgen/catalogue.go, or to notReasons if no event has it", unlisted[reason], reason))
+	}
+	return errors.Join(faults...)
+}

@@ -1,0 +1,112 @@
+package signin
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Lifetime is how long a session lasts at most.
+const Lifetime = 12 * time.Hour
+
+// Log is the replicated log.
+type Log interface {
+	Sync(ctx context.Context, c provisionrv1.Consistency) error
+	Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error)
+}
+
+// Config of a Service. All fields except OIDC are required.
+type Config struct {
+	Door  *auth.Door
+	Log   Log
+	State func() *state.Snapshot
+	// OIDC must have passed [OIDC.Check]. Default: only tokens can sign in.
+	OIDC OIDC
+}
+
+// Service creates sessions. It is safe for concurrent use.
+type Service struct {
+	provisionrv1.UnimplementedSignInServiceServer
+	config Config
+	issuer *issuer
+}
+
+// New returns a Service.
+func New(c Config) *Service { return &Service{config: c, issuer: newIssuer(c.OIDC)} }
+
+// WithToken returns a session with the rights of a token. A session's own secret is returned as it is, so that it cannot
+// extend itself.
+func (s *Service) WithToken(ctx context.Context, secret, remote string) (*provisionrv1.NewSession, error) {
+	// Catch up first, in case the token was just created or replaced. A wrong token is reported even without a quorum.
+	behind := s.config.Log.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	caller, err := s.config.Door.AuthenticateToken(secret, remote)
+	if err != nil {
+		s.config.Door.AuditSignIn(nil, remote, err)
+		return nil, err
+	}
+	parent := caller.Token
+	if parent.GetSession() != nil {
+		return &provisionrv1.NewSession{Secret: secret, Expires: parent.GetExpires(), User: parent.GetUser()}, nil
+	}
+	if behind != nil {
+		return nil, behind
+	}
+	token, err := s.sessionLike(caller)
+	if err != nil {
+		return nil, err
+	}
+	return s.create(ctx, remote, "", token)
+}
+
+// sessionLike describes a session that has the rights of a user's credential, and ends with it.
+func (s *Service) sessionLike(caller *auth.Session) (_ *provisionrv1.Token, err error) {
+	user, own := caller.Caller.GetName(), caller.Token
+	token := &provisionrv1.Token{
+		User: user, Role: min(cmp.Or(own.GetRole(), provisionrv1.Role_ROLE_ADMIN), state.HighestRole(s.config.State().User(user))),
+		Pools: own.GetPools(), Session: &provisionrv1.SessionOrigin{},
+	}
+	if !caller.Expires.IsZero() {
+		token.Expires = timestamppb.New(caller.Expires)
+	}
+	switch {
+	case own == nil:
+		token.Session.Certificate, err = s.config.Door.CertificateOf(caller)
+	case own.GetSession() == nil:
+		token.Session.Token = own.GetMetadata().GetName()
+	default:
+		token.Session, token.Parent = own.GetSession(), own.GetMetadata().GetName()
+	}
+	return token, err
+}
+
+// create bounds the lifetime of a session, and commits and audits it. It spends a link, unless that is "".
+func (s *Service) create(ctx context.Context, remote, link string, token *provisionrv1.Token) (*provisionrv1.NewSession, error) {
+	token.Expires = within(Lifetime, token.Expires)
+	secret, err := s.commit(ctx, "session", token, link)
+	s.config.Door.AuditSignIn(token, remote, err)
+	if err != nil {
+		return nil, err
+	}
+	return &provisionrv1.NewSession{Secret: secret, Expires: token.Expires, User: token.User}, nil
+}
+
+// commit gives a token a name that begins with its kind, and a secret, and stores it.
+func (s *Service) commit(ctx context.Context, kind string, token *provisionrv1.Token, spentLink string) (secret string, err error) {
+	id := strings.ToLower(rand.Text())
+	token.Metadata = &provisionrv1.Metadata{Name: kind + "-" + id[:12]}
+	secret, token.SecretSha256 = auth.NewToken(token.Metadata.Name)
+	apply := &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{state.ObjectOf(token)}, Uids: []string{id}, SpentLink: spentLink}
+	caller := &provisionrv1.Caller{Name: token.User, Kind: string(pki.User)}
+	_, err = s.config.Log.Do(ctx, caller, id, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: apply}})
+	return secret, err
+}

@@ -1,0 +1,192 @@
+package rest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/api/etag"
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/access/auth"
+)
+
+// Config of a gateway. Every field is required.
+type Config struct {
+	// Door authenticates each request, and Services answers it.
+	Door     *auth.Door
+	Services *Loopback
+	// Headers are the only ones that reach the services, as metadata.
+	Headers []string
+	// MaxRequest bounds a request's body, in bytes. MaxEvents is the most events that one call may list.
+	MaxRequest int64
+	MaxEvents  uint32
+}
+
+// NewGateway returns the handler of /v1/, which translates REST into calls of the services.
+func NewGateway(c Config) (http.Handler, error) {
+	local := c.Services
+	mux := runtime.NewServeMux(
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.JSONPb{
+			// Lists that are empty are written as [], so that a script need not treat them apart.
+			MarshalOptions:   protojson.MarshalOptions{EmitDefaultValues: true},
+			UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: false},
+		}),
+		runtime.WithErrorHandler(func(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
+			auth.WriteError(w, errs.FromRPC(err))
+		}),
+		runtime.WithRoutingErrorHandler(routingError),
+		runtime.WithForwardResponseOption(completeResponse),
+		// No header becomes metadata, except in withMetadata, and no form overrides the method.
+		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
+		runtime.WithOutgoingHeaderMatcher(func(name string) (string, bool) { return name, strings.HasPrefix(name, "provisionr-") }),
+		runtime.WithMetadata(func(context.Context, *http.Request) metadata.MD { return nil }),
+		runtime.WithDisablePathLengthFallback(),
+		runtime.WithDisableHTTPMethodOverride(),
+	)
+	ctx := context.Background() // The generated functions do not use it.
+	for _, err := range []error{
+		provisionrv1.RegisterManifestServiceHandlerClient(ctx, mux, provisionrv1.NewManifestServiceClient(local)),
+		provisionrv1.RegisterPoolServiceHandlerClient(ctx, mux, provisionrv1.NewPoolServiceClient(local)),
+		provisionrv1.RegisterRolloutServiceHandlerClient(ctx, mux, provisionrv1.NewRolloutServiceClient(local)),
+		provisionrv1.RegisterMachineServiceHandlerClient(ctx, mux, provisionrv1.NewMachineServiceClient(local)),
+		provisionrv1.RegisterInfraServiceHandlerClient(ctx, mux, provisionrv1.NewInfraServiceClient(local)),
+		provisionrv1.RegisterEventServiceHandlerClient(ctx, mux, provisionrv1.NewEventServiceClient(local)),
+		provisionrv1.RegisterWatchServiceHandlerClient(ctx, mux, provisionrv1.NewWatchServiceClient(local)),
+		provisionrv1.RegisterClusterServiceHandlerClient(ctx, mux, provisionrv1.NewClusterServiceClient(local)),
+		provisionrv1.RegisterAccessServiceHandlerClient(ctx, mux, provisionrv1.NewAccessServiceClient(local)),
+		provisionrv1.RegisterVpnServiceHandlerClient(ctx, mux, provisionrv1.NewVpnServiceClient(local)),
+		provisionrv1.RegisterSecretServiceHandlerClient(ctx, mux, provisionrv1.NewSecretServiceClient(local)),
+		provisionrv1.RegisterWorkflowServiceHandlerClient(ctx, mux, provisionrv1.NewWorkflowServiceClient(local)),
+	} {
+		if err != nil {
+			return nil, errs.New(errs.Internal, "cannot register REST: %w", err)
+		}
+	}
+	gateway := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Body = http.MaxBytesReader(w, r.Body, c.MaxRequest)
+		r.URL.RawQuery = longConsistency(r.URL.RawQuery)
+		if err := c.serve(mux, w, withMetadata(r, c.Headers)); err != nil {
+			auth.WriteError(w, err)
+		}
+	})
+	return negotiateProblems(c.Door.Handler(notCrossOrigin(gateway))), nil
+}
+
+// serve handles what the generated gateway cannot. If it returns an error, nothing has been written.
+func (c Config) serve(gateway http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
+	local := c.Services
+	switch route := r.Method + " " + r.URL.Path; {
+	case !validText(r.URL):
+		return errs.New(errs.Invalid, "cannot read the URL: it is not percent-encoded UTF-8")
+	case route == "GET /v1/watch" && accepts(r, eventStream):
+		return watchSSE(local, w, r)
+	case route == "GET /v1/events:watch" && accepts(r, eventStream):
+		return eventsSSE(local, c.MaxEvents, w, r)
+	case route == "POST /v1/apply":
+		err = readManifest(local, r, &provisionrv1.ApplyRequest{})
+	case route == "POST /v1/plan":
+		err = readManifest(local, r, &provisionrv1.PlanRequest{})
+	case route == "POST /v1/plan:machines":
+		err = readManifest(local, r, &provisionrv1.PlanMachinesRequest{})
+	case strings.HasSuffix(route, ":scale"):
+		err = requireSize(r)
+	}
+	if err == nil {
+		gateway.ServeHTTP(w, r)
+	}
+	return err
+}
+
+// validText reports whether the path and query can become proto strings.
+func validText(u *url.URL) bool {
+	query, err := url.QueryUnescape(u.RawQuery)
+	return err == nil && utf8.ValidString(query) && utf8.ValidString(u.Path)
+}
+
+// IsWebhook reports whether a call arrived at a route that ends in :webhook.
+func IsWebhook(ctx context.Context) bool {
+	pattern, _ := runtime.HTTPPathPattern(ctx)
+	return strings.HasSuffix(pattern, ":webhook")
+}
+
+// withMetadata passes headers on as gRPC metadata.
+func withMetadata(r *http.Request, headers []string) *http.Request {
+	md := metadata.MD{}
+	for _, name := range headers {
+		md.Set(name, r.Header.Values(name)...)
+	}
+	return r.WithContext(metadata.NewIncomingContext(r.Context(), md))
+}
+
+// completeResponse adds what only REST responses have.
+func completeResponse(_ context.Context, w http.ResponseWriter, resp proto.Message) error {
+	w.Header().Set("Cache-Control", "no-store")
+	switch resp := resp.(type) {
+	case nil:
+		w.Header().Set("Content-Type", "application/json") // A stream begins, and may stay empty.
+	case interface{ GetMetadata() *provisionrv1.Metadata }:
+		w.Header().Set("ETag", etag.Of(resp.GetMetadata().GetVersion()))
+	}
+	return nil
+}
+
+// requireSize refuses a scale request without a size, which would be read as 0 and remove all machines.
+func requireSize(r *http.Request) error {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return errs.New(errs.Invalid, "cannot read the request: %w", err)
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	var request map[string]any
+	if err := json.Unmarshal(body, &request); len(body) > 0 && err != nil {
+		return errs.New(errs.Invalid, "cannot read the request: its body is not a JSON object").WithHint(`for example {"size": 3}`)
+	}
+	if request["size"] != nil {
+		return nil
+	}
+	return errs.New(errs.Invalid, "cannot scale the pool: the request has no size").WithHint(`set size in the body, even if it is 0, for example {"size": 3}`)
+}
+
+func routingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, code int) {
+	switch code {
+	case http.StatusMethodNotAllowed:
+		auth.WriteError(w, errs.New(errs.Unsupported, "cannot %s this path", r.Method).WithHint("see /openapi.json"))
+	case http.StatusNotFound:
+		auth.WriteError(w, errs.New(errs.NotFound, "cannot find this path").WithHint("see /openapi.json"))
+	default:
+		auth.WriteError(w, errs.New(errs.Invalid, "cannot understand the request's path").WithHint("see /openapi.json"))
+	}
+}
+
+// longConsistency lets people write consistency=stale for what the .proto files call CONSISTENCY_STALE.
+func longConsistency(query string) string {
+	values, err := url.ParseQuery(query)
+	if err != nil || !values.Has("consistency") {
+		return query
+	}
+	switch short := values.Get("consistency"); short {
+	case "stale", "leader", "linearizable":
+		values.Set("consistency", "CONSISTENCY_"+strings.ToUpper(short))
+	}
+	return values.Encode()
+}
+
+// notCrossOrigin keeps other sites' pages from acting with the client certificate of the browser that shows them.
+func notCrossOrigin(next http.Handler) http.Handler {
+	p := http.NewCrossOriginProtection()
+	p.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		auth.WriteError(w, errs.New(errs.Denied, "cannot accept a cross-origin request"))
+	}))
+	return p.Handler(next)
+}

@@ -1,0 +1,97 @@
+package rest
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"mime"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// manifestRequest is a request to plan or apply.
+type manifestRequest interface {
+	proto.Message
+	GetObjects() []*provisionrv1.Object
+}
+
+// readManifest decodes a REST request to plan or apply into req, and hands that to the gateway as the new body. The gateway alone
+// reads neither YAML nor ?wait=, and cannot tell an absent field from an empty one.
+func readManifest(local *Loopback, r *http.Request, req manifestRequest) error {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return errs.New(errs.Invalid, "cannot read the request: %w", err)
+	}
+	media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	switch start := bytes.TrimSpace(body); {
+	case strings.HasSuffix(media, "yaml"):
+		err = decodeYAML(r.Context(), body, req)
+	case len(start) == 0:
+	case start[0] != '{':
+		err = errs.New(errs.Invalid, "cannot read the request: it is not a JSON object").WithHint("send a manifest with Content-Type: application/yaml")
+	default:
+		err = decodeJSON(r.Context(), provisionrv1.NewPoolServiceClient(local), body, req)
+	}
+	if err != nil {
+		return err
+	}
+	if apply, ok := req.(*provisionrv1.ApplyRequest); ok && r.URL.Query().Has("wait") {
+		wait, err := time.ParseDuration(r.URL.Query().Get("wait"))
+		if err != nil {
+			return errs.New(errs.Invalid, "cannot use wait: it is not a duration").WithHint("write 90s or 10m, for example")
+		}
+		apply.Wait = durationpb.New(wait)
+	}
+	if apply, ok := req.(*provisionrv1.ApplyRequest); ok && r.URL.Query().Has("fingerprint") {
+		if apply.Fingerprint = r.URL.Query().Get("fingerprint"); apply.Fingerprint == "" {
+			return errs.New(errs.Invalid, "cannot use fingerprint: it is empty").WithHint("send the one that /v1/plan returned")
+		}
+	}
+	body, err = protojson.Marshal(req)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	return err
+}
+
+func decodeYAML(ctx context.Context, body []byte, req manifestRequest) error {
+	objects, err := spec.ParseAll([]spec.Source{{Name: "body", Data: body}}, spec.Options{Done: ctx.Done()})
+	m := req.ProtoReflect()
+	list := m.Mutable(m.Descriptor().Fields().ByName("objects")).List()
+	for _, o := range objects {
+		list.Append(protoreflect.ValueOfMessage(o.ProtoReflect()))
+	}
+	return err
+}
+
+func decodeJSON(ctx context.Context, pools provisionrv1.PoolServiceClient, body []byte, req manifestRequest) error {
+	var written struct{ Objects []struct{ Pool any } }
+	if err := cmp.Or(protojson.Unmarshal(body, req), json.Unmarshal(body, &written)); err != nil {
+		return errs.New(errs.Invalid, "cannot read the request: %w", err)
+	}
+	visible := sync.OnceValues(func() (map[string]*provisionrv1.Pool, error) {
+		list, err := pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
+		byName := map[string]*provisionrv1.Pool{}
+		for _, p := range list.GetPools() {
+			byName[p.GetMetadata().GetName()] = p
+		}
+		return byName, errs.FromRPC(err)
+	})
+	for i, o := range req.GetObjects() {
+		if err := spec.CompleteFromJSON(o, written.Objects[i].Pool, visible); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,248 @@
+package consensus
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/alpn"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// script plays the leaders of one real follower.
+type script struct {
+	*testing.T
+	dir     string
+	node    *Node
+	network *raft.NetworkTransport
+}
+
+// history is a leader's log: the term of each entry, from index 1 on. The last is the leader's term.
+type history []uint64
+
+func (h history) term() uint64 { return h[len(h)-1] }
+
+// entries returns those after an index, up to another. Each records an event whose message is its term.
+func (h history) entries(after, last uint64) (entries []*raft.Log) {
+	for i := after; i < last; i++ {
+		event := &raftlogv1.RecordEvent{Event: &provisionrv1.Event{Reason: "Term", Message: string(rune('0' + h[i]))}}
+		data, _ := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{
+			{Command: &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: event}}},
+		}})
+		entries = append(entries, &raft.Log{Index: i + 1, Term: h[i], Data: data, Extensions: checksum(data)})
+	}
+	return entries
+}
+
+func follow(t *testing.T, test func(*script)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &script{T: t, dir: t.TempDir()}
+		s.start()
+		defer s.stop()
+		test(s)
+	})
+}
+
+func (s *script) start() {
+	store, log, queue := state.New(), slog.New(slog.DiscardHandler), alpn.NewQueue(address("follower"))
+	node, err := Open(Config{
+		Name: "follower", Address: "follower", DataDir: s.dir, Listener: queue, Conns: struct{ Conns }{},
+		Dial:  func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported },
+		Store: store, FSM: fsm.New(store, fsm.Level, log), Logger: log, MinFree: 1,
+	})
+	must(s, err)
+	s.node, s.network = node, raft.NewNetworkTransport(dialer{alpn.NewQueue(address("leader")), pipes{queue}}, 0, time.Hour, io.Discard)
+}
+
+// dialer listens in one place and connects to another.
+type dialer struct {
+	net.Listener
+	to pipes
+}
+
+func (d dialer) Dial(a raft.ServerAddress, t time.Duration) (net.Conn, error) { return d.to.Dial(a, t) }
+
+func (s *script) stop() { must(s, errors.Join(s.network.Close(), s.node.Close())) }
+
+// send sends the entries after an index, up to another. Only a stopped follower returns an error.
+func (s *script) send(h history, after, last, commit uint64) error {
+	req := &raft.AppendEntriesRequest{
+		RPCHeader: ownHeader, Term: h.term(), PrevLogEntry: after, Entries: h.entries(after, last), LeaderCommitIndex: commit,
+	}
+	if after > 0 {
+		req.PrevLogTerm = h[after-1]
+	}
+	return s.network.AppendEntries("follower", "follower", req, &raft.AppendEntriesResponse{})
+}
+
+func (s *script) snapshotOf(h history, index uint64) (*raft.InstallSnapshotRequest, *bytes.Buffer) {
+	store, data := state.New(), &bytes.Buffer{}
+	machine := fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))
+	for _, e := range h.entries(0, index) {
+		machine.Apply(e.Index, e.Data)
+	}
+	must(s, store.Read().Save(data))
+	return &raft.InstallSnapshotRequest{
+		RPCHeader: ownHeader, SnapshotVersion: raft.SnapshotVersionMax, Term: h.term(), LastLogIndex: index, LastLogTerm: h[index-1],
+		Size: int64(data.Len()), Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+	}, data
+}
+
+func (s *script) install(h history, index uint64) {
+	req, data := s.snapshotOf(h, index)
+	var resp raft.InstallSnapshotResponse
+	if must(s, s.network.InstallSnapshot("follower", "follower", req, &resp, data)); !resp.Success {
+		s.Errorf("the snapshot at %d was rejected", index)
+	}
+}
+
+func (s *script) wantApplied(want history) {
+	s.Helper()
+	synctest.Wait()
+	var got history
+	for e := range s.node.config.Store.Read().Events(0) {
+		got = append(got, uint64(e.GetMessage()[0]-'0'))
+	}
+	if !slices.Equal(got, want) {
+		s.Errorf("the follower has applied entries of the terms %v, want %v", got, want)
+	}
+}
+
+func TestEntriesAfterASnapshotCanBeSentTwice(t *testing.T) {
+	follow(t, func(s *script) {
+		h := history{1, 1, 1, 1, 1, 1}
+		s.install(h, 3)
+		s.send(h, 3, 5, 3) // The response is lost.
+		s.send(h, 3, 6, 6)
+		s.wantApplied(h)
+	})
+}
+
+func TestOldSnapshotDoesNotTakeTheStateBack(t *testing.T) {
+	follow(t, func(s *script) {
+		h := history{1, 1, 1, 1, 1}
+		s.install(h, 4)
+		s.send(h, 4, 5, 5)
+		s.install(h, 2)
+		s.wantApplied(h)
+	})
+}
+
+func TestSnapshotReplacesAConflictingLog(t *testing.T) {
+	for length := range uint64(4) {
+		for _, restart := range []bool{false, true} {
+			follow(t, func(s *script) {
+				h := history{1, 2, 2, 2, 2, 2}
+				s.send(history{1, 1, 1, 1, 1}, 0, 2+length, 1)
+				if s.install(h, 3); restart {
+					s.stop()
+					s.start()
+				}
+				if s.node.storage.cache.GetLog(2, &raft.Log{}) == nil {
+					s.Error("as a leader, this member could pass on an entry that was never committed")
+				}
+				s.send(h, 3, 3, 6)
+				s.wantApplied(h[:3])
+				s.send(h, 3, 6, 6)
+				s.wantApplied(h)
+			})
+		}
+	}
+}
+
+func TestInterruptedInstallationIsFinished(t *testing.T) {
+	follow(t, func(s *script) {
+		s.send(history{1, 1, 1}, 0, 3, 1)
+		req, data := s.snapshotOf(history{1, 2, 2}, 3)
+		must(s, s.node.transport.ask(s.Context(), req, data).Error)
+		s.stop()
+		s.start()
+		if s.node.storage.cache.GetLog(2, &raft.Log{}) == nil {
+			s.Error("the log still has an entry that was never committed")
+		}
+	})
+}
+
+func TestOnlyMatchingEntriesAreCommitted(t *testing.T) {
+	follow(t, func(s *script) {
+		s.send(history{1, 1, 1, 1}, 0, 4, 0)
+		h := history{1, 1, 2, 2}
+		s.send(h, 1, 2, 4)
+		s.wantApplied(h[:2])
+	})
+}
+
+func TestSnapshotIsNotInstalledWhileAnotherIsTaken(t *testing.T) {
+	follow(t, func(s *script) {
+		h := history{1, 1, 1}
+		own, err := raftFSM{s.node}.Snapshot()
+		must(s, err)
+		go s.install(h, 3)
+		s.wantApplied(nil)
+		own.Release()
+		s.wantApplied(h)
+	})
+}
+
+func TestLeaderThatDiesWithinASnapshotBlocksNoOther(t *testing.T) {
+	follow(t, func(s *script) {
+		req, _ := s.snapshotOf(history{1, 1}, 2)
+		go s.network.InstallSnapshot("follower", "follower", req, &raft.InstallSnapshotResponse{}, &bytes.Buffer{})
+		synctest.Wait()
+		h, began := history{1, 1, 2}, time.Now()
+		if s.send(h, 0, 3, 3); time.Since(began) > rpcTimeout {
+			s.Errorf("the next leader waited for %s", time.Since(began))
+		}
+		s.wantApplied(h)
+	})
+}
+
+func TestFollowerOfAnAbandonedRestoreStops(t *testing.T) {
+	for after := range uint64(5) {
+		follow(t, func(s *script) {
+			s.install(history{1, 1, 1, 1}, 4)
+			if err := s.send(history{1, 1, 1, 2, 2}, after, 5, 5); err == nil || s.node.config.FSM.Stopped() == nil {
+				s.Errorf("the follower goes on with a state that the others never had: entries after %d got %v", after, err)
+			}
+		})
+	}
+}
+
+func TestLateRequestOfADeposedLeaderStopsNobody(t *testing.T) {
+	follow(t, func(s *script) {
+		h := history{1, 2, 4} // The leader of term 4 commits an entry of term 2, which that of term 3 lacked.
+		s.install(h, 2)
+		s.send(history{1, 3}, 1, 2, 1)
+		s.send(h, 2, 3, 3)
+		s.wantApplied(h)
+	})
+}
+
+func TestRecoveryContinuesAfterTheNewestSnapshot(t *testing.T) {
+	follow(t, func(s *script) {
+		// The state of a restored backup is older than the snapshot that brings it.
+		req, data := s.snapshotOf(history{1, 1}, 2)
+		req.LastLogIndex = 100
+		must(s, s.network.InstallSnapshot("follower", "follower", req, &raft.InstallSnapshotResponse{}, data))
+		s.stop()
+		d, err := OpenDisk(s.dir, slog.New(slog.DiscardHandler))
+		must(s, err)
+		must(s, errors.Join(d.replace(d.store.Read(), &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: "follower"}, RaftAddress: "follower"}), d.Close()))
+		if s.start(); s.node.storage.base != (position{101, 2}) {
+			s.Errorf("the recovered log continues from %+v", s.node.storage.base)
+		}
+	})
+}

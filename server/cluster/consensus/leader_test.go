@@ -1,0 +1,29 @@
+package consensus_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
+)
+
+func TestDeposedLeaderForwardsNoDecision(t *testing.T) {
+	c := newCluster(t, 2)
+	deposed := c.followers()[0]
+	caller := &provisionrv1.Caller{Name: deposed.name, Kind: "server"}
+	// It knows the new leader, and has yet to learn that its term is over.
+	term, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	err := consensus.DuringTerm(t.Context(), term, func(ctx context.Context) error {
+		if _, err := deposed.node.Do(ctx, caller, "", scale("p0", 2)); err == nil {
+			t.Error("the decision was committed")
+		}
+		_, err := deposed.node.Do(context.WithoutCancel(ctx), caller, "", scale("p0", 3))
+		return err
+	})
+	if err != nil {
+		t.Errorf("a write that outlives the term: %v", err)
+	}
+}

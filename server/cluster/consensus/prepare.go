@@ -1,0 +1,242 @@
+package consensus
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"iter"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/version"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// prepare validates a snapshot file and rewrites it to include the current members and revocations. The restore is thus atomic: no crash
+// leaves a member without its record. The event describes the restore.
+func (n *Node) prepare(file *os.File) (*raft.SnapshotMeta, *provisionrv1.Event, error) {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return nil, nil, diskError("read the snapshot", err)
+	}
+	scratch := state.New()
+	if err := scratch.Restore(file); err != nil {
+		return nil, nil, errs.New(errs.Invalid, "cannot restore: %w", err).WithHint("the file must be one that provisionr cluster snapshot save wrote")
+	}
+	before, saved := n.config.Store.Read(), scratch.Read()
+	if err := checkRestorable(before, saved); err != nil {
+		return nil, nil, err
+	}
+	event := restoreEvent(n.config.Name, before, saved)
+	if err := amend(scratch, &provisionrv1.Caller{Name: n.config.Name, Kind: "server"}, carryOver(before, saved)); err != nil {
+		return nil, nil, err
+	}
+	if err := file.Truncate(0); err != nil {
+		return nil, nil, diskError("keep the snapshot", err)
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return nil, nil, diskError("keep the snapshot", err)
+	}
+	amended := scratch.Read()
+	if err := amended.Save(file); err != nil {
+		return nil, nil, diskError("keep the snapshot", err)
+	}
+	size, err := file.Seek(0, io.SeekCurrent)
+	if err == nil {
+		_, err = file.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		return nil, nil, diskError("read the snapshot", err)
+	}
+	return &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: amended.Version().GetIndex(), Size: size}, event, nil
+}
+
+// checkRestorable rejects a snapshot of no cluster or another one, and one whose secrets no current server can decrypt.
+func checkRestorable(before, saved *state.Snapshot) error {
+	there, here := saved.Cluster(), before.Cluster()
+	switch {
+	case there == nil:
+		return errs.New(errs.Invalid, "the snapshot is of a cluster that was not initialised")
+	case here != nil && here.GetId() != there.GetId():
+		return errs.New(errs.Conflict, "the snapshot is of cluster %s (%s), this is %s (%s)", there.GetName(), there.GetId(), here.GetName(), here.GetId()).
+			WithHint("to start a separate cluster from it, run: provisionr server restore")
+	case there.GetFeatureLevel() > fsm.Level:
+		return errs.New(errs.Unsupported, "the snapshot needs feature level %s, this server has %d",
+			version.Level(there.GetFeatureLevel()), fsm.Level).WithHint("upgrade all servers first")
+	}
+	if err := namesClash(before, saved); err != nil || saved.SealedKey() == nil {
+		return err
+	}
+	for m := range before.Members() {
+		if name := m.GetMetadata().GetName(); saved.SealedKey().GetWrapped()[name] != nil && sameKey(saved.Member(name), m) {
+			return nil
+		}
+	}
+	return errs.New(errs.Conflict, "none of the servers can open the secrets of the snapshot: they all joined after it was taken").
+		WithHint("restore one that was taken after the first of today's servers had joined")
+}
+
+// namesClash refuses a snapshot that needs a name server to be renamed while some members would not understand that.
+func namesClash(before, saved *state.Snapshot) error {
+	for m := range before.Members() {
+		if renamed := withFreeName(m, saved); renamed != m && fsm.Needs(putMember(renamed, saved)) > before.FeatureLevel() {
+			return errs.New(errs.Conflict, "the snapshot uses the name %s, which belongs to server %s today", state.NameServer(m), m.GetMetadata().GetName()).
+				WithHint("finish the upgrade of all servers, then restore again")
+		}
+	}
+	return nil
+}
+
+// withFreeName returns m, or a copy with another DNS name if the snapshot gives m's name to a pool or record. That can happen
+// when m joined after the snapshot was taken.
+func withFreeName(m *provisionrv1.Member, saved *state.Snapshot) *provisionrv1.Member {
+	for n := 2; nameTaken(m, saved); n++ {
+		m = proto.CloneOf(m)
+		m.NameServer = fmt.Sprintf("ns%d-%s", n, m.GetMetadata().GetName())
+	}
+	return m
+}
+
+func nameTaken(m *provisionrv1.Member, s *state.Snapshot) bool {
+	for z := range s.Zones() {
+		name := state.MemberName(z.GetMetadata().GetName(), m)
+		if held := s.NameOwner(name.Zone, name.Name); held != nil && *held != name {
+			return true
+		}
+	}
+	return false
+}
+
+func putMember(m *provisionrv1.Member, saved *state.Snapshot) *raftlogv1.Command {
+	put := &raftlogv1.PutMember{Member: m, Reinstate: saved.Revocation(state.RevokedKey(m.GetKeyFingerprint())) != nil}
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: put}}
+}
+
+// sameKey reports whether two records of a server have the same sealing key.
+func sameKey(saved, now *provisionrv1.Member) bool {
+	return bytes.Equal(saved.GetSealingKey(), now.GetSealingKey())
+}
+
+// carryOver returns the commands that give the saved state the current members and revocations, and an incarnation above both histories.
+func carryOver(before, saved *state.Snapshot) []*raftlogv1.Command {
+	left, there := before.Cluster(), saved.Cluster()
+	// Serials are the base plus a positive log index, so new ones exceed all that were served.
+	base := there.GetSerialBase() + uint32(there.GetZoneIndex())
+	if other := left.GetSerialBase() + uint32(left.GetZoneIndex()); left != nil && int32(other-base) > 0 {
+		base = other
+	}
+	commands := []*raftlogv1.Command{{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{
+		Incarnation: max(left.GetIncarnation(), there.GetIncarnation()) + 1, SerialBase: base + 1,
+	}}}}
+	for m := range saved.Members() {
+		if name := m.GetMetadata().GetName(); before.Member(name) == nil {
+			commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: name}}})
+		}
+	}
+	for m := range before.Members() {
+		commands = append(commands, putMember(withFreeName(m, saved), saved))
+	}
+	if key := currentHolders(before, saved); key != nil {
+		commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: key}}})
+	}
+	return append(commands, laterRevocations(before, saved)...)
+}
+
+// formerHolder is listed among the holders of a data key so that the servers replace the key. No member can have this name.
+const formerHolder = "a removed server"
+
+// currentHolders returns the saved data key with a corrected list of its holders, or nil if the list is right. A server that joined or
+// rejoined after the snapshot is not listed; another server wraps the key for it after the restore.
+func currentHolders(before, saved *state.Snapshot) *raftlogv1.SealedKey {
+	key := proto.CloneOf(saved.SealedKey())
+	if key == nil {
+		return nil
+	}
+	// A later key means a removal, possibly of a server that joined after the snapshot.
+	exposed := before.SealedKey().GetNewest() > key.GetNewest()
+	for m := range before.Members() {
+		if name := m.GetMetadata().GetName(); key.Wrapped[name] != nil && !sameKey(saved.Member(name), m) {
+			delete(key.Wrapped, name)
+			exposed = true
+		}
+	}
+	if !exposed {
+		return nil
+	}
+	key.Version++
+	key.Wrapped[formerHolder] = []byte{0}
+	return key
+}
+
+// laterRevocations returns the commands that keep certificates revoked although the snapshot is older than their revocation.
+func laterRevocations(before, saved *state.Snapshot) (commands []*raftlogv1.Command) {
+	for r := range before.Revocations() {
+		if saved.Revocation(r.GetId()) == nil {
+			commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: r}}})
+		}
+	}
+	if len(commands) > 0 && saved.FeatureLevel() < state.LevelRevocations {
+		raise := &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelRevocations}}
+		commands = slices.Insert(commands, 0, &raftlogv1.Command{Kind: raise})
+	}
+	return commands
+}
+
+// amend applies commands to a private state, as one log entry.
+func amend(scratch *state.Store, caller *provisionrv1.Caller, commands []*raftlogv1.Command) error {
+	entry := &raftlogv1.Entry{}
+	for _, c := range commands {
+		entry.Requests = append(entry.Requests, &raftlogv1.Request{
+			Id: rand.Text(), Time: timestamppb.Now(), Caller: caller, FeatureLevel: fsm.Needs(c), Command: c,
+		})
+	}
+	data, err := proto.Marshal(entry)
+	if err != nil {
+		return errs.New(errs.Internal, "cannot restore: %w", err)
+	}
+	machine := fsm.New(scratch, fsm.Level, slog.New(slog.DiscardHandler))
+	results := machine.Apply(scratch.Read().Version().GetIndex()+1, data)
+	if err := machine.Stopped(); err != nil {
+		return errs.New(errs.KindOf(err), "cannot restore: %w", err)
+	}
+	for _, r := range results {
+		if r.Err != nil {
+			return errs.New(r.Err.Kind, "cannot restore: %w", r.Err)
+		}
+	}
+	return nil
+}
+
+// restoreEvent describes a restore. It warns of deleted users and tokens that work again.
+func restoreEvent(by string, before, saved *state.Snapshot) *provisionrv1.Event {
+	text := fmt.Sprintf("server %s restored a snapshot of entry %d of incarnation %d", by, saved.Version().GetIndex(), saved.Version().GetIncarnation())
+	text += listMissing("servers that joined later and remain", before.Members(), saved.Member)
+	text += listMissing("servers that remain removed", saved.Members(), before.Member)
+	revived := listMissing("deleted users that are back", saved.Users(), before.User) +
+		listMissing("deleted tokens that are back", saved.Tokens(), before.Token)
+	return &provisionrv1.Event{Reason: "SnapshotRestored", Message: text + revived, Warning: revived != ""}
+}
+
+// listMissing returns "; LABEL: NAMES" for the rows that find does not find, or "".
+func listMissing[T interface{ GetMetadata() *provisionrv1.Metadata }](label string, rows iter.Seq[T], find func(string) T) string {
+	var names []string
+	for row := range rows {
+		if name := row.GetMetadata().GetName(); find(name).GetMetadata() == nil {
+			names = append(names, name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "; " + label + ": " + strings.Join(names, ", ")
+}

@@ -1,0 +1,80 @@
+package consensus
+
+import (
+	"io"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// raftFSM is the FSM as Raft calls it.
+type raftFSM struct{ *Node }
+
+// Apply returns a []fsm.Result, which is nil if the FSM has stopped.
+func (f raftFSM) Apply(entry *raft.Log) any {
+	if !intact(entry) {
+		f.config.FSM.Stop(errs.New(errs.Internal, "log entry %d fails its check", entry.Index).
+			WithHint("remove this member from the cluster, delete its data directory and let it join again"))
+		return []fsm.Result(nil)
+	}
+	f.appliedBytes.Add(uint64(len(entry.Data)))
+	results := f.config.FSM.Apply(entry.Index, entry.Data)
+	f.commands.Add(uint64(len(results)))
+	return results
+}
+
+// Commands returns how many commands this process has applied. An entry of the log holds any number of them.
+func (n *Node) Commands() uint64 { return n.commands.Load() }
+
+func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
+	s, err := f.config.FSM.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	// Waiting would block the goroutine that the other snapshot needs.
+	if !f.snapshotting.TryAcquire(1) {
+		return nil, errs.New(errs.Unavailable, "another snapshot is being installed")
+	}
+	f.rowsSaved.Store(s.RowsWritten())
+	return stored{s, &f.storage.logs.snapshotLevel, func() { f.snapshotting.Release(1) }}, nil
+}
+
+func (f raftFSM) Restore(r io.ReadCloser) error {
+	defer r.Close()
+	f.restores.Add(1)
+	if err := f.config.FSM.Restore(r); err != nil {
+		return err
+	}
+	s, err := f.config.FSM.Snapshot()
+	if err == nil {
+		f.storage.logs.snapshotLevel.Store(s.FeatureLevel())
+		f.rowsSaved.Store(s.RowsWritten())
+	}
+	return err
+}
+
+// stored implements raft.FSMSnapshot.
+type stored struct {
+	snapshot *state.Snapshot
+	// level is set to the snapshot's feature level once it is on disk.
+	level   *atomic.Uint32
+	release func()
+}
+
+func (s stored) Persist(sink raft.SnapshotSink) error {
+	if err := s.snapshot.Save(sink); err != nil {
+		_ = sink.Cancel()
+		return err
+	}
+	if err := sink.Close(); err != nil {
+		return err
+	}
+	s.level.Store(s.snapshot.FeatureLevel())
+	return nil
+}
+
+func (s stored) Release() { s.release() }

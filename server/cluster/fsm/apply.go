@@ -1,0 +1,274 @@
+package fsm
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// applier applies one request within one transaction.
+type applier struct {
+	*state.Tx
+	request *raftlogv1.Request
+	version *provisionrv1.Version
+	now     *timestamppb.Timestamp
+	// keep commits the command's writes even though it returns an error.
+	keep bool
+	// names says that a name, an address or a ready membership changed.
+	names bool
+	// checks wait until all objects of the request are written: see [applier.judge].
+	checks []func() *errs.Error
+}
+
+func incarnation(s *state.Snapshot) uint64 { return max(1, s.Cluster().GetIncarnation()) }
+
+func newApplier(tx *state.Tx, index uint64, sub uint32, r *raftlogv1.Request) *applier {
+	now := r.GetTime()
+	if now == nil || !now.IsValid() {
+		now = &timestamppb.Timestamp{}
+	}
+	return &applier{
+		Tx: tx, request: r, now: now,
+		version: &provisionrv1.Version{Incarnation: incarnation(&tx.Snapshot), Index: index, Sub: sub},
+	}
+}
+
+// finish records the request's result and advances the state's version and, if names changed, the zone index.
+func (a *applier) finish(err *errs.Error) {
+	if a.names {
+		if c := a.Cluster(); c != nil {
+			c = proto.CloneOf(c)
+			c.ZoneIndex = a.version.GetIndex()
+			a.PutCluster(c)
+		}
+	}
+	if id := a.request.GetId(); id != "" {
+		first := &raftlogv1.AppliedRequest{Id: safeKey(id), Version: a.version, Fingerprint: a.request.GetCommand().GetFingerprint()}
+		if err != nil {
+			first.ErrorKind, first.ErrorMessage, first.ErrorHint = string(err.Kind), valid(err.Message), valid(err.Hint)
+		}
+		a.RememberRequest(first)
+	}
+	a.SetVersion(a.version)
+}
+
+// asPlanned applies a command, and fails unless its premises hold. Some concern its outcome, which the failure then discards.
+func (a *applier) asPlanned(c *raftlogv1.Command) *errs.Error {
+	var before []*provisionrv1.Object
+	for _, p := range c.GetPremises() {
+		before = append(before, a.Object(p.GetKind(), p.GetName()))
+	}
+	if err := a.command(c); err != nil {
+		return err
+	}
+	for i, p := range c.GetPremises() {
+		kind, name := p.GetKind(), p.GetName()
+		if !proto.Equal(p, state.PremiseOf(kind, name, before[i], a.Object(kind, name))) {
+			return state.StalePlan(strings.ToLower(kind) + " " + name + " is no longer as it was")
+		}
+	}
+	return nil
+}
+
+func (a *applier) command(c *raftlogv1.Command) *errs.Error {
+	if err := rules.Precondition(&a.Snapshot, c.GetPrecondition()); err != nil {
+		return err
+	}
+	switch kind := c.GetKind().(type) {
+	case *raftlogv1.Command_InitCluster:
+		return a.initCluster(kind.InitCluster)
+	case *raftlogv1.Command_PutMember:
+		return a.putMember(kind.PutMember)
+	case *raftlogv1.Command_RemoveMember:
+		return a.removeMember(kind.RemoveMember.GetName())
+	case *raftlogv1.Command_SetFeatureLevel:
+		return a.setFeatureLevel(kind.SetFeatureLevel.GetLevel())
+	case *raftlogv1.Command_BeginIncarnation:
+		return a.beginIncarnation(kind.BeginIncarnation)
+	case *raftlogv1.Command_PutAuthority:
+		return a.putAuthority(kind.PutAuthority.GetAuthority())
+	case *raftlogv1.Command_PutSealedKey:
+		return a.putSealedKey(kind.PutSealedKey)
+	case *raftlogv1.Command_PutJoinToken:
+		return a.putJoinToken(kind.PutJoinToken.GetToken())
+	case *raftlogv1.Command_UseJoinToken:
+		return a.useJoinToken(kind.UseJoinToken)
+	case *raftlogv1.Command_RecordEvent:
+		return a.recordEvent(kind.RecordEvent.GetEvent())
+	}
+	if a.Cluster() == nil && c.GetKind() != nil {
+		return errs.New(errs.Conflict, "the cluster is not initialised").WithHint("run provisionr server once with --bootstrap, or provisionr dev")
+	}
+	switch kind := c.GetKind().(type) {
+	case *raftlogv1.Command_ApplyObjects:
+		if err := a.spendLink(kind.ApplyObjects.GetSpentLink()); err != nil {
+			return err
+		}
+		err := a.applyObjects(kind.ApplyObjects.GetObjects(), kind.ApplyObjects.GetUids())
+		if err == nil {
+			a.recordOrigins(kind.ApplyObjects)
+		}
+		return err
+	case *raftlogv1.Command_SetRecord:
+		return a.setRecord(kind.SetRecord)
+	case *raftlogv1.Command_DeleteObject:
+		return a.deleteObject(kind.DeleteObject.GetKind(), kind.DeleteObject.GetName())
+	case *raftlogv1.Command_ScalePool:
+		return a.scalePool(kind.ScalePool.GetName(), kind.ScalePool.GetSize())
+	case *raftlogv1.Command_Autoscale:
+		return a.autoscale(kind.Autoscale)
+	case *raftlogv1.Command_ExpirePool:
+		return a.expirePool(kind.ExpirePool.GetPool())
+	case *raftlogv1.Command_RecordAccount:
+		return a.recordAccount(kind.RecordAccount)
+	case *raftlogv1.Command_RecordOutage:
+		return a.recordOutage(kind.RecordOutage)
+	case *raftlogv1.Command_PinImage:
+		return a.pinImage(kind.PinImage)
+	case *raftlogv1.Command_RecordBake:
+		return a.recordBake(kind.RecordBake)
+	case *raftlogv1.Command_RecordJobs:
+		return a.recordJobs(kind.RecordJobs)
+	case *raftlogv1.Command_CreateMachine:
+		return a.createMachine(kind.CreateMachine)
+	case *raftlogv1.Command_BeginLaunch:
+		if err := a.checkBaked(kind.BeginLaunch.GetLaunch()); err != nil {
+			return err
+		}
+		return a.beginLaunch(kind.BeginLaunch)
+	case *raftlogv1.Command_SetPhase:
+		if err := a.setPhase(kind.SetPhase); err != nil {
+			return err
+		}
+		a.distrustImage(a.Machine(kind.SetPhase.GetId()))
+		return nil
+	case *raftlogv1.Command_RecordProven:
+		return a.recordProven(kind.RecordProven)
+	case *raftlogv1.Command_BindKey:
+		return a.bindKey(kind.BindKey)
+	case *raftlogv1.Command_Quarantine:
+		return a.quarantine(kind.Quarantine.GetId(), kind.Quarantine.GetReason())
+	case *raftlogv1.Command_SessionSeen:
+		return a.sessionSeen(kind.SessionSeen)
+	case *raftlogv1.Command_ReportMachine:
+		return a.reportMachine(kind.ReportMachine)
+	case *raftlogv1.Command_BootStage:
+		return a.bootStage(kind.BootStage)
+	case *raftlogv1.Command_ForgetMachine:
+		return a.forgetMachine(kind.ForgetMachine.GetId())
+	case *raftlogv1.Command_HandOver:
+		return a.handOver(kind.HandOver)
+	case *raftlogv1.Command_RecordGrowth:
+		return a.recordGrowth(kind.RecordGrowth)
+	case *raftlogv1.Command_AbortCopy:
+		return a.abortCopy(kind.AbortCopy)
+	case *raftlogv1.Command_ReleaseDisks:
+		a.releaseDisks(kind.ReleaseDisks.GetSlot(), kind.ReleaseDisks.GetProvider())
+		return nil
+	case *raftlogv1.Command_RecordRestart:
+		return a.recordRestart(kind.RecordRestart)
+	case *raftlogv1.Command_RecordNotice:
+		return a.recordNotice(kind.RecordNotice)
+	case *raftlogv1.Command_AdoptMachine:
+		return a.adoptMachine(kind.AdoptMachine)
+	case *raftlogv1.Command_PutSecret:
+		return a.putSecret(kind.PutSecret)
+	case *raftlogv1.Command_BeginReboot:
+		return a.beginReboot(kind.BeginReboot)
+	case *raftlogv1.Command_HoldMachine:
+		return a.holdMachine(kind.HoldMachine)
+	case *raftlogv1.Command_LoseMachines:
+		a.forgetBakes(kind.LoseMachines.GetProvider())
+		return a.loseMachines(kind.LoseMachines.GetProvider())
+	case *raftlogv1.Command_ReleaseGeneration:
+		return a.releaseGeneration(kind.ReleaseGeneration)
+	case *raftlogv1.Command_BeginTurn:
+		return a.beginTurn(kind.BeginTurn)
+	case *raftlogv1.Command_RecordMemberships:
+		return a.recordMemberships(kind.RecordMemberships)
+	case *raftlogv1.Command_StageTurn:
+		return a.stageTurn(kind.StageTurn)
+	case *raftlogv1.Command_EndTurn:
+		return a.endTurn(kind.EndTurn)
+	case *raftlogv1.Command_SteerRollout:
+		return a.steerRollout(kind.SteerRollout)
+	case *raftlogv1.Command_ReplaceMachine:
+		return a.replaceMachine(kind.ReplaceMachine)
+	case *raftlogv1.Command_RemoveMachine:
+		return a.removeMachine(kind.RemoveMachine)
+	case *raftlogv1.Command_InitializeService:
+		return a.initializeService(kind.InitializeService)
+	case *raftlogv1.Command_Revoke:
+		return a.revoke(kind.Revoke.GetRevocation())
+	case *raftlogv1.Command_StartRun:
+		return a.startRun(kind.StartRun)
+	case *raftlogv1.Command_AdvanceRun:
+		return a.advanceRun(kind.AdvanceRun)
+	case *raftlogv1.Command_AnswerGate:
+		return a.answerGate(kind.AnswerGate)
+	case *raftlogv1.Command_SteerRun:
+		return a.steerRun(kind.SteerRun)
+	case *raftlogv1.Command_SteerWorkflow:
+		return a.steerWorkflow(kind.SteerWorkflow)
+	case *raftlogv1.Command_SeeTriggers:
+		return a.seeTriggers(kind.SeeTriggers)
+	case *raftlogv1.Command_PutZoneKey:
+		return a.putZoneKey(kind.PutZoneKey.GetKey())
+	case *raftlogv1.Command_RemoveZoneKey:
+		return a.removeZoneKey(kind.RemoveZoneKey.GetName())
+	}
+	return errs.New(errs.Invalid, "the request holds no command")
+}
+
+// event appends an event caused by this request. The machine may be nil.
+func (a *applier) event(reason, message string, warning bool, pool string, m *provisionrv1.Machine) {
+	a.addEvent(newEvent(reason, message, warning, pool, m))
+}
+
+func newEvent(reason, message string, warning bool, pool string, m *provisionrv1.Machine) *provisionrv1.Event {
+	e := &provisionrv1.Event{
+		Reason: reason, Message: clip(message, maxMessage), Warning: warning, Pool: pool,
+		Machine: m.GetMetadata().GetName(), Slot: m.GetSpec().GetSlot(),
+	}
+	if m != nil {
+		e.Pool = m.GetSpec().GetPool()
+	}
+	return e
+}
+
+func (a *applier) addEvent(e *provisionrv1.Event) {
+	if e.Time == nil {
+		e.Time = a.now
+	}
+	if e.Caller == nil {
+		e.Caller = a.request.GetCaller()
+	}
+	if e.RequestId == "" {
+		e.RequestId = a.request.GetId()
+	}
+	a.AddEvent(e, a.version)
+}
+
+// Bounds of text in bytes; longer text is cut.
+const (
+	maxMessage = 4096
+	maxName    = 63
+	maxDetail  = 1024
+	maxConsole = 16384
+)
+
+// clip bounds text that enters the state. Its result is replicated, so changing it needs a feature level.
+func clip(s string, n int) string { return text.Head(s, n) }
+
+func valid(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+
+// safeKey replaces zero bytes, which terminate index keys.
+func safeKey(s string) string { return strings.ReplaceAll(s, "\x00", "\uFFFD") }

@@ -1,0 +1,130 @@
+package fsm
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// recordBake stores or forgets a bake, unless it has changed since it was read.
+func (a *applier) recordBake(c *raftlogv1.RecordBake) *errs.Error {
+	b := proto.CloneOf(c.GetBake())
+	present := a.Bake(b.GetId())
+	switch {
+	case b.GetRevision() != present.GetRevision() || b.GetPhase() < present.GetPhase():
+		return errs.New(errs.Conflict, "bake %s has changed since it was read", clip(b.GetId(), maxName))
+	case present == nil && c.GetForget():
+		return nil
+	case present == nil:
+		if err := a.admitBake(b); err != nil {
+			return err
+		}
+	}
+	if deleted := c.GetForget() || b.GetPhase() == raftlogv1.Bake_PHASE_CLEARED; deleted && present.GetImage() != "" {
+		a.event("ImageDeleted", fmt.Sprintf("image %s at provider %s was deleted: %s", present.GetImage(), b.GetProvider(), b.GetReason()),
+			false, b.GetPool(), nil)
+		b.Image = ""
+	}
+	if c.GetForget() {
+		a.forgetBake(present)
+	} else {
+		a.putBake(present, b)
+	}
+	return nil
+}
+
+// admitBake checks a new bake, and gives its machine an address in a managed network.
+func (a *applier) admitBake(b *raftlogv1.Bake) *errs.Error {
+	if err := rules.Name("bake", b.GetId()); err != nil {
+		return err
+	}
+	switch {
+	case a.Provider(b.GetProvider()) == nil:
+		return notFound("provider", b.GetProvider())
+	case count(a.Bakes(), maxObjects) >= maxObjects:
+		return full("bakes")
+	}
+	b.Created, b.Key = a.now, safeKey(b.GetKey())
+	network := a.Network(b.GetLaunch().GetNetwork())
+	if b.GetLaunch() == nil || !network.GetSpec().GetManaged() {
+		return nil
+	}
+	address, err := a.assignAddress(network, b.GetId())
+	b.Launch.Address = address
+	return err
+}
+
+// putBake stores the next version of a bake. present is nil for the first.
+func (a *applier) putBake(present, b *raftlogv1.Bake) {
+	b.Revision, b.Reason = b.GetRevision()+1, clip(b.GetReason(), maxMessage)
+	if b.GetPhase() != raftlogv1.Bake_PHASE_INSTALLING {
+		b.Recipe = nil
+	}
+	if b.GetLaunch() == nil {
+		a.releaseAddresses(b.GetId())
+	}
+	if b.GetPhase() != present.GetPhase() {
+		b.Since = a.now
+	}
+	switch at := " at provider " + b.GetProvider(); {
+	case b.GetFailed() && !present.GetFailed():
+		b.Failures++
+		a.event("BakeFailed", "machines"+at+" get no new image for now: "+b.GetReason(), true, b.GetPool(), nil)
+	case b.GetPhase() == present.GetPhase():
+	case b.GetPhase() == raftlogv1.Bake_PHASE_INSTALLING:
+		a.event("ImageBaking", "machine "+b.GetId()+at+" bakes an image", false, b.GetPool(), nil)
+	case b.GetPhase() == raftlogv1.Bake_PHASE_READY:
+		a.event("ImageBaked", state.BakedImage(b), false, b.GetPool(), nil)
+	}
+	a.Put(b)
+}
+
+func (a *applier) forgetBake(b *raftlogv1.Bake) {
+	a.releaseAddresses(b.GetId())
+	a.Delete(b)
+}
+
+// forgetBakes drops the bakes of a provider that is deleted or lost.
+func (a *applier) forgetBakes(provider string) {
+	for _, b := range a.BakesAt(provider) {
+		a.forgetBake(b)
+	}
+}
+
+// keepsBakes refuses to change where a provider's machines are while it has images, which would not be found any more.
+func (a *applier) keepsBakes(provider, what string) *errs.Error {
+	for _, b := range a.BakesAt(provider) {
+		if b.GetPhase() != raftlogv1.Bake_PHASE_CLEARED {
+			return errs.New(errs.Conflict, "%s of provider %s cannot change: it has the baked image of pool %s", what, provider, b.GetPool()).
+				WithHint("set bake: false in its pools, and wait for the event ImageDeleted")
+		}
+	}
+	return nil
+}
+
+// checkBaked refuses a launch from an image that was discarded meanwhile, and so may be deleted at any moment.
+func (a *applier) checkBaked(launch *provisionrv1.LaunchRequest) *errs.Error {
+	if id := launch.GetBakedFrom(); id != "" && a.Bake(id).GetPhase() != raftlogv1.Bake_PHASE_READY {
+		return errs.New(errs.Conflict, "image %s is not used any more", launch.GetChoice().GetImage())
+	}
+	return nil
+}
+
+// distrustImage discards the baked image of a machine that has failed to come up, so that its replacement gets the base image. The
+// cause may be another, but a wrong guess costs only time.
+func (a *applier) distrustImage(m *provisionrv1.Machine) {
+	present := a.Bake(m.GetStatus().GetLaunch().GetBakedFrom())
+	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_FAILED || present.GetPhase() != raftlogv1.Bake_PHASE_READY {
+		return
+	}
+	b := proto.CloneOf(present)
+	b.Phase, b.Failed = raftlogv1.Bake_PHASE_DISCARDED, true
+	b.Reason = fmt.Sprintf("%s failed after it was launched from image %s: %s", m.GetSpec().GetSlot(), b.GetImage(), m.GetStatus().GetReason())
+	a.putBake(present, b)
+}

@@ -1,0 +1,90 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+)
+
+// Size limits for facts; the excess is truncated.
+const (
+	maxHostKeys = 8
+	maxHostKey  = 2048
+	maxFact     = 255
+)
+
+// setFacts sets the agent-reported facts on m; the caller stores m. Two machines that report the same WireGuard key are clones, and the
+// second one's claim is ignored.
+func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
+	facts = cleanFacts(facts)
+	if key := facts.GetVpnPublicKey(); key != "" {
+		if owner := a.vpnKeyOwner(m, key); owner != "" {
+			a.event("FactsRefused", fmt.Sprintf("%s claims the vpn key of %s", m.GetSpec().GetSlot(), owner), true, "", m)
+			return
+		}
+	}
+	if !proto.Equal(m.GetStatus().GetFacts(), facts) {
+		m.Status.Facts = facts
+		a.noteBackup(a.Slot(m.GetSpec().GetSlot()), facts.GetBackup())
+	}
+	a.joinVpn(a.Pool(m.GetSpec().GetPool()), m)
+}
+
+// noteBackup keeps a slot's last backup beyond the machine that made it. Either may be nil.
+func (a *applier) noteBackup(slot *provisionrv1.Slot, report *provisionrv1.BackupReport) {
+	was := slot.GetBackup()
+	newer := report.GetTime().AsTime().After(was.GetTime().AsTime()) && (report.GetSnapshot() != was.GetSnapshot() || was.GetTime() == nil)
+	if slot == nil || report == nil || was != nil && !newer && report.Repository == was.Repository {
+		return
+	}
+	slot = proto.CloneOf(slot)
+	slot.Backup = &provisionrv1.BackupReport{
+		Snapshot: cmp.Or(report.Snapshot, was.GetSnapshot()), Time: report.Time, Repository: report.Repository, Since: cmp.Or(was.GetSince(), a.now),
+	}
+	if report.GetTime().AsTime().After(a.now.AsTime()) {
+		slot.Backup.Time = a.now // A wrong clock must not keep the proof true.
+	}
+	slot.Metadata.Version = a.version
+	a.Put(slot)
+}
+
+// vpnKeyOwner names another owner of the key, or returns "". For a machine that is not in a VPN yet, joinVpn checks the peers.
+func (a *applier) vpnKeyOwner(m *provisionrv1.Machine, key string) string {
+	for other := range a.MachinesWithVpnKey(key) {
+		if other.GetMetadata().GetName() != m.GetMetadata().GetName() && other.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
+			return other.GetSpec().GetSlot() + " (" + other.GetMetadata().GetName() + ")"
+		}
+	}
+	for p := range a.VpnPeersOf(m.GetStatus().GetVpn()) {
+		if p.GetSpec().GetPublicKey() == key {
+			return "vpn peer " + p.GetMetadata().GetName()
+		}
+	}
+	return ""
+}
+
+// cleanFacts returns a truncated copy of the facts.
+func cleanFacts(f *provisionrv1.Facts) *provisionrv1.Facts {
+	out := &provisionrv1.Facts{
+		OsRelease: clip(f.GetOsRelease(), maxFact), Kernel: clip(f.GetKernel(), maxFact), Architecture: clip(f.GetArchitecture(), maxName),
+		RebootRequired: clip(f.GetRebootRequired(), maxDetail), Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Backup: f.GetBackup(),
+	}
+	for _, key := range f.GetSshHostKeys()[:min(len(f.GetSshHostKeys()), maxHostKeys)] {
+		if len(key) <= maxHostKey {
+			out.SshHostKeys = append(out.SshHostKeys, valid(key))
+		}
+	}
+	for _, d := range f.GetFilesystems()[:min(len(f.GetFilesystems()), maxWarnings)] {
+		d = proto.CloneOf(d)
+		d.Path = clip(d.GetPath(), maxFact)
+		out.Filesystems = append(out.Filesystems, d)
+	}
+	if rules.ValidVpnKey(f.GetVpnPublicKey()) {
+		out.VpnPublicKey = f.GetVpnPublicKey()
+	}
+	return out
+}

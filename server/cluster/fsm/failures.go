@@ -1,0 +1,81 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// maxEvidence bounds the lines of a failure's evidence, and maxWarnings those of a machine.
+const (
+	maxEvidence = 16
+	maxWarnings = 32
+)
+
+// cleanFailure returns a bounded copy of a failure, or nil for nil.
+func cleanFailure(f *provisionrv1.Failure) *provisionrv1.Failure {
+	if f == nil {
+		return nil
+	}
+	c := &provisionrv1.Failure{
+		Kind: f.GetKind(), Subject: clip(f.GetSubject(), maxDetail), Cause: clip(f.GetCause(), maxMessage), Since: f.GetSince(),
+		Next: clip(f.GetNext(), maxDetail), Command: clip(f.GetCommand(), maxDetail), Generation: f.GetGeneration(),
+	}
+	for _, line := range f.GetEvidence()[:min(len(f.GetEvidence()), maxEvidence)] {
+		c.Evidence = append(c.Evidence, clip(line, maxDetail))
+	}
+	return c
+}
+
+// setFailures stores what the leader finds wrong with a machine. The caller stores m.
+func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
+	s, before := m.Status, m.GetStatus().GetWarnings()
+	a.names = a.names || s.GetStillServes() != c.GetStillServes()
+	s.Failure, s.StillServes, s.Warnings = cleanFailure(c.GetFailure()), c.GetStillServes(), nil
+	for _, w := range c.GetWarnings()[:min(len(c.GetWarnings()), maxWarnings)] {
+		w = cleanFailure(w)
+		s.Warnings = append(s.Warnings, w)
+		known := slices.ContainsFunc(before, func(b *provisionrv1.Failure) bool { return b.GetSubject() == w.GetSubject() })
+		switch {
+		case known:
+		case w.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_DISK:
+			a.failureEvent("DiskLow", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
+		case w.GetSubject() == poolview.BackupFailed:
+			a.failureEvent("DataBackupFailed", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
+		case strings.HasPrefix(w.GetSubject(), "certificate/"):
+			a.failureEvent("CertificateOverdue", m.GetSpec().GetSlot()+": "+w.GetCause(), true, m, w)
+		}
+	}
+}
+
+// failureEvent records an event about a machine with its failure, which may be nil.
+func (a *applier) failureEvent(reason, message string, warning bool, m *provisionrv1.Machine, f *provisionrv1.Failure) {
+	e := newEvent(reason, message, warning, "", m)
+	e.Failure = f
+	a.addEvent(e)
+}
+
+// countRepetition counts a failure in the event that has it already, and reports whether there is one: the same resource has failed
+// on the machine with the same generation, and the machine has not become ready since.
+func (a *applier) countRepetition(e *provisionrv1.Event) bool {
+	f := e.GetFailure()
+	return f != nil && a.UpdateEvent(func(earlier *provisionrv1.Event) (*provisionrv1.Event, bool) {
+		if earlier.GetMachine() != e.GetMachine() {
+			return nil, false
+		}
+		was := earlier.GetFailure()
+		if earlier.GetReason() != e.GetReason() || was.GetSubject() != f.GetSubject() || was.GetGeneration() != f.GetGeneration() {
+			return nil, earlier.GetReason() == "MachineReady"
+		}
+		next := state.ShallowCopy(earlier)
+		next.Message, next.Failure = e.GetMessage(), f
+		next.Count, next.LastTime = max(earlier.GetCount(), 1)+1, cmp.Or(e.GetTime(), a.now)
+		return next, true
+	})
+}

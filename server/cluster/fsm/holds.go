@@ -1,0 +1,95 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/feature"
+)
+
+// holdMachine begins, changes or ends a person's hold. Ending one that does not exist changes nothing.
+func (a *applier) holdMachine(c *raftlogv1.HoldMachine) *errs.Error {
+	m, err := a.machine(c.GetId())
+	if err != nil {
+		return err
+	}
+	slot, before := m.GetSpec().GetSlot(), m.GetStatus().GetHold()
+	if c.GetUntil() == nil {
+		return a.releaseMachine(m, c.GetExpired())
+	}
+	if err := a.refuseHold(m, c); err != nil {
+		return err
+	}
+	m.Status.Hold = &provisionrv1.Hold{
+		Reason: clip(c.GetReason(), maxDetail), By: a.request.GetCaller().GetName(), Since: a.now, Until: c.GetUntil(),
+	}
+	if before != nil {
+		m.Status.Hold.Since = before.GetSince()
+	}
+	a.Put(m)
+	a.event("MachineHeld", slot+" is "+findings.Held(m.Status.Hold), false, "", m)
+	return nil
+}
+
+func (a *applier) refuseHold(m *provisionrv1.Machine, c *raftlogv1.HoldMachine) *errs.Error {
+	slot, pool := m.GetSpec().GetSlot(), a.Pool(m.GetSpec().GetPool())
+	switch run := findings.HoldingRun(a.RunHold(m)); {
+	case !c.GetUntil().IsValid() || !c.GetUntil().AsTime().After(a.now.AsTime()):
+		return errs.New(errs.Invalid, "the hold of machine %s needs an end in the future", slot)
+	case findings.Leaves(m) || m.GetMetadata().GetDeleted() != nil || pool == nil || pool.GetMetadata().GetDeleted() != nil:
+		return errs.New(errs.Conflict, "cannot hold %s: it is being removed", slot)
+	case !state.Served(m):
+		return errs.New(errs.Conflict, "cannot hold %s: it has never been ready", slot).WithHint("`provisionr why %s` shows what it lacks", slot)
+	case !a.CanHold(m):
+		return errs.New(errs.Conflict, "cannot hold %s: its agent is too old, and would go on repairing it", slot).
+			WithHint("run `%s`", feature.UpgradeCommand(m.GetSpec().GetPool()))
+	case c.GetForce(), m.GetStatus().GetHold() != nil:
+		return nil
+	case run != "":
+		return errs.New(errs.Conflict, "cannot hold %s: run %s is working on it", slot, run).
+			WithHint("wait for the run, or use --force to keep the machine as the run leaves it")
+	}
+	if a.checkBudget(m) != nil {
+		return errs.New(errs.Conflict, "cannot hold %s: safety.maxUnavailable (%d) lets no further machine of its pool be out of service",
+			slot, state.MaxUnavailable(pool)).WithHint("wait until the others serve, or use --force")
+	}
+	return nil
+}
+
+func (a *applier) releaseMachine(m *provisionrv1.Machine, expired bool) *errs.Error {
+	slot, hold := m.GetSpec().GetSlot(), m.GetStatus().GetHold()
+	switch {
+	case hold == nil:
+		return nil
+	case !expired:
+		a.event("MachineReleased", fmt.Sprintf("%s is released, and repairs resume: %s", slot, hold.GetReason()), false, "", m)
+	case hold.GetUntil().AsTime().After(a.now.AsTime()):
+		return errs.New(errs.Conflict, "the hold of machine %s has not run out", slot)
+	default:
+		a.event("HoldExpired", fmt.Sprintf("the hold of %s by %s has run out, and repairs resume: %s", slot, hold.GetBy(), hold.GetReason()),
+			true, "", m)
+	}
+	m.Status.Hold = nil
+	a.Put(m)
+	return nil
+}
+
+// refuseIfHeld refuses to disturb a machine that a person holds, unless it or its pool was deleted, or its provider reclaims it. The
+// leader may have decided before the hold began.
+func (a *applier) refuseIfHeld(m *provisionrv1.Machine) *errs.Error {
+	hold, pool := m.GetStatus().GetHold(), a.Pool(m.GetSpec().GetPool())
+	if hold == nil || m.GetMetadata().GetDeleted() != nil || pool == nil || pool.GetMetadata().GetDeleted() != nil {
+		return nil
+	}
+	if provider.Reclaims(m.GetStatus().GetNotice()) {
+		return nil
+	}
+	slot := m.GetSpec().GetSlot()
+	return errs.New(errs.Conflict, "%s is %s", slot, findings.Held(hold)).
+		WithHint("`%s` ends the hold", findings.HoldRemedy(slot, hold).GetCommand())
+}

@@ -1,0 +1,14 @@
+package fsm
+
+import (
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/feature"
+)
+
+// Level is the highest feature level that this build understands. See [state.BaseLevel] for how levels work.
+const Level = 7
+
+// Needs returns the lowest feature level that understands every field and value in a command. Proposers stamp requests with it, so a
+// cluster that still has older members refuses the command before it reaches the log.
+func Needs(c *raftlogv1.Command) uint32 { return max(state.BaseLevel, feature.ServerLevel(c)) }

@@ -1,0 +1,230 @@
+package fsm
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// createMachine records a machine for a free slot, or as the replacement of one that is held, and claims slot and address with it.
+func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
+	if err := rules.Name("machine", c.GetId()); err != nil {
+		return err
+	}
+	if a.Machine(c.GetId()) != nil {
+		return errs.New(errs.Exists, "machine %s exists already", c.GetId())
+	}
+	pool := a.Pool(c.GetPool())
+	switch {
+	case pool == nil:
+		return notFound("pool", c.GetPool())
+	case pool.GetMetadata().GetDeleted() != nil:
+		return errs.New(errs.Conflict, "pool %s is being deleted", c.GetPool())
+	case c.GetPoolGeneration() != pool.GetMetadata().GetGeneration() && c.GetPoolGeneration() != state.Wanted(pool, nil):
+		return errs.New(errs.Conflict, "pool %s is at generation %d, the machine was planned for %d",
+			c.GetPool(), pool.GetMetadata().GetGeneration(), c.GetPoolGeneration())
+	case !state.IsMember(pool, c.GetIndex()):
+		return errs.New(errs.Conflict, "pool %s has %d slots, not a slot %d", c.GetPool(), state.Members(pool), c.GetIndex())
+	case a.MachineCount() >= state.MaxMachines:
+		return a.Full()
+	}
+	slot := a.Slot(state.SlotNamed(c.GetPool(), c.GetIndex()))
+	if slot == nil {
+		return errs.New(errs.Internal, "pool %s has no slot %d", c.GetPool(), c.GetIndex())
+	}
+	switch name := slot.GetMetadata().GetName(); {
+	case !c.GetHeir() && slot.GetHolder() != "":
+		return errs.New(errs.Conflict, "slot %s is held by machine %s", name, slot.GetHolder())
+	case c.GetHeir() && slot.GetHolder() == "":
+		return errs.New(errs.Conflict, "slot %s is free: it needs no replacement", name)
+	case slot.GetHeir() != "":
+		return errs.New(errs.Conflict, "slot %s has a replacement already, machine %s", name, slot.GetHeir())
+	}
+	release := uint64(0)
+	if c.GetPoolGeneration() > state.Wanted(pool, nil) {
+		release = c.GetPoolGeneration()
+	}
+	pool = a.PoolAt(pool, c.GetPoolGeneration())
+	next := replace.Decide(&a.Snapshot, replace.Slot{Pool: pool, Index: c.GetIndex()})
+	spec := next.To
+	if next.Via != nil && !c.GetHeir() {
+		spec = next.Via
+	}
+	network := a.Network(spec.GetNetwork())
+	m := &provisionrv1.Machine{
+		Metadata: &provisionrv1.Metadata{
+			Name: c.GetId(), Uid: c.GetId(), Generation: 1, Version: a.version, Created: a.now, Labels: pool.GetMetadata().GetLabels(),
+		},
+		Spec:   spec,
+		Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_PENDING, Reason: "recorded", Since: a.now, Release: release},
+	}
+	if network.GetSpec().GetManaged() {
+		address, err := a.assignAddress(network, c.GetId())
+		if err != nil {
+			return err
+		}
+		m.Status.Address = address
+	}
+	message := fmt.Sprintf("%s is machine %s", m.GetSpec().GetSlot(), c.GetId())
+	if c.GetHeir() {
+		both := replace.Slot{Pool: pool, Index: c.GetIndex(), Old: a.Machine(slot.GetHolder()), New: m}
+		if a.FeatureLevel() >= state.LevelMoves && replace.Decide(&a.Snapshot, both).Order == replace.StopThenRename {
+			m.Status.Standby = a.now
+		}
+		a.assignSlot(slot, slot.GetHolder(), c.GetId())
+		message = fmt.Sprintf("machine %s will take over %s from %s", c.GetId(), m.GetSpec().GetSlot(), slot.GetHolder())
+	} else {
+		a.assignSlot(slot, c.GetId(), "")
+	}
+	a.setFallback(m.GetSpec().GetSlot(), "")
+	a.Put(m)
+	a.event("MachineCreated", message, false, "", m)
+	return nil
+}
+
+func (a *applier) assignSlot(slot *provisionrv1.Slot, holder, replacement string) {
+	s := proto.CloneOf(slot)
+	s.Holder, s.Heir, s.Metadata.Version = holder, replacement, a.version
+	a.Put(s)
+	a.names = true
+}
+
+// machine returns a mutable copy of the machine.
+func (a *applier) machine(id string) (*provisionrv1.Machine, *errs.Error) {
+	m := a.Machine(id)
+	if m == nil {
+		return nil, notFound("machine", id)
+	}
+	m = proto.CloneOf(m)
+	m.Metadata.Version = a.version
+	if m.Status == nil {
+		m.Status = &provisionrv1.MachineStatus{}
+	}
+	return m, nil
+}
+
+// machineStatus is [applier.machine] for the frequent commands that only assign fields of the status. See [state.EditableStatus].
+func (a *applier) machineStatus(id string) (*provisionrv1.Machine, *errs.Error) {
+	m := a.Machine(id)
+	if m == nil {
+		return nil, notFound("machine", id)
+	}
+	m = state.EditableStatus(m)
+	m.Metadata.Version = a.version
+	return m, nil
+}
+
+// beginLaunch commits the launch request before the provider is called. It is idempotent.
+func (a *applier) beginLaunch(c *raftlogv1.BeginLaunch) *errs.Error {
+	launch := c.GetLaunch()
+	m, err := a.machine(launch.GetMachineId())
+	if err != nil {
+		return err
+	}
+	phase := m.GetStatus().GetPhase()
+	if proto.Equal(m.GetStatus().GetLaunch(), launch) && phase == provisionrv1.Phase_PHASE_LAUNCHING {
+		return nil
+	}
+	switch {
+	case m.GetMetadata().GetDeleted() != nil:
+		return errs.New(errs.Conflict, "machine %s is being deleted", launch.GetMachineId())
+	case phase != provisionrv1.Phase_PHASE_PENDING && phase != provisionrv1.Phase_PHASE_LAUNCHING:
+		return errs.New(errs.Conflict, "machine %s is %s: it cannot be launched", launch.GetMachineId(), state.PhaseName(phase))
+	case launch.GetAttempt() != m.GetStatus().GetAttempt()+1:
+		return errs.New(errs.Conflict, "machine %s had %d launch attempts, this is number %d",
+			launch.GetMachineId(), m.GetStatus().GetAttempt(), launch.GetAttempt())
+	}
+	if len(launch.GetKeptDisks()) > 0 {
+		if err := a.claimDisks(m, launch.GetDiskSet()); err != nil {
+			return err
+		}
+	}
+	s := m.Status
+	s.Phase, s.Reason, s.Since, s.Deadline = provisionrv1.Phase_PHASE_LAUNCHING, "asked of the provider", a.now, c.GetDeadline()
+	s.Failure = nil
+	s.Attempt, s.Launch, s.LaunchedAt = launch.GetAttempt(), launch, a.now
+	// A key is bound to the token of one attempt.
+	s.KeyFingerprint, s.CertificateSerial, s.SessionSeen, s.BootStage = "", "", false, ""
+	a.Put(m)
+	a.event("MachineLaunching", fmt.Sprintf("%s is being launched, attempt %d", m.GetSpec().GetSlot(), s.GetAttempt()), false, "", m)
+	return nil
+}
+
+func (a *applier) deleteMachine(name string) *errs.Error {
+	present := a.MachineNamed(name)
+	if present == nil {
+		return notFound("machine", name)
+	}
+	if present.GetMetadata().GetDeleted() != nil {
+		return nil
+	}
+	m, err := a.machine(present.GetMetadata().GetName())
+	if err != nil {
+		return err
+	}
+	m.Metadata.Deleted = a.now
+	a.Put(m)
+	a.event("MachineDeleting", fmt.Sprintf("%s is being deleted", m.GetSpec().GetSlot()), false, "", m)
+	return nil
+}
+
+// release frees the resources of a machine that is gone. If it held its slot, a replacement takes over; if it was the replacement, the holder stays.
+func (a *applier) release(m *provisionrv1.Machine) {
+	id := m.GetMetadata().GetName()
+	a.releaseAddresses(id)
+	pool := a.Pool(m.GetSpec().GetPool())
+	if slot := a.Slot(m.GetSpec().GetSlot()); slot != nil {
+		switch id {
+		case slot.GetHolder():
+			slot = a.keepDataPlace(slot, m)
+			if replacement, err := a.machine(slot.GetHeir()); err == nil {
+				a.promoteReplacement(slot, replacement, "it is gone")
+			} else {
+				a.assignSlot(slot, "", "")
+			}
+		case slot.GetHeir():
+			a.assignSlot(slot, slot.GetHolder(), "")
+		}
+		slot = a.Slot(m.GetSpec().GetSlot())
+		if pool != nil && slot.GetHolder() == "" && !state.IsMember(pool, slot.GetIndex()) {
+			a.dropSlot(pool, slot)
+		}
+	}
+	a.DeleteProofs(id)
+	if pool != nil {
+		a.removeIfEmpty(pool)
+	}
+}
+
+func (a *applier) forgetMachine(id string) *errs.Error {
+	m := a.Machine(id)
+	if m == nil {
+		return nil
+	}
+	if phase := m.GetStatus().GetPhase(); phase != provisionrv1.Phase_PHASE_GONE {
+		return errs.New(errs.Conflict, "machine %s is %s: only machines that are gone are forgotten", id, state.PhaseName(phase))
+	}
+	a.Delete(m)
+	return nil
+}
+
+func (a *applier) bootStage(c *raftlogv1.BootStage) *errs.Error {
+	m, err := a.machine(c.GetId())
+	if err != nil {
+		return err
+	}
+	stage := clip(c.GetStage(), 64)
+	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE || m.GetStatus().GetBootStage() == stage {
+		return nil
+	}
+	m.Status.BootStage = stage
+	a.Put(m)
+	return nil
+}

@@ -1,0 +1,95 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// announceMove records that a pool's new spec takes its machines elsewhere.
+func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
+	name, to := pool.GetMetadata().GetName(), a.NamedPlaces(pool)
+	left := slices.DeleteFunc(a.NamedPlaces(present), func(at state.Place) bool { return slices.Contains(to, at) })
+	if len(left) > 0 && a.HasMachines(name) {
+		a.event("PoolMoving", fmt.Sprintf("pool %s moves from %s to %s", name, poolview.Places(left), poolview.Places(to)), false, name, nil)
+	}
+}
+
+// checkHandOver refuses a hand-over that would leave data behind, or that needs a turn for which the budget has no room.
+func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTurn bool) *errs.Error {
+	slot, pool := holder.GetSpec().GetSlot(), a.Pool(holder.GetSpec().GetPool())
+	if replace.Copies(&a.Snapshot, holder.GetSpec(), replacement.GetSpec()) && (state.FinalPass(holder) == 0 || !state.CopyProgress(holder, replacement).GetDone()) {
+		return errs.New(errs.Conflict, "machine %s cannot take over %s: it has no verified copy of its data", replacement.GetMetadata().GetName(), slot)
+	}
+	if block := replace.By(&a.Snapshot, replacement).Block; block.Ambiguous() && a.FeatureLevel() >= state.LevelMounts {
+		return errs.New(errs.Conflict, "machine %s cannot take over: %s", replacement.GetMetadata().GetName(), block.Why)
+	}
+	if !inTurn || holder.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY || poolview.Spares(&a.Snapshot, pool) {
+		return nil
+	}
+	view := a.view(pool)
+	if budget := view.Budget.For(view.Slot(holder.GetSpec().GetIndex())); !budget.MayHandOver() {
+		return errs.New(errs.Conflict, "%s is not handed over: %d machines of its pool do not serve", slot, budget.Out)
+	}
+	return nil
+}
+
+// keepDataPlace runs before a slot loses its holder, and returns the slot. It notes where the data is, and deletes a replacement that has only
+// a part of it.
+func (a *applier) keepDataPlace(slot *provisionrv1.Slot, holder *provisionrv1.Machine) *provisionrv1.Slot {
+	if a.FeatureLevel() < state.LevelMoves || len(state.KeptDisks(holder.GetSpec().GetHardware())) == 0 {
+		return slot
+	}
+	slot = proto.CloneOf(slot)
+	if state.Served(holder) {
+		a.recordDisks(holder)
+	}
+	if state.Served(holder) && !holder.GetStatus().GetLost() {
+		slot.DisksWith = holder.GetSpec()
+	}
+	if replacement := a.Machine(slot.GetHeir()); replace.Copies(&a.Snapshot, holder.GetSpec(), replacement.GetSpec()) {
+		_ = a.deleteMachine(slot.GetHeir()) // It exists.
+		slot.Heir = ""
+	}
+	return slot
+}
+
+// forgetDataPlace gives up the data of a machine's slot, if it is at that machine's provider. The next machine gets the disks of
+// [replace.MovedFrom], or else starts empty wherever its pool is.
+func (a *applier) forgetDataPlace(m *provisionrv1.Machine) {
+	before := replace.MovedFrom(&a.Snapshot, m)
+	a.releaseDisks(m.GetSpec().GetSlot(), m.GetSpec().GetProvider())
+	a.recordDisks(before)
+	if slot := a.Slot(m.GetSpec().GetSlot()); slot.GetDisksWith() != nil && slot.GetDisksWith().GetProvider() == m.GetSpec().GetProvider() {
+		slot = proto.CloneOf(slot)
+		slot.DisksWith, slot.Metadata.Version = before.GetSpec(), a.version
+		a.Put(slot)
+	}
+}
+
+// releaseToReplacement gives a generation that a machine has received to its replacement in another place, which may be what it corrects.
+func (a *applier) releaseToReplacement(holder *provisionrv1.Machine) {
+	replacement, err := a.machine(a.Slot(holder.GetSpec().GetSlot()).GetHeir())
+	if err == nil && a.FeatureLevel() >= state.LevelMoves && state.PlaceOf(replacement) != state.PlaceOf(holder) {
+		replacement.Status.Release = holder.GetStatus().GetRelease()
+		a.Put(replacement)
+	}
+}
+
+// refuseIfNeeded refuses to delete the provider or network of a place that a pool [state.Snapshot.Needs].
+func (a *applier) refuseIfNeeded(kind, name string, has func(state.Place) bool) *errs.Error {
+	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.NamedPlaces(p), has) }); pool != "" {
+		return inUse(kind, name, "pool "+pool)
+	}
+	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.Needs(p), has) }); pool != "" {
+		return inUse(kind, name, "pool "+pool).WithHint("its machines or an undo need it until the move is done: `provisionr rollout status %s`", pool)
+	}
+	return nil
+}

@@ -1,0 +1,167 @@
+package fsm
+
+import (
+	"net/netip"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.Error {
+	name := wanted.GetMetadata().GetName()
+	present := a.Network(name)
+	byUser := wanted.GetWritten() == nil
+	wanted = state.WithProviderValues(present, wanted)
+	what, m, err := a.merge("network", wanted.GetMetadata(), present.GetMetadata(), uid, sameNetwork(wanted, present))
+	if err != nil || what == unchanged {
+		return err
+	}
+	parsed, err := state.RangeOf(wanted)
+	if err != nil {
+		return err
+	}
+	if err := rules.Reverse(wanted, parsed); err != nil {
+		return err
+	}
+	if err := a.judge(func() *errs.Error { return rules.Overlap(&a.Snapshot, "network", name, parsed.Prefix) }); err != nil {
+		return err
+	}
+	if present == nil && count(a.Networks(), maxObjects) >= maxObjects {
+		return full("networks")
+	}
+	if present != nil {
+		if err := a.keepsAddresses(present, wanted, parsed); err != nil {
+			return err
+		}
+	}
+	if byUser && present != nil {
+		a.pinSettings(present, wanted)
+	}
+	a.Put(&provisionrv1.Network{
+		ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec(), Written: wanted.GetWritten(),
+		HostRoutes: a.HostRoutes(present, wanted),
+	})
+	a.names = true
+	a.changed(what, "Network", name, "")
+	return nil
+}
+
+// sameNetwork compares the specs, and the Written specs if both are set.
+func sameNetwork(a, b *provisionrv1.Network) bool {
+	return proto.Equal(a.GetSpec(), b.GetSpec()) && (a.GetWritten() == nil || b.GetWritten() == nil || proto.Equal(a.GetWritten(), b.GetWritten()))
+}
+
+// keepsAddresses refuses a change that would take an address from a machine, and drops free claims outside the new range.
+func (a *applier) keepsAddresses(present, wanted *provisionrv1.Network, parsed state.Range) *errs.Error {
+	name := present.GetMetadata().GetName()
+	for _, claim := range slices.Collect(a.Claims(name)) {
+		addr, err := netip.ParseAddr(claim.GetAddress())
+		// The range does not apply to an additional IPv6 address.
+		if err == nil && (parsed.Usable(addr) || addr.Is6() && parsed.Prefix.Addr().Is4()) {
+			continue
+		}
+		if claim.GetMachine() != "" {
+			return errs.New(errs.Conflict, "network %s: machine %s has the address %s", name, a.called(claim.GetMachine()), claim.GetAddress()).
+				WithHint("the range and gateway of a network with machines cannot change so that an address falls out of use")
+		}
+		a.Delete(claim)
+	}
+	if present.GetSpec().GetProvider() != wanted.GetSpec().GetProvider() {
+		if err := a.refuseIfNeeded("network", name, func(at state.Place) bool { return at.Network == name }); err != nil {
+			return err.WithHint("its provider cannot change while a pool uses it")
+		}
+	}
+	return nil
+}
+
+func (a *applier) deleteNetwork(name string) *errs.Error {
+	network := a.Network(name)
+	if network == nil {
+		return notFound("network", name)
+	}
+	if err := a.refuseIfNeeded("network", name, func(at state.Place) bool { return at.Network == name }); err != nil {
+		return err
+	}
+	for _, claim := range slices.Collect(a.Claims(name)) {
+		if claim.GetMachine() != "" {
+			return inUse("network", name, "machine "+a.called(claim.GetMachine()))
+		}
+		a.Delete(claim)
+	}
+	a.Delete(network)
+	a.names = true
+	return nil
+}
+
+// assignAddress claims an address of a managed network.
+func (a *applier) assignAddress(network *provisionrv1.Network, machine string) (string, *errs.Error) {
+	free, err := a.FreeAddress(network)
+	if err != nil {
+		return "", err
+	}
+	return a.claimAddress(network.GetMetadata().GetName(), free, machine)
+}
+
+// claimAddress gives the address to the machine, unless another has it.
+func (a *applier) claimAddress(network string, addr netip.Addr, machine string) (string, *errs.Error) {
+	address := addr.String()
+	present := a.Claim(network, address)
+	switch holder := present.GetMachine(); {
+	case holder == machine:
+		return address, nil
+	case holder != "":
+		return "", errs.New(errs.Conflict, "address %s of network %s is machine %s's", address, network, a.called(holder)).
+			WithHint("an address is free when its last machine is gone")
+	}
+	if other := a.HolderElsewhere(network, address, machine); other != "" {
+		return "", errs.New(errs.Conflict, "address %s is machine %s's in another network: it can have one name only", address, a.called(other)).
+			WithHint("networks that have addresses in common cannot be in one cluster")
+	}
+	m := &provisionrv1.Metadata{Name: network + "/" + address, Generation: 1, Version: a.version, Created: a.now}
+	if present != nil {
+		m.Created = present.GetMetadata().GetCreated()
+	}
+	a.Put(&provisionrv1.AddressClaim{Metadata: m, Network: network, Address: address, Machine: machine})
+	a.names = true
+	return address, nil
+}
+
+// releaseAddresses frees a machine's addresses. A managed network keeps the claims, to reuse them last. Others delete them, or they would
+// accumulate.
+func (a *applier) releaseAddresses(machine string) {
+	for _, claim := range slices.Collect(a.ClaimsOf(machine)) {
+		a.releaseAddress(claim, machine)
+	}
+}
+
+// releaseAddress takes one address from a machine, if the claim is the machine's.
+func (a *applier) releaseAddress(claim *provisionrv1.AddressClaim, machine string) {
+	if claim.GetMachine() != machine {
+		return
+	}
+	a.names = true
+	if !a.Network(claim.GetNetwork()).GetSpec().GetManaged() {
+		a.Delete(claim)
+		return
+	}
+	free := proto.CloneOf(claim)
+	free.Machine, free.Released, free.Metadata.Version = "", a.version.GetIndex(), a.version
+	a.Put(free)
+}
+
+func (a *applier) networkName(p *provisionrv1.Pool) string {
+	return a.NetworkOf(p).GetMetadata().GetName()
+}
+
+// called returns what a refusal calls a machine. Refusals are stored, so earlier levels keep the ID.
+func (a *applier) called(id string) string {
+	if a.FeatureLevel() < state.LevelFailures {
+		return id
+	}
+	return a.NameOf(id)
+}

@@ -1,0 +1,188 @@
+package fsm
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Bounds of tables that users fill.
+const (
+	maxObjects = 10000
+	// maxApply is how many objects one request may hold.
+	maxApply = 1000
+)
+
+// applyObjects writes all objects, then checks what they refer to: the order within one request does not matter.
+func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *errs.Error {
+	if len(objects) > maxApply {
+		return errs.New(errs.Exhausted, "%d objects in one request: the limit is %d", len(objects), maxApply)
+	}
+	if a.FeatureLevel() >= state.LevelWholeRequest {
+		objects = a.WithSizes(objects) // Concurrent scaling is ordered before or after this request, and is never lost.
+		a.releaseDroppedNames(objects)
+	}
+	// Write referenced objects first, so that pools find their zones and networks.
+	rank := func(o *provisionrv1.Object) int {
+		switch o.GetKind().(type) {
+		case *provisionrv1.Object_User:
+			return 0
+		case *provisionrv1.Object_Token:
+			return 1
+		case *provisionrv1.Object_Provider:
+			return 2
+		case *provisionrv1.Object_Network, *provisionrv1.Object_Zone, *provisionrv1.Object_Vpn:
+			return 3
+		}
+		return 4
+	}
+	for pass := range 5 {
+		for i, o := range objects {
+			if rank(o) != pass {
+				continue
+			}
+			uid := fmt.Sprintf("u-%d-%d-%d-%d", a.version.GetIncarnation(), a.version.GetIndex(), a.version.GetSub(), i)
+			if i < len(uids) && uids[i] != "" {
+				uid = clip(uids[i], maxName)
+			}
+			if err := a.applyObject(o, uid); err != nil {
+				return err
+			}
+		}
+	}
+	if err := a.rollOutSettings(); err != nil {
+		return err
+	}
+	for _, check := range a.checks {
+		if err := check(); err != nil {
+			return err
+		}
+	}
+	return rules.References(&a.Snapshot, objects)
+}
+
+func (a *applier) applyObject(o *provisionrv1.Object, uid string) *errs.Error {
+	switch kind := o.GetKind().(type) {
+	case *provisionrv1.Object_Pool:
+		return a.applyPool(kind.Pool, uid)
+	case *provisionrv1.Object_Zone:
+		return a.applyZone(kind.Zone, uid)
+	case *provisionrv1.Object_Network:
+		return a.applyNetwork(kind.Network, uid)
+	case *provisionrv1.Object_Provider:
+		return a.applyProvider(kind.Provider, uid)
+	case *provisionrv1.Object_User:
+		return a.applyUser(kind.User, uid)
+	case *provisionrv1.Object_Token:
+		return a.applyToken(kind.Token, uid)
+	case *provisionrv1.Object_Vpn:
+		return a.applyVpn(kind.Vpn, uid)
+	case *provisionrv1.Object_VpnPeer:
+		return a.applyVpnPeer(kind.VpnPeer, uid)
+	case *provisionrv1.Object_Workflow:
+		return a.applyWorkflow(kind.Workflow, uid)
+	case nil:
+		return errs.New(errs.Invalid, "an object holds nothing")
+	}
+	return errs.New(errs.Invalid, "machines, slots, address claims, events, members and secrets cannot be applied").
+		WithHint("apply pools, zones, networks, vpns, vpn peers, providers, users and workflows")
+}
+
+// change is the outcome of merge.
+type change int
+
+const (
+	unchanged change = iota
+	created
+	respecified
+	relabelled
+)
+
+// merge completes the metadata of an object that is applied over the current one. Missing objects have nil metadata.
+func (a *applier) merge(kind string, wanted, present *provisionrv1.Metadata, uid string, sameSpec bool) (change, *provisionrv1.Metadata, *errs.Error) {
+	name := wanted.GetName()
+	if err := rules.Name(kind, name); err != nil {
+		return 0, nil, err
+	}
+	// From that level on, an empty version says that the object was not there.
+	absent := present == nil && proto.Size(wanted.GetVersion()) == 0 && a.FeatureLevel() >= state.LevelOrigins
+	if v := wanted.GetVersion(); v != nil && !absent && !proto.Equal(v, present.GetVersion()) {
+		return 0, nil, errs.New(errs.Conflict, "%s %s has changed since it was read", kind, name).WithHint("read it again and repeat the change")
+	}
+	m := &provisionrv1.Metadata{Name: name, Labels: wanted.GetLabels(), Annotations: wanted.GetAnnotations(), Version: a.version}
+	if present == nil {
+		m.Uid, m.Generation, m.Created = uid, 1, a.now
+		return created, m, nil
+	}
+	if present.GetDeleted() != nil {
+		return 0, nil, errs.New(errs.Conflict, "%s %s is being deleted", kind, name).WithHint("wait until it is gone, then apply again")
+	}
+	m.Uid, m.Generation, m.Created = present.GetUid(), present.GetGeneration(), present.GetCreated()
+	if !sameSpec {
+		m.Generation++
+		return respecified, m, nil
+	}
+	same := &provisionrv1.Metadata{Labels: present.GetLabels(), Annotations: present.GetAnnotations()}
+	if proto.Equal(same, &provisionrv1.Metadata{Labels: m.GetLabels(), Annotations: m.GetAnnotations()}) {
+		return unchanged, present, nil
+	}
+	return relabelled, m, nil
+}
+
+// changed records an event for a change that merge found.
+func (a *applier) changed(c change, kind, name, pool string) {
+	switch c {
+	case created:
+		a.event(kind+"Created", fmt.Sprintf("%s %s was created", kind, name), false, pool, nil)
+	case respecified:
+		a.event(kind+"Changed", fmt.Sprintf("%s %s was changed", kind, name), false, pool, nil)
+	}
+}
+
+func (a *applier) deleteObject(kind, name string) *errs.Error {
+	var err *errs.Error
+	switch kind {
+	case "pools":
+		return a.deletePool(name)
+	case "machines":
+		return a.deleteMachine(name)
+	case "zones":
+		err = a.deleteZone(name)
+	case "networks":
+		err = a.deleteNetwork(name)
+	case "providers":
+		err = a.deleteProvider(name)
+	case "users":
+		err = a.deleteUser(name)
+	case "tokens":
+		err = a.deleteToken(name)
+	case "vpns":
+		err = a.deleteVpn(name)
+	case "vpn-peers":
+		err = a.deleteVpnPeer(name)
+	case "secrets":
+		err = a.deleteSecret(name)
+	case "workflows":
+		err = a.deleteWorkflow(name)
+	default:
+		return errs.New(errs.Invalid, "objects of kind %q cannot be deleted", clip(kind, maxName)).
+			WithHint("kinds are pools, machines, zones, networks, providers, users, tokens, vpns, vpn-peers, secrets and workflows")
+	}
+	if err == nil {
+		a.event("Deleted", fmt.Sprintf("%s %s was deleted", kind[:len(kind)-1], name), false, "", nil)
+	}
+	return err
+}
+
+func notFound(kind, name string) *errs.Error {
+	return errs.New(errs.NotFound, "%s %s does not exist", kind, clip(name, 4*maxName))
+}
+
+func inUse(kind, name, by string) *errs.Error {
+	return errs.New(errs.Conflict, "%s %s is in use by %s", kind, name, by).WithHint("delete %s first", by)
+}

@@ -1,0 +1,258 @@
+package fsm
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
+	m, err := a.machineStatus(c.GetId())
+	if err != nil {
+		return err
+	}
+	before := m.GetStatus().GetPhase()
+	if !slices.Contains(c.GetFrom(), before) {
+		return errs.New(errs.Conflict, "machine %s is %s: the change to %s was planned for another phase",
+			c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
+	}
+	if !rules.MayMove(before, c.GetTo(), m.GetStatus().GetAttempt()) {
+		return errs.New(errs.Conflict, "machine %s cannot go from %s to %s", c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
+	}
+	if leaves := rules.Rank(c.GetTo()) > rules.Rank(provisionrv1.Phase_PHASE_UNREACHABLE); leaves && !findings.Leaves(m) {
+		if err := a.refuseIfHeld(m); err != nil {
+			return err
+		}
+		m.Status.Hold = nil
+	}
+	if c.GetInTurn() {
+		if err := a.checkBudget(m); err != nil {
+			return err
+		}
+	}
+	s := m.Status
+	if before != c.GetTo() {
+		s.Since, s.Restart = a.now, nil
+	}
+	s.Phase, s.Reason, s.Deadline = c.GetTo(), clip(c.GetReason(), maxMessage), c.GetDeadline()
+	a.setFailures(m, c)
+	if c.GetStandBy() && s.Standby == nil {
+		s.Standby = a.now
+	}
+	if public, err := netip.ParseAddr(c.GetPublicAddress()); err == nil {
+		s.PublicAddress = public.String()
+	}
+	if id := c.GetProviderId(); id != "" {
+		s.ProviderId = clip(id, maxDetail)
+	}
+	if e := c.GetEvidence(); e != nil {
+		e = proto.CloneOf(e)
+		if over := len(e.GetConsole()) - maxConsole; over > 0 {
+			e.Console = valid(e.GetConsole()[over:])
+		}
+		s.Evidence = e
+	}
+	if c.GetProvenGeneration() != 0 {
+		s.ProvenGeneration, s.ProvenAt = c.GetProvenGeneration(), a.now
+		a.markServed(m)
+	}
+	if c.GetAbsentSince() != nil {
+		s.AbsentSince = c.GetAbsentSince()
+	}
+	if c.GetTo() != provisionrv1.Phase_PHASE_GONE {
+		if err := a.setAddresses(m, c.GetAddress(), c.GetAddress6()); err != nil {
+			return err
+		}
+	}
+	if to := c.GetFallBackTo(); to != "" {
+		a.setFallback(m.GetSpec().GetSlot(), to)
+	}
+	a.endReboot(m)
+	if c.GetTo() == provisionrv1.Phase_PHASE_GONE {
+		a.putGone(m)
+	} else {
+		a.Put(m)
+	}
+	if ready := provisionrv1.Phase_PHASE_READY; before != c.GetTo() {
+		a.names = a.names || before == ready || c.GetTo() == ready
+		a.phaseEvent(m)
+	}
+	return nil
+}
+
+// recordProven records a proven generation on those of the named machines that are ready and in the pool. They keep their diagnosis.
+func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
+	if c.GetGeneration() == 0 || len(c.GetMachines()) > state.MaxProvenTogether {
+		return errs.New(errs.Invalid, "a record of proofs needs a generation and at most %d machines", state.MaxProvenTogether)
+	}
+	ready := []provisionrv1.Phase{provisionrv1.Phase_PHASE_READY}
+	for _, id := range c.GetMachines() {
+		m := a.Machine(id)
+		s := m.GetStatus()
+		if s.GetPhase() != ready[0] || m.GetSpec().GetPool() != c.GetPool() {
+			continue
+		}
+		if err := a.setPhase(&raftlogv1.SetPhase{
+			Id: id, From: ready, To: ready[0], Reason: c.GetReason(), ProvenGeneration: c.GetGeneration(),
+			Failure: s.GetFailure(), Warnings: s.GetWarnings(), StillServes: s.GetStillServes(),
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// markServed records that the machine's slot has served. From now on it counts as unavailable without a ready machine.
+func (a *applier) markServed(m *provisionrv1.Machine) {
+	slot := a.Slot(m.GetSpec().GetSlot())
+	if slot.GetHolder() != m.GetMetadata().GetName() {
+		return
+	}
+	if a.DiskHome(m.GetSpec().GetSlot()) != nil && a.FeatureLevel() >= state.LevelMounts {
+		a.recordDisks(m)
+	}
+	if slot.GetServed() && slot.GetDisksWith() == nil {
+		return
+	}
+	slot = proto.CloneOf(slot)
+	slot.Served, slot.DisksWith, slot.Metadata.Version = true, nil, a.version
+	a.Put(slot)
+}
+
+// putGone stores a machine that is gone, and frees its resources.
+func (a *applier) putGone(m *provisionrv1.Machine) {
+	s := m.Status
+	s.Deadline, s.Failure, s.Warnings, s.Restart, s.StillServes = nil, nil, nil, nil, false
+	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Hold, s.Replace = "", "", nil, nil, nil, ""
+	if m.GetMetadata().GetDeleted() == nil {
+		m.Metadata.Deleted = a.now
+	}
+	a.Put(m)
+	a.release(m)
+}
+
+// loseMachines marks a provider's machines as gone without its confirmation. Machines that were never launched keep waiting.
+func (a *applier) loseMachines(provider string) *errs.Error {
+	if a.Provider(provider) == nil {
+		return notFound("provider", provider)
+	}
+	lost := 0
+	for _, present := range slices.Collect(a.Machines()) {
+		if present.GetSpec().GetProvider() != provider {
+			continue
+		}
+		a.forgetDataPlace(present)
+		if present.GetStatus().GetAttempt() == 0 || present.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
+			continue
+		}
+		m, err := a.machine(present.GetMetadata().GetName())
+		if err != nil {
+			return err
+		}
+		s := m.Status
+		s.Phase, s.Reason, s.Since, s.Lost = provisionrv1.Phase_PHASE_GONE, "declared lost with provider "+provider, a.now, true
+		a.putGone(m)
+		a.names = true
+		a.phaseEvent(m)
+		lost++
+	}
+	for _, home := range slices.Collect(a.DiskHomes()) {
+		a.releaseDisks(home.GetSlot(), provider)
+	}
+	if present := a.Provider(provider); present.GetStatus() != nil {
+		a.setAccount(present, nil)
+	}
+	a.event("ProviderLost", fmt.Sprintf("%d machines of provider %s were declared lost", lost, provider), true, "", nil)
+	return nil
+}
+
+func (a *applier) phaseEvent(m *provisionrv1.Machine) {
+	phase := m.GetStatus().GetPhase()
+	name := state.PhaseName(phase)
+	warning := phase == provisionrv1.Phase_PHASE_FAILED || phase == provisionrv1.Phase_PHASE_DEGRADED || phase == provisionrv1.Phase_PHASE_UNREACHABLE
+	message := fmt.Sprintf("%s is %s", m.GetSpec().GetSlot(), name)
+	if reason := m.GetStatus().GetReason(); reason != "" {
+		message += ": " + reason
+	}
+	if warning && a.InMaintenance(m) {
+		// No trigger must mend it. The leader reports it if it stays down afterwards.
+		a.failureEvent("DownForMaintenance", message, false, m, m.GetStatus().GetFailure())
+		return
+	}
+	a.failureEvent("Machine"+strings.ToUpper(name[:1])+name[1:], message, warning, m, m.GetStatus().GetFailure())
+}
+
+// setAddresses records the addresses that the provider gave a machine. Empty arguments change nothing.
+func (a *applier) setAddresses(m *provisionrv1.Machine, address, address6 string) *errs.Error {
+	if address != "" {
+		if err := a.setAddress(m, address); err != nil {
+			return err
+		}
+	}
+	if address6 == "" {
+		return nil
+	}
+	addr, err := netip.ParseAddr(address6)
+	if err != nil || addr.Zone() != "" || !addr.Is6() || addr.Is4In6() {
+		return errs.New(errs.Invalid, "machine %s: %q is not an IPv6 address", m.GetMetadata().GetName(), clip(address6, maxName))
+	}
+	if addr.String() == m.GetStatus().GetAddress6() || addr.String() == m.GetStatus().GetAddress() {
+		return nil
+	}
+	if a.Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged() {
+		return errs.New(errs.Conflict, "machine %s is in a managed network, the provider says that it has %s", m.GetMetadata().GetName(), addr)
+	}
+	claimed, refused := a.exchangeAddress(m, m.GetStatus().GetAddress6(), addr)
+	if refused != nil {
+		return refused
+	}
+	m.Status.Address6 = claimed
+	return nil
+}
+
+// setAddress records the address that the provider gave a machine. In a managed network it must be the assigned one.
+func (a *applier) setAddress(m *provisionrv1.Machine, address string) *errs.Error {
+	id := m.GetMetadata().GetName()
+	addr, parseErr := netip.ParseAddr(address)
+	if parseErr != nil || addr.Zone() != "" {
+		return errs.New(errs.Invalid, "machine %s: %q is not an address", id, clip(address, maxName))
+	}
+	addr = addr.Unmap()
+	if addr.String() == m.GetStatus().GetAddress() {
+		return nil
+	}
+	if a.Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged() {
+		return errs.New(errs.Conflict, "machine %s has the assigned address %s, the provider says %s", id, m.GetStatus().GetAddress(), addr)
+	}
+	if addr.String() == m.GetStatus().GetAddress6() {
+		m.Status.Address6 = ""
+	}
+	claimed, err := a.exchangeAddress(m, m.GetStatus().GetAddress(), addr)
+	if err != nil {
+		return err
+	}
+	m.Status.Address = claimed
+	return nil
+}
+
+// exchangeAddress claims addr for a machine and releases its previous address, if any.
+func (a *applier) exchangeAddress(m *provisionrv1.Machine, before string, addr netip.Addr) (string, *errs.Error) {
+	id, domain := m.GetMetadata().GetName(), m.GetSpec().GetNetwork()
+	if domain == "" {
+		domain = state.ProviderDomain(m.GetSpec().GetProvider())
+	}
+	if before != "" {
+		a.releaseAddress(a.Claim(domain, before), id)
+	}
+	return a.claimAddress(domain, addr, id)
+}

@@ -1,0 +1,212 @@
+package fsm
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// MaxPoolSize bounds the machines of one pool.
+const MaxPoolSize = 10000
+
+func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
+	name := wanted.GetMetadata().GetName()
+	present := a.Pool(name)
+	if wanted.GetSpec() == nil {
+		return errs.New(errs.Invalid, "pool %s has no spec", clip(name, maxName))
+	}
+	current := a.CurrentRevision(present)
+	sameSecrets := maps.Equal(a.earlierSecrets(present, wanted.GetSpec()), current.GetSecrets())
+	sameSettings := proto.Equal(a.earlierSettings(present, wanted), current.GetNetwork())
+	same := proto.Equal(wanted.GetSpec(), present.GetSpec()) && sameSecrets && sameSettings
+	what, m, err := a.merge("pool", wanted.GetMetadata(), present.GetMetadata(), uid, same)
+	if err != nil || what == unchanged {
+		return err
+	}
+	pool := &provisionrv1.Pool{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()}
+	pool.Fleet = a.fleetStatus(present, pool.Spec)
+	if err := a.replacePool(present, pool, 0); err != nil {
+		return err
+	}
+	a.changed(what, "Pool", name, name)
+	return nil
+}
+
+// replacePool stores a pool with its slots and names. If the pool shrinks, leaver is the number of the machine to remove first, or 0.
+func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *errs.Error {
+	name, size := pool.GetMetadata().GetName(), pool.GetSpec().GetSize()
+	if size > MaxPoolSize {
+		return errs.New(errs.Invalid, "pool %s has size %d: the limit is %d", name, size, MaxPoolSize)
+	}
+	if least := pool.GetSpec().GetSafety().GetKeepAtLeast(); size < least && size < present.GetSpec().GetSize() && !pool.GetFleet().GetExpired() {
+		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, size, least).
+			WithHint("fewer machines could not hold every copy of its data; lower the replication first, then safety.keepAtLeast")
+	}
+	if len(state.SlotNamed(name, max(1, size))) > maxName {
+		return errs.New(errs.Invalid, "the name %s is too long for a pool of %d machines", name, size).
+			WithHint("machine names are the pool's and a number, together at most %d characters", maxName)
+	}
+	for _, alias := range pool.GetSpec().GetAliases() {
+		if err := rules.Name("alias", alias); err != nil {
+			return err
+		}
+	}
+	if err := rules.PoolNames(&a.Snapshot, pool); err != nil {
+		return err
+	}
+	if present == nil && count(a.Pools(), maxObjects) >= maxObjects {
+		return errs.New(errs.Exhausted, "there are %d pools, which is the limit", maxObjects)
+	}
+	if present != nil {
+		if err := rules.KeepsPlace(&a.Snapshot, present, pool); err != nil {
+			return err
+		}
+		a.releaseNames(present, pool)
+		a.announceMove(present, pool)
+		a.dropReplacementsOfOtherPolicy(present, pool)
+		if err := a.judge(func() *errs.Error { return rules.DataFollows(&a.Snapshot, present, pool) }); err != nil {
+			return err
+		}
+	}
+	pool.Initializations, pool.Images, pool.Origin = present.GetInitializations(), present.GetImages(), present.GetOrigin()
+	a.startRollout(present, pool, leaver)
+	a.Put(pool)
+	for n := range a.PoolNames(pool) {
+		if err := a.claimName(n); err != nil {
+			return err
+		}
+	}
+	a.names = true
+	a.fitVpn(present, pool)
+	return a.fitSlots(pool)
+}
+
+// releaseNames frees the names that the pool's new spec no longer has.
+func (a *applier) releaseNames(present, pool *provisionrv1.Pool) {
+	kept := slices.Collect(a.PoolNames(pool))
+	for n := range a.PoolNames(present) {
+		if !slices.Contains(kept, n) {
+			a.ReleaseName(n)
+		}
+	}
+	if a.ZoneName(present) != a.ZoneName(pool) {
+		a.dropSlots(present, func(uint32) bool { return true })
+	}
+}
+
+// fitSlots creates the slots of the pool's members and drops other free slots.
+func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
+	name := pool.GetMetadata().GetName()
+	zone := a.Zone(a.ZoneName(pool))
+	if zone == nil {
+		return errs.New(errs.Invalid, "pool %s names zone %s, which does not exist", name, clip(a.ZoneName(pool), maxName))
+	}
+	for number := range state.Numbers(pool) {
+		slot := state.SlotNamed(name, number)
+		if a.Slot(slot) != nil {
+			continue
+		}
+		if err := a.claimName(a.SlotName(pool, slot)); err != nil {
+			return err
+		}
+		a.Put(&provisionrv1.Slot{
+			Metadata: &provisionrv1.Metadata{Name: slot, Generation: 1, Version: a.version, Created: a.now},
+			Pool:     name, Index: number, Fqdn: slot + "." + zone.GetSpec().GetDomain(),
+			DisksWith: replace.LastMachine(&a.Snapshot, pool, slot),
+		})
+		a.names = true
+	}
+	a.dropSlots(pool, func(number uint32) bool { return !state.IsMember(pool, number) })
+	return nil
+}
+
+// dropSlots removes a pool's unwanted slots if they are free.
+func (a *applier) dropSlots(pool *provisionrv1.Pool, unwanted func(number uint32) bool) {
+	for _, slot := range slices.Collect(a.SlotsOf(pool.GetMetadata().GetName())) {
+		if slot.GetHolder() == "" && unwanted(slot.GetIndex()) {
+			a.dropSlot(pool, slot)
+		}
+	}
+}
+
+func (a *applier) dropSlot(pool *provisionrv1.Pool, slot *provisionrv1.Slot) {
+	a.Delete(slot)
+	a.ReleaseName(a.SlotName(pool, slot.GetMetadata().GetName()))
+	a.names = true
+}
+
+// claimName registers a name in the zone, or returns an error that names its owner.
+func (a *applier) claimName(n state.NameOwner) *errs.Error {
+	held := a.ClaimName(n)
+	if held == nil {
+		return nil
+	}
+	owner := held.Kind + " " + held.Owner
+	switch held.Kind {
+	case state.OwnerSlot:
+		owner = "a machine of pool " + held.Owner
+	case state.OwnerZone:
+		owner = "a record of zone " + held.Owner
+	case state.OwnerMember:
+		owner = "server " + held.Owner + " as a name server"
+	}
+	return errs.New(errs.Conflict, "%s %s cannot have the name %s in zone %s: it is the name of %s", n.Kind, n.Owner, n.Name, n.Zone, owner).
+		WithHint("names of machines, pools, aliases and records are unique within a zone")
+}
+
+func (a *applier) scalePool(name string, size uint32) *errs.Error {
+	present := a.Pool(name)
+	if present == nil {
+		return notFound("pool", name)
+	}
+	if present.GetMetadata().GetDeleted() != nil {
+		return errs.New(errs.Conflict, "pool %s is being deleted", name)
+	}
+	if present.GetSpec().GetSize() == size {
+		return nil
+	}
+	return a.resize(present, size, 0)
+}
+
+func (a *applier) deletePool(name string) *errs.Error {
+	present := a.Pool(name)
+	if present == nil {
+		return notFound("pool", name)
+	}
+	if present.GetMetadata().GetDeleted() != nil {
+		return nil
+	}
+	pool := proto.CloneOf(present)
+	pool.Metadata.Deleted, pool.Metadata.Version = a.now, a.version
+	a.Put(pool)
+	a.names = true
+	a.event("PoolDeleting", fmt.Sprintf("pool %s is being deleted", name), false, name, nil)
+	a.removeIfEmpty(pool)
+	return nil
+}
+
+// removeIfEmpty ends a deleted pool when its last machine is gone.
+func (a *applier) removeIfEmpty(pool *provisionrv1.Pool) {
+	name := pool.GetMetadata().GetName()
+	if pool.GetMetadata().GetDeleted() == nil || a.HasMachines(name) {
+		return
+	}
+	a.dropSlots(pool, func(uint32) bool { return true })
+	for n := range a.PoolNames(pool) {
+		a.ReleaseName(n)
+	}
+	for _, r := range slices.Collect(a.Revisions(name)) {
+		a.deleteRevision(r)
+	}
+	a.Delete(pool)
+	a.names = true
+	a.event("PoolDeleted", fmt.Sprintf("pool %s is gone", name), false, name, nil)
+}

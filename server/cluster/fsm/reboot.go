@@ -1,0 +1,66 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// beginReboot records a reboot request. The boot id keeps a delayed request from causing a second reboot.
+func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
+	m, err := a.machine(c.GetId())
+	if err != nil {
+		return err
+	}
+	a.endReboot(m)
+	slot, s := m.GetSpec().GetSlot(), m.Status
+	switch boot := s.GetAgent().GetBootId(); {
+	case rules.Rank(s.GetPhase()) != rules.Rank(provisionrv1.Phase_PHASE_READY):
+		return errs.New(errs.Conflict, "machine %s is %s: it is not rebooted", slot, state.PhaseName(s.GetPhase()))
+	case m.GetMetadata().GetDeleted() != nil:
+		return errs.New(errs.Conflict, "machine %s is being deleted", slot)
+	case c.GetBootId() == "" || c.GetBootId() != boot:
+		return errs.New(errs.Conflict, "machine %s has booted since the reboot was decided", slot).WithHint("check whether it is still needed")
+	case s.GetReboot() != nil:
+		return errs.New(errs.Conflict, "machine %s is being rebooted already", slot).WithHint("wait until it is back")
+	case !c.GetDeadline().IsValid() || !c.GetDeadline().AsTime().After(a.now.AsTime()):
+		return errs.New(errs.Invalid, "the reboot of machine %s needs a deadline in the future", slot)
+	}
+	if err := a.checkBudget(m); err != nil {
+		return err
+	}
+	s.Reboot = &provisionrv1.Reboot{BootId: c.GetBootId(), Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
+	a.Put(m)
+	a.names = true // A rebooting machine leaves its pool's shared names.
+	message := slot + " is being rebooted"
+	if s.GetReboot().GetReason() != "" {
+		message += ": " + s.GetReboot().GetReason()
+	}
+	a.event("RebootBegun", message, false, "", m)
+	return nil
+}
+
+// endReboot closes a reboot once the machine has reported proofs from its new boot, or the deadline has passed. The caller stores m.
+func (a *applier) endReboot(m *provisionrv1.Machine) {
+	r, slot := m.GetStatus().GetReboot(), m.GetSpec().GetSlot()
+	if r == nil {
+		return
+	}
+	agent := m.GetStatus().GetAgent()
+	booted := agent.GetBootId() != "" && agent.GetBootId() != r.GetBootId()
+	overdue := !a.now.AsTime().Before(r.GetDeadline().AsTime())
+	// Until the agent's first round, the stored proofs are those of the last boot, and the services may still be starting.
+	proving := a.FeatureLevel() >= state.LevelAgents && agent != nil && agent.ProvenHash != nil && agent.GetProvenHash() == "" && !agent.GetFailed()
+	switch {
+	case booted && (!proving || overdue):
+		m.Status.Reboot, m.Status.LastReboot, a.names = nil, r, true
+		a.event("RebootDone", fmt.Sprintf("%s has booted again", slot), false, "", m)
+	case overdue:
+		m.Status.Reboot, m.Status.LastReboot, a.names = nil, r, true
+		a.event("RebootOverdue", fmt.Sprintf("%s did not reboot by %s", slot, r.GetDeadline().AsTime().Format("15:04:05Z")), true, "", m)
+	}
+}

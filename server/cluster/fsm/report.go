@@ -1,0 +1,182 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/network/dnszone"
+)
+
+// Limits on one report and on stored report data; the excess is dropped.
+const (
+	maxReportProofs  = 4096
+	maxReportEvents  = 64
+	maxMachineProofs = 1024
+	// maxOwnProofs and maxPeerProofs limit one observer's proofs about itself and about each peer, so that it cannot crowd out others.
+	maxOwnProofs  = 256
+	maxPeerProofs = 16
+)
+
+// reportMachine records what an agent reported about itself and observed of its peers.
+func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
+	m, err := a.machineStatus(c.GetId())
+	if err != nil {
+		return err
+	}
+	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
+		return errs.New(errs.Conflict, "machine %s is gone", c.GetId())
+	}
+	if c.GetFollows() != nil && !proto.Equal(c.GetFollows(), m.GetStatus().GetAgent().GetReported()) {
+		return errs.New(errs.Stale, "another report of machine %s came first", c.GetId())
+	}
+	if agent := c.GetAgent(); agent != nil {
+		agent = proto.CloneOf(agent)
+		agent.Message = clip(agent.GetMessage(), maxMessage)
+		agent.Version, agent.BootId = clip(agent.GetVersion(), 128), clip(agent.GetBootId(), 128)
+		agent.DesiredHash = clip(agent.GetDesiredHash(), 128)
+		if agent.ProvenHash != nil {
+			agent.ProvenHash = proto.String(clip(agent.GetProvenHash(), 128))
+		}
+		agent.Failure = cleanFailure(agent.GetFailure())
+		if agent.Reported == nil {
+			agent.Reported = a.now
+		}
+		m.Status.Agent = agent
+		a.endReboot(m)
+	}
+	switch {
+	case c.GetFacts() != nil:
+		a.setFacts(m, c.GetFacts())
+	case waitsForVpn(m):
+		if pool := a.Pool(m.GetSpec().GetPool()); pool.GetSpec().GetVpn() != nil {
+			// The first failure was already recorded as an event.
+			_, _ = a.enterVpn(pool, m, nil)
+		}
+	}
+	if c.GetAgent() != nil || c.GetFacts() != nil {
+		a.noteFactsInDNS(m)
+		a.Put(m)
+	}
+	for _, p := range c.GetProofs()[:min(len(c.GetProofs()), maxReportProofs)] {
+		a.prove(m, p)
+	}
+	for _, e := range c.GetEvents()[:min(len(c.GetEvents()), maxReportEvents)] {
+		reported := cleanEvent(e)
+		reported.Machine, reported.Slot, reported.Pool = c.GetId(), m.GetSpec().GetSlot(), m.GetSpec().GetPool()
+		if !a.countRepetition(reported) {
+			a.addEvent(reported)
+		}
+	}
+	return nil
+}
+
+// noteFactsInDNS marks names as changed if storing m will change the facts published for it in DNS. Call it before storing m.
+func (a *applier) noteFactsInDNS(m *provisionrv1.Machine) {
+	id := m.GetMetadata().GetName()
+	if a.Slot(m.GetSpec().GetSlot()).GetHolder() == id && !dnszone.SameFacts(a.Machine(id), m) {
+		a.names = true
+	}
+}
+
+// prove keeps the newest outcome of one observer; a state of unspecified withdraws it. A proof about a machine that is gone, unknown or
+// of another pool is dropped: only members of a pool observe each other.
+func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
+	observer, id := by.GetMetadata().GetName(), p.GetMachine()
+	if id == "" {
+		id = observer
+	}
+	subject := a.Machine(id)
+	assumption := safeKey(clip(p.GetAssumption(), 64))
+	if subject == nil || subject.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE || assumption == "" ||
+		subject.GetSpec().GetPool() != by.GetSpec().GetPool() {
+		return
+	}
+	present := a.Proof(id, assumption, observer)
+	if p.GetState() == provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED {
+		if present != nil {
+			a.Delete(present)
+		}
+		return
+	}
+	if present == nil && !a.hasRoom(id, observer) {
+		return
+	}
+	proof := &provisionrv1.Proof{
+		Machine: id, Assumption: assumption, Observer: observer, State: p.GetState(), Expected: clip(p.GetExpected(), maxDetail),
+		Found: clip(p.GetFound(), maxDetail), Remedy: clip(p.GetRemedy(), maxDetail), At: a.now, DesiredHash: clip(p.GetDesiredHash(), 128),
+		Failure: cleanFailure(p.GetFailure()), Holds: p.Holds,
+	}
+	if present != nil {
+		// The same outcome keeps its time, also under another desired state.
+		hash := proof.GetDesiredHash()
+		proof.At, proof.DesiredHash = present.GetAt(), present.GetDesiredHash()
+		if !proto.Equal(proof, present) {
+			proof.At = a.now
+		} else if hash == present.GetDesiredHash() {
+			return
+		}
+		proof.DesiredHash = hash
+	}
+	a.Put(proof)
+	if phase := subject.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_READY || phase == provisionrv1.Phase_PHASE_DEGRADED {
+		a.proofEvent(subject, present, proof)
+	}
+}
+
+// hasRoom reports whether the limits allow another proof by an observer about a machine.
+func (a *applier) hasRoom(id, observer string) bool {
+	own, all := 0, 0
+	for p := range a.Proofs(id) {
+		if all++; p.GetObserver() == observer {
+			own++
+		}
+	}
+	if id == observer {
+		return own < maxOwnProofs
+	}
+	return own < maxPeerProofs && all < maxMachineProofs
+}
+
+// proofEvent records an event when an assumption fails or recovers on a machine in service.
+func (a *applier) proofEvent(m *provisionrv1.Machine, before, after *provisionrv1.Proof) {
+	failed := func(p *provisionrv1.Proof) bool {
+		return p.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED && p.GetFailure().GetKind() != provisionrv1.FailureKind_FAILURE_KIND_STARTING
+	}
+	slot := m.GetSpec().GetSlot()
+	switch {
+	case failed(after) && !failed(before):
+		what := cmp.Or(findings.Line(after.GetFailure()), fmt.Sprintf("expected %s, found %s", after.GetExpected(), after.GetFound()))
+		a.failureEvent("ProofFailed", fmt.Sprintf("%s does not hold on %s: %s", after.GetAssumption(), slot, what), true, m, after.GetFailure())
+	case after.GetState() != provisionrv1.ProofState_PROOF_STATE_FAILED && failed(before):
+		a.event("ProofRecovered", fmt.Sprintf("%s holds again on %s", after.GetAssumption(), slot), false, "", m)
+	}
+}
+
+// cleanEvent returns a truncated copy of an untrusted event. addEvent fills in its version and unset fields.
+func cleanEvent(e *provisionrv1.Event) *provisionrv1.Event {
+	c := &provisionrv1.Event{
+		Time: e.GetTime(), Reason: clip(e.GetReason(), maxName), Message: clip(e.GetMessage(), maxMessage), Warning: e.GetWarning(),
+		Pool: clip(e.GetPool(), maxName), Machine: clip(e.GetMachine(), maxName), Slot: clip(e.GetSlot(), maxName),
+		Caller: e.GetCaller(), RequestId: clip(e.GetRequestId(), maxName), Failure: cleanFailure(e.GetFailure()),
+		Subject:      clip(e.GetSubject(), maxDetail),
+		NoticeTarget: clip(e.GetNoticeTarget(), maxMessage), NoticeKey: clip(e.GetNoticeKey(), maxMessage),
+	}
+	if c.Time != nil && !c.Time.IsValid() {
+		c.Time = nil
+	}
+	return c
+}
+
+func (a *applier) recordEvent(e *provisionrv1.Event) *errs.Error {
+	if e.GetReason() == "" {
+		return errs.New(errs.Invalid, "an event needs a reason")
+	}
+	a.addEvent(cleanEvent(e))
+	return nil
+}

@@ -1,0 +1,305 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// editRollout returns a copy of a pool with a mutable rollout. The specification is shared.
+func (a *applier) editRollout(name string, generation uint64) (*provisionrv1.Pool, *errs.Error) {
+	present := a.Pool(name)
+	switch {
+	case present == nil:
+		return nil, notFound("pool", name)
+	case present.GetMetadata().GetDeleted() != nil:
+		return nil, errs.New(errs.Conflict, "pool %s is being deleted", name)
+	case generation != 0 && generation != present.GetMetadata().GetGeneration():
+		return nil, errs.New(errs.Conflict, "pool %s is at generation %d by now, not at %d", name, present.GetMetadata().GetGeneration(), generation).
+			WithHint("see what it is waiting for now: `provisionr rollout status %s`", name)
+	}
+	m := proto.CloneOf(present.GetMetadata())
+	m.Version = a.version
+	r := proto.CloneOf(present.GetRollout())
+	if r == nil {
+		r = &provisionrv1.Rollout{Settled: m.GetGeneration(), Members: present.GetSpec().GetSize(), Since: a.now}
+	}
+	return &provisionrv1.Pool{
+		ApiVersion: present.GetApiVersion(), Kind: present.GetKind(), Metadata: m, Spec: present.GetSpec(), Rollout: r,
+		Initializations: present.GetInitializations(), Fleet: present.GetFleet(), Images: present.GetImages(), Origin: present.GetOrigin(),
+	}, nil
+}
+
+// releaseGeneration gives the current generation to machines before the others, or settles it.
+func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error {
+	pool, err := a.editRollout(c.GetPool(), c.GetGeneration())
+	if err != nil {
+		return err
+	}
+	name, generation := c.GetPool(), pool.GetMetadata().GetGeneration()
+	if len(c.GetMachines()) == 0 {
+		if pool.Rollout.Settled == generation {
+			return nil
+		}
+		pool.Rollout.Settled = generation
+		a.Put(pool)
+		a.event("GenerationSettled", fmt.Sprintf("generation %d of pool %s goes to all machines", generation, name), false, name, nil)
+		a.fitVpn(nil, pool)
+		return nil
+	}
+	for _, id := range c.GetMachines() {
+		m, err := a.machine(id)
+		if err != nil {
+			return err
+		}
+		if m.GetSpec().GetPool() != name {
+			return errs.New(errs.Conflict, "machine %s is not in pool %s", m.GetSpec().GetSlot(), clip(name, maxName))
+		}
+		m.Status.Release = generation
+		a.Put(m)
+		a.releaseToReplacement(m)
+		a.event("GenerationReleased", fmt.Sprintf("%s gets generation %d before the others", m.GetSpec().GetSlot(), generation), false, "", m)
+	}
+	a.fitVpn(nil, pool)
+	return nil
+}
+
+// beginTurn allows a machine to interrupt its service. A machine already out of service costs no more availability, so it is limited
+// only by others like it: a repair must not be blocked by the outage it fixes.
+func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
+	m, err := a.machine(c.GetId())
+	if err != nil {
+		return err
+	}
+	slot, s := m.GetSpec().GetSlot(), m.Status
+	pool := a.Pool(m.GetSpec().GetPool())
+	switch {
+	case pool == nil || m.GetMetadata().GetDeleted() != nil:
+		return errs.New(errs.Conflict, "machine %s is being deleted", slot)
+	case rules.Rank(s.GetPhase()) != rules.Rank(provisionrv1.Phase_PHASE_READY):
+		return errs.New(errs.Conflict, "machine %s is %s: it has no turns", slot, state.PhaseName(s.GetPhase()))
+	case s.GetTurn() != nil:
+		return errs.New(errs.Conflict, "machine %s has its turn already", slot)
+	case !c.GetDeadline().IsValid() || !c.GetDeadline().AsTime().After(a.now.AsTime()):
+		return errs.New(errs.Invalid, "the turn of machine %s needs a deadline in the future", slot)
+	}
+	if err := a.refuseIfHeld(m); err != nil {
+		return err
+	}
+	if err := a.checkBudget(m); err != nil {
+		return err
+	}
+	if s.GetPhase() != provisionrv1.Phase_PHASE_READY && !poolview.Spares(&a.Snapshot, pool) {
+		if budget := a.view(pool).Budget; !budget.MayRepair() {
+			return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, budget.Repairing)
+		}
+	}
+	s.Turn = &provisionrv1.Turn{Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
+	if len(s.GetLoadBalancers()) > 0 {
+		s.Turn.Stage = provisionrv1.Turn_STAGE_LEAVING
+	}
+	a.Put(m)
+	a.event("TurnBegun", fmt.Sprintf("%s has its turn: %s", slot, cmp.Or(s.GetTurn().GetReason(), "to change")), false, "", m)
+	return nil
+}
+
+// checkBudget refuses to interrupt a ready machine if that would exceed maxUnavailable. The FSM must check this, because two concurrent
+// decisions each see the other's machine as ready.
+func (a *applier) checkBudget(m *provisionrv1.Machine) *errs.Error {
+	pool := a.Pool(m.GetSpec().GetPool())
+	if pool == nil || m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY || poolview.Spares(&a.Snapshot, pool) {
+		return nil
+	}
+	return a.view(pool).RefuseInterruption(m)
+}
+
+// view returns the view of a pool. Below [state.LevelFailures] it counts as the servers of that time do, which must reach the same
+// state: no slot that has never served, and the turns of machines that are leaving.
+func (a *applier) view(pool *provisionrv1.Pool) *poolview.Pool {
+	view := poolview.Of(&a.Snapshot, pool)
+	if a.FeatureLevel() >= state.LevelFailures {
+		return view
+	}
+	for slot := range view.Slots() {
+		slot.Needed = slot.Served
+		view.Set(slot)
+	}
+	view.Budget.Repairing = 0
+	for m := range a.MachinesOf(pool.GetMetadata().GetName()) {
+		if s := m.GetStatus(); s.GetTurn() != nil && s.GetPhase() != provisionrv1.Phase_PHASE_READY {
+			view.Budget.Repairing++
+		}
+	}
+	return view
+}
+
+// idleTurn returns a machine that still has the turn that began at since, unless a run's command is using it.
+func (a *applier) idleTurn(id string, since *timestamppb.Timestamp) (*provisionrv1.Machine, *errs.Error) {
+	m, err := a.machine(id)
+	if err != nil {
+		return nil, err
+	}
+	if turn := m.GetStatus().GetTurn(); turn == nil || !proto.Equal(turn.GetSince(), since) {
+		return nil, errs.New(errs.Conflict, "machine %s does not have that turn any more", m.GetSpec().GetSlot())
+	}
+	if w := a.Works()[id]; w.Running() && w.Action == "" && state.MayInterrupt(m) {
+		return nil, errs.New(errs.Conflict, "run %s is using the turn of machine %s", w.Run.GetMetadata().GetName(), m.GetSpec().GetSlot())
+	}
+	return m, nil
+}
+
+func (a *applier) endTurn(c *raftlogv1.EndTurn) *errs.Error {
+	m, err := a.idleTurn(c.GetId(), c.GetSince())
+	if err != nil {
+		return err
+	}
+	turn := m.Status.Turn
+	m.Status.Turn = nil
+	a.Put(m)
+	took := a.now.AsTime().Sub(turn.GetSince().AsTime()).Round(time.Second)
+	a.event("TurnEnded", fmt.Sprintf("%s is proven again after %s: %s", m.GetSpec().GetSlot(), took, turn.GetReason()), false, "", m)
+	return nil
+}
+
+// steerRollout updates a pool's rollout. Without a pool, it pauses or resumes all rollouts.
+func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
+	if c.GetPool() == "" {
+		return a.pauseAll(c)
+	}
+	pool, err := a.editRollout(c.GetPool(), c.GetGeneration())
+	if err != nil {
+		return err
+	}
+	name, r := c.GetPool(), pool.Rollout
+	if c.GetWait() != nil {
+		a.publishWait(pool, c.GetWait())
+		return nil
+	}
+	record := func(reason, message string, warning bool) { a.event(reason, message, warning, name, nil) }
+	if c.Halted != nil && r.GetHalted() != c.GetHalted() {
+		r.Failed, r.Failure = clip(c.GetFailed(), maxName), cleanFailure(c.GetFailure())
+		if r.Halted = clip(c.GetHalted(), maxMessage); r.Halted != "" {
+			message := fmt.Sprintf("generation %d of pool %s is halted: %s", pool.GetMetadata().GetGeneration(), name, r.GetHalted())
+			e := newEvent("RolloutHalted", message, true, name, nil)
+			e.Failure = r.GetFailure()
+			a.addEvent(e)
+		} else {
+			r.Since = a.now
+			record("RolloutResumed", fmt.Sprintf("generation %d of pool %s is resumed", pool.GetMetadata().GetGeneration(), name), false)
+		}
+	}
+	if c.Paused != nil && r.GetPaused() != c.GetPaused() {
+		if r.Paused = clip(c.GetPaused(), maxDetail); r.Paused != "" {
+			record("RolloutPaused", fmt.Sprintf("no working machine of pool %s is interrupted: %s", name, r.GetPaused()), true)
+		} else {
+			record("RolloutResumed", fmt.Sprintf("machines of pool %s have turns again", name), false)
+		}
+	}
+	if generation := pool.GetMetadata().GetGeneration(); c.GetApproved() && r.GetApproved() != generation {
+		r.Approved = generation
+		record("RolloutApproved", fmt.Sprintf("generation %d of pool %s continues after its first wave", generation, name), false)
+	}
+	if generation := pool.GetMetadata().GetGeneration(); c.GetAtOnce() && r.GetAtOnce() != generation {
+		r.Settled, r.AtOnce, r.Halted, r.Failed, r.Failure = generation, generation, "", "", nil
+		record("RolloutAtOnce", fmt.Sprintf("all machines of pool %s take generation %d at once, as requested", name, generation), true)
+		a.fitVpn(nil, pool)
+	}
+	if c.GetRetry() {
+		for _, id := range a.Retriable(name) {
+			m, _ := a.machine(id) // It was just listed.
+			m.Status.Retries++
+			a.Put(m)
+		}
+	}
+	if c.GetDone() {
+		a.proveRevision(pool)
+	}
+	if c.Members != nil {
+		return a.setMembers(pool, c.GetMembers())
+	}
+	a.Put(pool)
+	return nil
+}
+
+// publishWait stores why the leader holds a pool's change back. The pool keeps its version, so that no conditional write fails for it.
+func (a *applier) publishWait(pool *provisionrv1.Pool, w *provisionrv1.RolloutWait) {
+	before := pool.Rollout.GetWait()
+	pool.Metadata, pool.Rollout.Wait = a.Pool(pool.GetMetadata().GetName()).GetMetadata(), nil
+	if w.GetKind() != provisionrv1.WaitKind_WAIT_KIND_UNSPECIFIED {
+		pool.Rollout.Wait = &provisionrv1.RolloutWait{
+			Kind: w.GetKind(), Slot: clip(w.GetSlot(), maxName), Message: clip(w.GetMessage(), maxDetail), Since: a.now, Until: w.GetUntil(),
+		}
+		if before.GetKind() == w.GetKind() && before.GetSlot() == w.GetSlot() {
+			pool.Rollout.Wait.Since = before.GetSince()
+		}
+	}
+	a.Put(pool)
+}
+
+// setMembers moves the number of members one step towards the pool's size.
+func (a *applier) setMembers(pool *provisionrv1.Pool, members uint32) *errs.Error {
+	name, r, size := pool.GetMetadata().GetName(), pool.Rollout, pool.GetSpec().GetSize()
+	if low, high := min(r.GetMembers(), size), max(r.GetMembers(), size); members < low || members > high {
+		return errs.New(errs.Conflict, "pool %s is on its way from %d machines to %d, not to %d", name, r.GetMembers(), size, members)
+	}
+	r.Members = members
+	a.Put(pool)
+	a.names = true
+	a.event("PoolResized", fmt.Sprintf("pool %s is resizing to %d of %d machines", name, members, size), false, name, nil)
+	return a.fitSlots(pool)
+}
+
+func (a *applier) pauseAll(c *raftlogv1.SteerRollout) *errs.Error {
+	if c.Paused == nil {
+		return errs.New(errs.Invalid, "only pause and resume apply to all pools at once").WithHint("name a pool")
+	}
+	cluster := proto.CloneOf(a.Cluster())
+	if cluster.GetPaused() == c.GetPaused() {
+		return nil
+	}
+	cluster.Paused = clip(c.GetPaused(), maxDetail)
+	a.PutCluster(cluster)
+	if cluster.Paused == "" {
+		a.event("RolloutResumed", "machines of all pools have turns again", false, "", nil)
+	} else {
+		a.event("RolloutPaused", "no working machine of any pool is interrupted: "+cluster.GetPaused(), true, "", nil)
+	}
+	return nil
+}
+
+// replaceMachine records or cancels a user's request to replace a machine.
+func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
+	m, err := a.machine(c.GetId())
+	if err != nil {
+		return err
+	}
+	slot := m.GetSpec().GetSlot()
+	if m.GetMetadata().GetDeleted() != nil || rules.Rank(m.GetStatus().GetPhase()) > rules.Rank(provisionrv1.Phase_PHASE_FAILED) {
+		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
+	}
+	if m.GetStatus().GetReplace() == c.GetReason() {
+		return nil
+	}
+	if c.GetReason() != "" && replace.Of(&a.Snapshot, m, time.Time{}).Recovers {
+		return a.abandonData(m, clip(c.GetReason(), maxDetail))
+	}
+	m.Status.Replace = clip(c.GetReason(), maxDetail)
+	a.Put(m)
+	if m.Status.Replace == "" {
+		a.event("ReplacementCancelled", slot+" stays", false, "", m)
+	} else {
+		a.event("ReplacementAsked", fmt.Sprintf("%s will be replaced: %s", slot, m.GetStatus().GetReplace()), false, "", m)
+	}
+	return nil
+}

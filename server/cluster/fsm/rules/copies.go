@@ -1,0 +1,80 @@
+package rules
+
+import (
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+const withoutData = "to start with empty disks instead, set rollout.moveData to drain"
+
+// DataFollows refuses a spec with which the data on a pool's kept disks could not follow its machines.
+func DataFollows(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
+	name, kept := pool.GetMetadata().GetName(), state.KeptDisks(present.GetSpec().GetHardware())
+	from, to := spec.Providers(present.GetSpec()), spec.Providers(pool.GetSpec())
+	copies := !slices.Equal(from, to) && len(kept) > 0 && !state.SkipsCopy(pool) && s.HasMachines(name)
+	for _, provider := range to {
+		if p := s.Provider(provider); copies && p != nil && !slices.Contains(from, provider) && !spec.Traits(p).GetDisks() {
+			return errs.New(errs.Conflict, "pool %s has kept disks, and provider %s cannot keep any", name, provider).
+				WithHint("choose another provider; %s", withoutData)
+		}
+	}
+	switch {
+	case s.FeatureLevel() >= state.LevelMounts:
+		return refuseAmbiguous(s, present, pool)
+	case copies:
+		return refuseUnlisted(kept, pool)
+	}
+	return nil
+}
+
+// refuseAmbiguous refuses a spec that blocks the replacement of a machine, unless the present one does so too.
+func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
+	if len(state.KeptDisks(pool.GetSpec().GetHardware())) == 0 || state.SameForMachines(present.GetSpec(), pool.GetSpec()) {
+		return nil
+	}
+	for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {
+		for _, change := range comingReplacements(s, present, pool, slot) {
+			blockWith := func(p *provisionrv1.Pool) *replace.Block {
+				change.Pool, change.Index = p, slot.GetIndex()
+				return replace.Decide(s, change).Block
+			}
+			if block := blockWith(pool); block.Ambiguous() && state.Stays(pool, slot.GetIndex()) && !blockWith(present).Ambiguous() {
+				return errs.New(errs.Conflict, "pool %s: %s", slot.GetPool(), block.Why).WithHint("%s", block.Remedy)
+			}
+		}
+	}
+	return nil
+}
+
+// comingReplacements returns the old and the new machine, if it exists, of each replacement that a pool's new spec may meet in a slot.
+func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slot *provisionrv1.Slot) []replace.Slot {
+	holder := s.Machine(slot.GetHolder())
+	all := []replace.Slot{{Old: holder}}
+	if holder == nil {
+		return all
+	}
+	if next := replace.Successor(s, present, slot.GetIndex()); next != nil {
+		all = append(all, replace.Slot{Old: next}) // It may have the data by the time that the change arrives.
+	}
+	if replacement := s.Machine(slot.GetHeir()); replacement != nil && !replace.Superseded(s, pool, replacement) {
+		all = append(all, replace.Slot{Old: holder, New: replacement}) // A pool that falls back may name the providers of both.
+	}
+	return all
+}
+
+// refuseUnlisted is the rule below [state.LevelMounts].
+func refuseUnlisted(kept []uint32, pool *provisionrv1.Pool) *errs.Error {
+	for _, n := range slices.Backward(state.KeptDisks(pool.GetSpec().GetHardware())) {
+		listed := slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool { return f.GetDisk() == n })
+		if name := pool.GetMetadata().GetName(); !listed && slices.Contains(kept, n) {
+			return errs.New(errs.Conflict, "pool %s cannot take kept disk %d to another provider: only file systems are copied", name, n).
+				WithHint("first list its file system under filesystems, with `disk: %d`; %s", n, withoutData)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,108 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxNamed bounds the machines that an event names.
+const maxNamed = 10
+
+// removeMachine shrinks a pool by one specific machine.
+func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
+	m, err := a.machine(c.GetId())
+	if err != nil {
+		return err
+	}
+	slot, name := m.GetSpec().GetSlot(), m.GetSpec().GetPool()
+	present := a.Pool(name)
+	number, size := m.GetSpec().GetIndex(), present.GetSpec().GetSize()
+	switch {
+	case present == nil || present.GetMetadata().GetDeleted() != nil:
+		return errs.New(errs.Conflict, "pool %s is being deleted, with %s", name, slot)
+	case !state.Stays(present, number):
+		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
+	case a.Slot(slot).GetHolder() != c.GetId():
+		return errs.New(errs.Conflict, "%s now belongs to another machine", slot).WithHint("check again which one should be removed")
+	case state.Members(present) < size:
+		return errs.New(errs.Conflict, "pool %s is on its way from %d machines to %d", name, state.Members(present), size).
+			WithHint("try again when the resize has finished, or scale it back first")
+	}
+	if err := a.refuseIfHeld(m); err != nil {
+		return err
+	}
+	return a.resize(present, size-1, number)
+}
+
+// resize changes a pool's size and reports which machines leave. leaver is the number of a machine that must leave, or 0.
+func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.Error {
+	if err := rules.Size(present, size); err != nil {
+		return err
+	}
+	pool := proto.CloneOf(present)
+	pool.Spec.Size = size
+	pool.Metadata.Generation++
+	pool.Metadata.Version = a.version
+	if err := a.replacePool(present, pool, leaver); err != nil {
+		return err
+	}
+	name := pool.GetMetadata().GetName()
+	text := fmt.Sprintf("pool %s was scaled from %d to %d", name, present.GetSpec().GetSize(), size)
+	var leaving []string
+	for number := range state.FinalNumbers(present) {
+		// Members of older versions write the event without names.
+		if a.FeatureLevel() >= state.LevelProven && !state.Stays(a.Pool(name), number) {
+			leaving = append(leaving, state.SlotNamed(name, number))
+		}
+	}
+	switch n := len(leaving); {
+	case n > maxNamed:
+		text += fmt.Sprintf(", without %s and %d more", strings.Join(leaving[:maxNamed], ", "), n-maxNamed)
+	case n > 0:
+		text += ", without " + strings.Join(leaving, ", ")
+	}
+	a.event("PoolScaled", text, false, name, nil)
+	return nil
+}
+
+// chooseLeavers selects the machines to remove in a resize: the one the user named, then those out of service, then the highest numbers.
+// Busy machines go last, except for held ones.
+func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
+	r, before := present.GetRollout(), present.GetSpec().GetSize()
+	switch {
+	case size >= before && min(size, members) >= r.GetTop():
+		return nil, 0
+	// A pool that is still growing has no machines yet for the numbers that it gives up.
+	case size >= before, state.Members(present) < before:
+		return r.GetAway(), r.GetTop()
+	}
+	worth := make(map[uint32]int, before)
+	for slot := range a.SlotsOf(present.GetMetadata().GetName()) {
+		if m := a.Machine(slot.GetHolder()); a.HoldOf(m) != nil {
+			worth[slot.GetIndex()] = 3
+		} else if state.MayBeBusy(m) {
+			worth[slot.GetIndex()] = 2
+		} else if a.serving(slot) {
+			worth[slot.GetIndex()] = 1
+		}
+	}
+	worth[leaver] = -1
+	numbers := slices.SortedStableFunc(state.FinalNumbers(present), func(x, y uint32) int { return cmp.Compare(worth[y], worth[x]) })
+	return state.Leave(present, numbers[size:], members == size)
+}
+
+// serving reports whether a slot's machine is ready, or is down only for a turn or a reboot.
+func (a *applier) serving(slot *provisionrv1.Slot) bool {
+	s := a.Machine(slot.GetHolder()).GetStatus()
+	return s.GetPhase() == provisionrv1.Phase_PHASE_READY || s.GetTurn() != nil || s.GetReboot() != nil
+}

@@ -1,0 +1,186 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// startRun records a new run. It fails with kind Exists if a run of the workflow has the same key.
+func (a *applier) startRun(c *raftlogv1.StartRun) *errs.Error {
+	r := c.GetRun()
+	w := a.Workflow(r.GetWorkflow())
+	switch {
+	case w == nil:
+		return notFound("workflow", r.GetWorkflow())
+	case r.GetKey() != "" && a.RunWithKey(r.GetWorkflow(), safeKey(r.GetKey())) != nil:
+		return errs.New(errs.Exists, "workflow %s already has a run with the key %q", r.GetWorkflow(), clip(r.GetKey(), maxName))
+	case w.GetMetadata().GetGeneration() != c.GetGeneration():
+		return errs.New(errs.Conflict, "workflow %s changed while the run was being started", r.GetWorkflow()).WithHint("review it and start it again")
+	case a.suspends(w, c):
+		return errs.New(errs.Conflict, "the schedules of workflow %s are suspended", r.GetWorkflow())
+	case r.GetParent() != "" && a.Run(r.GetParent()).GetOutcome() != "":
+		return errs.New(errs.Conflict, "cannot start a run for run %s: it is ending", r.GetParent())
+	case r.GetParent() == "" && a.RunLimitReached():
+		return errs.New(errs.Exhausted, "cannot start another run: %d are active", state.MaxActiveRuns).
+			WithHint("wait for one to end, or cancel one: `provisionr workflow runs --active`")
+	}
+	name, number := "", w.GetStatus().GetRuns()
+	for name == "" || a.Run(name) != nil {
+		number++
+		name = fmt.Sprintf("%s-%d", clip(r.GetWorkflow(), maxName-8), number)
+	}
+	if err := a.putRunSecrets(name, c.GetSecrets()); err != nil {
+		return err
+	}
+	a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) {
+		s.Runs = number
+		if c.Trigger != nil {
+			s.Firings = slices.DeleteFunc(s.Firings, func(f *provisionrv1.TriggerFiring) bool { return f.GetTrigger() == c.GetTrigger() })
+			s.Firings = append(s.Firings, &provisionrv1.TriggerFiring{Trigger: c.GetTrigger(), Time: a.now, Run: name})
+		}
+	})
+	uid := fmt.Sprintf("r-%d-%d-%d", a.version.GetIncarnation(), a.version.GetIndex(), a.version.GetSub())
+	a.Put(&provisionrv1.WorkflowRun{
+		Metadata: &provisionrv1.Metadata{Name: name, Uid: uid, Version: a.version, Created: a.now},
+		Workflow: r.GetWorkflow(), Spec: w.GetSpec(), Parameters: r.GetParameters(), Selected: r.GetSelected(),
+		Starter: r.GetStarter(), Cause: clip(r.GetCause(), maxDetail), Parent: r.GetParent(), Key: safeKey(r.GetKey()),
+		State: runstate.Running, Started: a.now, Since: a.now, Revision: 1, WrittenFor: w.GetStatus().GetWrittenFor(),
+	})
+	a.runEvent(name, "WorkflowStarted", fmt.Sprintf("run %s was started by %s", name, cmp.Or(r.GetCause(), r.GetStarter().GetName())), false)
+	return nil
+}
+
+func (a *applier) runEvent(run, reason, message string, warning bool) {
+	a.addEvent(&provisionrv1.Event{Reason: reason, Message: clip(strings.TrimSuffix(message, ": "), maxMessage), Warning: warning, Run: run})
+}
+
+// editRun returns the next revision of an active run. Its own fields and those of its current step may be assigned; everything
+// that they point to still belongs to the state.
+func (a *applier) editRun(name string) (*provisionrv1.WorkflowRun, *errs.Error) {
+	present := a.Run(name)
+	if present == nil {
+		return nil, notFound("run", name)
+	}
+	if present.GetEnded() != nil {
+		return nil, errs.New(errs.Conflict, "run %s has already ended as %s%s", name, present.GetState(), lastAnswer(present))
+	}
+	r := state.ShallowCopy(present)
+	r.Metadata, r.Steps = state.ShallowCopy(r.Metadata), slices.Clone(r.Steps)
+	r.Metadata.Version = a.version
+	r.Revision++
+	if n := len(r.Steps); n > 0 {
+		r.Steps[n-1] = state.ShallowCopy(r.Steps[n-1])
+	}
+	return r, nil
+}
+
+// setRunState records a change of state with the event Workflow<State>.
+func (a *applier) setRunState(r *provisionrv1.WorkflowRun, to, reason string) {
+	r.Reason = clip(reason, maxMessage)
+	if r.GetState() == to {
+		return
+	}
+	r.State, r.Since = to, a.now
+	if runstate.Final(to) {
+		r.Ended = a.now
+	}
+	name := r.GetMetadata().GetName()
+	warning := slices.Contains([]string{runstate.Waiting, runstate.Paused, runstate.Failed, runstate.Rejected, runstate.Expired}, to)
+	a.runEvent(name, "Workflow"+strings.ToUpper(to[:1])+to[1:], runstate.Describe(name, to, reason), warning)
+}
+
+// advanceRun applies the leader's plan for a run, unless the run has changed since the plan was made.
+func (a *applier) advanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
+	r, err := a.editRun(c.GetRun())
+	if err != nil {
+		return err
+	}
+	if c.GetRevision() != r.GetRevision()-1 {
+		return errs.New(errs.Conflict, "run %s has changed since revision %d", c.GetRun(), c.GetRevision())
+	}
+	switch current := state.CurrentStep(r); {
+	case c.GetStep() == nil:
+	case int(c.GetStep().GetStep()) >= len(r.GetSpec().GetSteps()):
+		return errs.New(errs.Invalid, "run %s has no step %d", c.GetRun(), c.GetStep().GetStep())
+	case c.GetBegins():
+		r.Steps = append(r.Steps, state.ShallowCopy(c.GetStep()))
+	case current != nil:
+		step := state.ShallowCopy(c.GetStep())
+		step.Machines, r.Steps[len(r.Steps)-1] = current.GetMachines(), step
+	}
+	if err := a.advanceRunMachines(r, c.GetMachines()); err != nil {
+		return err
+	}
+	r.Outcome = cmp.Or(c.GetOutcome(), r.GetOutcome())
+	if c.GetState() != "" {
+		a.setRunState(r, c.GetState(), c.GetReason())
+	}
+	for _, e := range c.GetEvents() {
+		e = proto.CloneOf(e)
+		e.Run, e.Message = c.GetRun(), clip(e.GetMessage(), maxMessage)
+		a.addEvent(e)
+	}
+	if r.GetEnded() != nil {
+		r.Kept = uint64(proto.Size(r))
+		a.noteOutcome(r)
+		a.pruneRuns(r.Kept)
+		a.deleteRunSecrets(r)
+	}
+	a.Put(r)
+	return nil
+}
+
+// advanceRunMachines replaces machines of the current step by name, and appends their results to those already recorded.
+func (a *applier) advanceRunMachines(r *provisionrv1.WorkflowRun, updates []*provisionrv1.MachineRun) *errs.Error {
+	step := state.CurrentStep(r)
+	if step == nil || len(updates) == 0 {
+		return nil
+	}
+	byName := make(map[string]*provisionrv1.MachineRun, len(updates))
+	for _, m := range updates {
+		byName[m.GetName()] = m
+	}
+	step.Machines = slices.Clone(step.Machines)
+	for i, before := range step.Machines {
+		m := byName[before.GetName()]
+		if m == nil {
+			continue
+		}
+		starts := before.GetState() == runstate.Waiting && m.GetState() == runstate.Running
+		if starts && state.InTurns(r, step) && !state.MayInterrupt(a.Machine(m.GetId())) {
+			return errs.New(errs.Conflict, "the turn of machine %s has ended", m.GetName())
+		}
+		for _, result := range m.GetResults() {
+			r.Kept += uint64(proto.Size(result))
+		}
+		step.Machines[i] = state.ShallowCopy(m)
+		step.Machines[i].Results = slices.Concat(before.GetResults(), m.GetResults())
+	}
+	return nil
+}
+
+// pruneRuns makes room in the history for one more run of that size, by deleting the runs that ended first.
+func (a *applier) pruneRuns(size uint64) {
+	var ended []*provisionrv1.WorkflowRun
+	for r := range a.Runs() {
+		// A parent may not have seen the result of its child yet.
+		if parent := a.Run(r.GetParent()); r.GetEnded() != nil && (parent.GetEnded() != nil || state.CurrentStep(parent).GetHandle() != r.GetMetadata().GetName()) {
+			ended, size = append(ended, r), size+r.GetKept()
+		}
+	}
+	slices.SortStableFunc(ended, func(x, y *provisionrv1.WorkflowRun) int { return x.GetEnded().AsTime().Compare(y.GetEnded().AsTime()) })
+	for ended = a.landmarksLast(ended); len(ended) >= state.MaxEndedRuns || len(ended) > 0 && size > state.MaxEndedRunBytes; ended = ended[1:] {
+		size -= ended[0].GetKept()
+		a.Delete(ended[0])
+	}
+}

@@ -1,0 +1,150 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// answerGate records an approval or a rejection. It is validated here because the log orders concurrent answers.
+func (a *applier) answerGate(c *raftlogv1.AnswerGate) *errs.Error {
+	r, err := a.editRun(c.GetRun())
+	if err != nil {
+		return err
+	}
+	if err := a.checkAnswer(r, c); err != nil {
+		return err
+	}
+	given, step := c.GetAnswer(), state.CurrentStep(r)
+	answer := &provisionrv1.ApprovalAnswer{
+		Caller: a.request.GetCaller(), Time: a.now, From: clip(given.GetFrom(), maxName), Approved: given.GetApproved(), Comment: clip(given.GetComment(), maxDetail),
+	}
+	step.Gate = state.ShallowCopy(step.Gate)
+	step.Gate.Answers = append(slices.Clone(step.Gate.Answers), answer)
+	a.runEvent(c.GetRun(), "WorkflowAnswered", fmt.Sprintf("step %s of run %s was %s: %s", step.GetName(), c.GetRun(), describeAnswer(answer), answer.GetComment()), false)
+	a.Put(r)
+	return nil
+}
+
+func (a *applier) checkAnswer(r *provisionrv1.WorkflowRun, c *raftlogv1.AnswerGate) *errs.Error {
+	name, caller, step := c.GetRun(), a.request.GetCaller(), state.CurrentStep(r)
+	gate := step.GetGate()
+	answers := gate.GetAnswers()
+	decided := len(answers) >= state.Quorum(gate.GetApproval()) || slices.ContainsFunc(answers, func(x *provisionrv1.ApprovalAnswer) bool { return !x.GetApproved() })
+	switch denied := state.MayAnswer(r, gate.GetApproval(), caller); {
+	case step.GetState() != runstate.Waiting || r.GetOutcome() != "" || decided:
+		return errs.New(errs.Conflict, "run %s is not waiting for approval%s", name, lastAnswer(r))
+	case !a.now.AsTime().Before(gate.GetExpires().AsTime()):
+		return errs.New(errs.Conflict, "the approval request of run %s has expired", name).WithHint("start a new run")
+	case len(c.GetShown()) > 0 && !slices.Equal(c.GetShown(), gate.GetShown()):
+		return errs.New(errs.Conflict, "the approval request of run %s has changed since it was shown", name).WithHint("review it with `provisionr workflow show %s`", name)
+	case denied != nil:
+		return errs.New(errs.Denied, "%s may not approve or reject run %s: %w", caller.GetName(), name, denied)
+	case slices.ContainsFunc(answers, func(x *provisionrv1.ApprovalAnswer) bool { return x.GetCaller().GetName() == caller.GetName() }):
+		return errs.New(errs.Exists, "%s has already approved run %s", caller.GetName(), name).WithHint("it needs another person's approval")
+	case !c.GetAnswer().GetApproved() && c.GetAnswer().GetComment() == "":
+		return errs.New(errs.Invalid, "a rejection needs a reason").WithHint("give one with --message")
+	}
+	return nil
+}
+
+func describeAnswer(answer *provisionrv1.ApprovalAnswer) string {
+	verb := "rejected"
+	if answer.GetApproved() {
+		verb = "approved"
+	}
+	return fmt.Sprintf("%s by %s at %s", verb, answer.GetCaller().GetName(), answer.GetTime().AsTime().Format(time.RFC3339))
+}
+
+// lastAnswer returns a clause that names the latest answer to an approval, or "".
+func lastAnswer(r *provisionrv1.WorkflowRun) string {
+	for _, s := range slices.Backward(r.GetSteps()) {
+		if answers := s.GetGate().GetAnswers(); len(answers) > 0 {
+			return fmt.Sprintf("; step %s was %s", s.GetName(), describeAnswer(answers[len(answers)-1]))
+		}
+	}
+	return ""
+}
+
+// steerRun pauses, resumes or cancels a run, or retries or skips what blocks it. The first three are idempotent.
+func (a *applier) steerRun(c *raftlogv1.SteerRun) *errs.Error {
+	r, err := a.editRun(c.GetRun())
+	if err != nil {
+		return err
+	}
+	by := strings.TrimSuffix("by "+a.request.GetCaller().GetName()+": "+c.GetReason(), ": ")
+	to, reason, concluded := runstate.Running, "resumed "+by, r.GetOutcome() != ""
+	switch c.GetAction() {
+	case "pause":
+		if r.GetState() == runstate.Paused {
+			return nil
+		}
+		to, reason = runstate.Paused, by
+	case "resume":
+		if r.GetState() != runstate.Paused {
+			return nil
+		}
+		if state.Blocked(r) {
+			return errs.New(errs.Conflict, "cannot resume run %s: %s", c.GetRun(), r.GetReason()).
+				WithHint("decide with `provisionr workflow retry %s`, or with skip or cancel", c.GetRun())
+		}
+	case "retry", "skip":
+		if !state.Blocked(r) {
+			return errs.New(errs.Conflict, "run %s has nothing to %s: no failure or unknown result has paused it", c.GetRun(), c.GetAction()).
+				WithHint("see `provisionr workflow show %s`; resume ends a manual pause", c.GetRun())
+		}
+		reason = c.GetAction() + " requested " + by
+		a.unblockRun(r, c.GetAction() == "skip", reason)
+	case "cancel":
+		if !concluded {
+			r.Outcome, reason = runstate.Cancelled, "cancelled "+by
+		}
+	default:
+		return errs.New(errs.Invalid, "unknown action %q", clip(c.GetAction(), maxName)).WithHint("use pause, resume, retry, skip or cancel")
+	}
+	if concluded {
+		reason = r.GetReason() // The run will end with the cause of its outcome.
+	}
+	if r.GetOutcome() != "" && to == runstate.Running {
+		to = runstate.Undoing
+	}
+	a.setRunState(r, to, reason)
+	a.Put(r)
+	return nil
+}
+
+// unblockRun retries or skips the current step or, if it has machines, those that failed or have an unknown result.
+func (a *applier) unblockRun(r *provisionrv1.WorkflowRun, skip bool, reason string) {
+	step := state.CurrentStep(r)
+	switch {
+	case skip && len(step.GetMachines()) == 0:
+		step.State, step.Reason = runstate.Skipped, reason
+		return
+	case step.GetAttempt() == 0: // Its condition or selection failed, so it begins from scratch.
+		r.Steps = r.Steps[:len(r.Steps)-1]
+		return
+	}
+	step.State, step.Started = runstate.Running, a.now
+	step.Reason, step.Output, step.Handle, step.Deadline, step.Ended = "", "", "", nil, nil
+	step.Attempt++
+	step.Machines = slices.Clone(step.Machines)
+	for i, m := range step.Machines {
+		if m.GetState() != runstate.Failed && m.GetState() != runstate.Unknown {
+			continue
+		}
+		m = state.ShallowCopy(m)
+		if skip {
+			m.State, m.Reason = runstate.Skipped, reason
+		} else {
+			m.State, m.Reason, m.Attempt, m.Deadline, m.Ended = runstate.Pending, "", 1, nil, nil
+		}
+		step.Machines[i] = m
+	}
+}

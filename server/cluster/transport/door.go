@@ -1,0 +1,40 @@
+package transport
+
+import (
+	"context"
+	"crypto/x509"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// OnlyMembers returns options for [NewServer] that reject callers, such as removed servers, whose verified certificate admits refuses.
+//
+// Raft streams are checked only by [ListenerConfig.Removed], because a lagging member must accept a leader that it has no record of.
+func OnlyMembers(admits func(*x509.Certificate) error) []grpc.ServerOption {
+	check := func(ctx context.Context) error {
+		if p, ok := peer.FromContext(ctx); ok {
+			if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.PeerCertificates) > 0 {
+				return admits(info.State.PeerCertificates[0])
+			}
+		}
+		return errs.New(errs.Unauthenticated, "the caller has no certificate")
+	}
+	return []grpc.ServerOption{
+		grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+			if err := check(ctx); err != nil {
+				return nil, err
+			}
+			return handler(ctx, req)
+		}),
+		grpc.StreamInterceptor(func(srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+			if err := check(stream.Context()); err != nil {
+				return err
+			}
+			return handler(srv, stream)
+		}),
+	}
+}

@@ -1,0 +1,103 @@
+package desired
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxSpread bounds the time over which a pool's backups begin.
+const maxSpread = time.Hour
+
+// addBackups follows the services and timers.
+func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
+	b := spec.Backups(p.GetSpec())
+	if b == nil {
+		return nil
+	}
+	interval, _ := spec.Intervals(b.Schedule)
+	c.Backups = &agentv1.Backups{
+		Paths: b.Paths, Exclude: b.Exclude, Dump: b.Dump, Load: b.Load, Before: b.Before, After: b.After, Stop: unitNames(b.Stop), User: b.User,
+		Repository: b.Repository, Secret: b.Secret, Environment: b.Environment, Keep: spec.Kept(b.Keep),
+		MaxAge: b.MaxAge, Timeout: b.Timeout, Spread: durationpb.New(min(maxSpread, interval/2)),
+		FirstOnly: b.OncePer == "pool", StartFrom: b.StartFrom, Check: b.Drill.GetCheck(), DrillOf: b.Drill.GetOf(),
+	}
+	source := drilled(p)
+	if b.StartFrom == "self" {
+		c.Backups.StartFrom = cmp.Or(source, c.Name)
+	}
+	for _, s := range c.Services {
+		if s.Running && !partOfSystem(s.Name) && !strings.Contains(s.Name, "@.") {
+			c.Backups.Services = append(c.Backups.Services, s.Name)
+		}
+	}
+	switch {
+	case source != "":
+		standBy(c)
+		c.Firewall.Egress = []*agentv1.FirewallRule{
+			{Name: "peers", Protocol: "any", Pools: []string{source}, Drop: true},
+			{Name: "software", Protocol: "any", Cidrs: []string{"0.0.0.0/0", "::/0"}},
+		}
+	case len(b.Stop) == 0:
+		// The agent reports a failure with its cause, so the job need not.
+		run := strings.Join(spec.BackupCommand("run"), " ") + " || true"
+		return addTimers(c, &provisionrv1.Timer{Name: spec.BackupTimer, Schedule: b.Schedule, Run: run})
+	}
+	return nil
+}
+
+// addSlotData says what a machine must know of its slot to make backups, or to start from one.
+func (v *view) addSlotData(c *agentv1.MachineComponent, m *provisionrv1.Machine, b *provisionrv1.Backups) {
+	if b == nil {
+		return
+	}
+	slot := v.s.Slot(c.Name)
+	c.BesideSlot = slot.GetHolder() != c.MachineId
+	if b.StartFrom != "" && !state.Served(m) {
+		c.Baked, c.HadBackup = m.GetStatus().GetLaunch().GetBakedFrom() != "", slot.GetBackup().GetSnapshot() != ""
+	}
+}
+
+// drilled returns the pool whose backup a drill's pool restores, or "".
+func drilled(p *provisionrv1.Pool) string {
+	slot := p.GetSpec().GetBackups().GetDrill().GetOf()
+	return slot[:max(0, strings.LastIndexByte(slot, '-'))]
+}
+
+// repositoryRole returns the fields uid and creates of a pool's backups, which depend on other pools.
+func (v *view) repositoryRole(p *provisionrv1.Pool) (uid string, creates bool) {
+	if !spec.BackedUp(p.GetSpec()) {
+		return v.s.Pool(drilled(p)).GetMetadata().GetUid(), false
+	}
+	own := repositoryOf(p)
+	for other := range v.s.Pools() {
+		a, b := other.GetMetadata(), p.GetMetadata()
+		older := cmp.Or(a.GetCreated().AsTime().Compare(b.GetCreated().AsTime()), cmp.Compare(a.GetName(), b.GetName())) < 0
+		if own != "" && older && other.GetSpec().GetSize() > 0 && repositoryOf(other) == own {
+			return b.GetUid(), false
+		}
+	}
+	return p.GetMetadata().GetUid(), true
+}
+
+// repositoryOf renders a pool's repository as far as is needed to tell it from others.
+func repositoryOf(p *provisionrv1.Pool) string {
+	text := p.GetSpec().GetBackups().GetRepository()
+	if !strings.Contains(text, "{{") {
+		return text
+	}
+	data := tmpl.Sample(p.GetMetadata().GetName(), p.GetSpec().GetZone(), 1, p.GetSpec().GetVariables())
+	data.Secret = func(name string) (string, error) { return name, nil }
+	if rendered, err := tmpl.Render(text, data); err == nil {
+		return string(rendered)
+	}
+	return p.GetMetadata().GetName()
+}

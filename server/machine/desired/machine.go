@@ -1,0 +1,136 @@
+package desired
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/machine/metadata"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/network/dnszone"
+	"github.com/provisionr/provisionr/server/network/reach"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// purposeSSH marks the authorities that sign SSH certificates; their certificate is a public key in the format of RFC 4253
+// section 6.6.
+const purposeSSH = "ssh"
+
+// basis is what machines' own components may read of their pool. It lacks what changes most often, so a resize or a new file leaves them
+// as they are.
+type basis struct {
+	pool *provisionrv1.Pool
+	// zoned gives them their availability zone. Other pools keep their hashes without it.
+	zoned  bool
+	digest [sha256.Size]byte
+}
+
+func (v *view) basisOf(p *provisionrv1.Pool, zoned bool) *basis {
+	spec := state.ShallowCopy(p.GetSpec())
+	spec.Size, spec.Files, spec.Packages, spec.Services, spec.Downloads, spec.Users = 0, nil, nil, nil, nil, nil
+	pool := &provisionrv1.Pool{Spec: spec, Rollout: &provisionrv1.Rollout{HeldDomains: p.GetRollout().GetHeldDomains()}}
+	settings := v.s.CurrentRevision(p).GetNetwork()
+	// Stored messages can be encoded.
+	ofPool, _ := proto.MarshalOptions{Deterministic: true}.Marshal(pool)
+	ofNetwork, _ := proto.MarshalOptions{Deterministic: true}.Marshal(settings)
+	// The generation only serves to find those settings again.
+	pool.Metadata = &provisionrv1.Metadata{Name: p.GetMetadata().GetName(), Generation: p.GetMetadata().GetGeneration()}
+	return &basis{pool, zoned, sha256.Sum256(fmt.Appendf(ofPool, " %t %t %x", zoned, settings == nil, ofNetwork))}
+}
+
+func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv1.MachineComponent {
+	spec := m.GetSpec()
+	network := v.s.Network(spec.GetNetwork())
+	settings := v.s.SettingsIn(pool, network)
+	c := &agentv1.MachineComponent{
+		MachineId: m.GetMetadata().GetName(), Name: spec.GetSlot(), Fqdn: spec.GetFqdn(), Index: spec.GetIndex(), Pool: spec.GetPool(),
+		Cidr:       network.GetSpec().GetCidr(),
+		NtpServers: pool.GetSpec().GetNtp().GetServers(), NtpPools: pool.GetSpec().GetNtp().GetPools(),
+		HttpProxy: settings.GetHttpProxy(), ProxyEnvironment: settings.GetProxyEnvironment(), NoProxy: settings.GetNoProxy(),
+		PackageMirrors: maps.Clone(settings.GetPackageMirrors()),
+		DnsServers:     v.dnsServers(spec.GetNetwork()),
+		Zones:          v.origins,
+		Os:             &agentv1.OperatingSystem{Distribution: spec.GetOs().GetDistribution(), Release: spec.GetOs().GetRelease()},
+		SshAuthorities: v.authorities,
+		ServerRanges:   v.serverRanges(spec.GetNetwork()),
+		SharedKernel:   v.s.Provider(spec.GetProvider()).GetSpec().GetLocal() != nil,
+		GrownDisks:     state.GrownDisks(pool, m),
+		Vpn:            v.vpnMember(m, pool),
+	}
+	if held := pool.GetRollout().GetHeldDomains(); len(held) > 0 {
+		c.Zones = slices.DeleteFunc(slices.Clone(c.Zones), func(origin string) bool { return slices.Contains(held, origin) })
+	}
+	_, c.Domain, _ = strings.Cut(c.Fqdn, ".")
+	if len(c.NtpServers) == 0 && len(c.NtpPools) == 0 {
+		c.NtpServers = settings.GetNtpServers()
+	}
+	if len(pool.GetSpec().GetCertificates()) > 0 {
+		c.ServiceAuthorities, c.ServiceNames = v.serviceAuthorities(), ServiceNames(v.s, m, pool)
+	}
+	if addrs := dnszone.Addresses(v.s, m); len(addrs) > 0 {
+		c.Address = addrs[0].String()
+	}
+	c.Copy, c.Retries = v.copy(m), m.GetStatus().GetRetries()
+	v.addSlotData(c, m, pool.GetSpec().GetBackups())
+	c.MetadataService, c.Spot = v.metadataService(m, pool)
+	return c
+}
+
+// metadataService returns the kind of a machine's cloud if its agent must know it: to exempt the service from egress rules, or to watch
+// it, which spot says. Other machines keep the desired state of earlier levels.
+func (v *view) metadataService(m *provisionrv1.Machine, pool *provisionrv1.Pool) (kind string, spot bool) {
+	kind = spec.ProviderKind(v.s.Provider(m.GetSpec().GetProvider()))
+	spot = state.IsSpot(m) && metadata.Announces(kind)
+	exempt := len(pool.GetSpec().GetFirewall().GetEgress()) > 0 && len(metadata.Endpoints(kind)) > 0
+	if v.s.FeatureLevel() < state.LevelMetadata || !spot && !exempt {
+		return "", false
+	}
+	return kind, spot
+}
+
+// sshAuthorities returns the keys that sign user and host certificates, in the form of authorized_keys(5), by id.
+func sshAuthorities(s *state.Snapshot) []string {
+	var keys []string
+	for a := range s.Authorities() {
+		if a.GetPurpose() != purposeSSH || a.GetState() == "retired" {
+			continue
+		}
+		if algorithm, ok := sshAlgorithm(a.GetCertificate()); ok {
+			keys = append(keys, algorithm+" "+base64.StdEncoding.EncodeToString(a.GetCertificate()))
+		}
+	}
+	return keys
+}
+
+// sshAlgorithm reads the string that a public key of SSH begins with (RFC 4251 section 5).
+func sshAlgorithm(wire []byte) (string, bool) {
+	if len(wire) < 4 {
+		return "", false
+	}
+	n := binary.BigEndian.Uint32(wire)
+	if n == 0 || uint64(n) > uint64(len(wire)-4) {
+		return "", false
+	}
+	return string(wire[4 : 4+n]), true
+}
+
+// serverRanges returns [reach.Servers] as text.
+func (v *view) serverRanges(network string) []string {
+	if known, ok := v.ranges[network]; ok {
+		return known
+	}
+	var ranges []string
+	for _, p := range reach.Servers(v.s, network) {
+		ranges = append(ranges, p.String())
+	}
+	v.ranges[network] = ranges
+	return ranges
+}

@@ -1,0 +1,113 @@
+package desired
+
+import (
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/machine/roster"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/network/dnszone"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// membership is a pool's roster, and what may have changed since: all of it, or the slots with these names, by index.
+type membership struct {
+	*roster.Roster
+	all   bool
+	slots map[uint32]string
+}
+
+// roster returns a pool's membership and readiness. Empty slots are included, because templates depend only on the names.
+func (v *view) roster(pool string) (*roster.Roster, error) {
+	known := v.members[pool]
+	if known == nil {
+		known = &membership{Roster: &roster.Roster{Pool: pool}, all: true}
+	}
+	if !known.all && len(known.slots) == 0 {
+		return known.Roster, nil
+	}
+	var before, after []*agentv1.Member
+	if known.all {
+		before = known.Members
+		for slot := range v.s.SlotsOf(pool) {
+			after = append(after, v.member(slot))
+		}
+	} else {
+		for _, index := range slices.Sorted(maps.Keys(known.slots)) {
+			if at, ok := roster.Find(known.Members, index); ok {
+				before = append(before, known.Members[at])
+			}
+			if slot := v.s.Slot(known.slots[index]); slot != nil {
+				after = append(after, v.member(slot))
+			}
+		}
+	}
+	changes, _ := roster.Diff(before, after)
+	r, err := known.With(changes)
+	if err != nil {
+		return nil, err
+	}
+	v.members[pool] = &membership{Roster: r, slots: map[uint32]string{}}
+	return r, nil
+}
+
+func (v *view) member(slot *provisionrv1.Slot) *agentv1.Member {
+	m := v.s.Machine(slot.GetHolder())
+	member := memberOf(v.s, m)
+	member.Name, member.Fqdn = slot.GetMetadata().GetName(), slot.GetFqdn()
+	member.Index, member.MachineId, member.Ready = slot.GetIndex(), slot.GetHolder(), poolview.Serves(m)
+	member.Leaving = v.s.FeatureLevel() >= state.LevelProven && !state.IsMember(v.s.Pool(slot.GetPool()), slot.GetIndex())
+	member.OtherAddresses = v.otherAddresses(slot, m)
+	// In a mesh, the vpn component carries the address.
+	if member.VpnAddress != "" && v.vpnNodes(m.GetStatus().GetVpn()).mesh {
+		member.VpnAddress = ""
+	}
+	return member
+}
+
+// memberOf returns the fields of a member that come from the slot's holder, which may be nil.
+func memberOf(s *state.Snapshot, m *provisionrv1.Machine) *agentv1.Member {
+	out := &agentv1.Member{}
+	if addrs := dnszone.Addresses(s, m); len(addrs) > 0 {
+		out.Address = addrs[0].String()
+		for _, addr := range addrs[1:] {
+			out.FurtherAddresses = append(out.FurtherAddresses, addr.String())
+		}
+	}
+	if m.GetStatus().GetVpn() != "" && m.GetStatus().GetFacts().GetVpnPublicKey() != "" {
+		out.VpnAddress = m.GetStatus().GetVpnAddress()
+	}
+	return out
+}
+
+// dnsServers returns host:port of every member's DNS server, as reachable from a network, in order of member.
+func (v *view) dnsServers(network string) []string {
+	if known, ok := v.servers[network]; ok {
+		return known
+	}
+	var servers []string
+	for m := range v.s.Members() {
+		_, port, err := net.SplitHostPort(m.GetDnsAddress())
+		if err != nil {
+			port = "53"
+		}
+		// A host name would not work, because the machine resolves names through these servers.
+		for _, host := range []string{m.GetNetworkHosts()[network], hostOf(m.GetDnsAddress()), hostOf(m.GetAgentAddress())} {
+			if addr, err := netip.ParseAddr(host); err == nil && !addr.IsUnspecified() {
+				servers = append(servers, net.JoinHostPort(addr.String(), port))
+				break
+			}
+		}
+	}
+	v.servers[network] = servers
+	return servers
+}
+
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address) // It is empty on error.
+	return host
+}

@@ -1,0 +1,158 @@
+package desired
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/roster"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/feature"
+)
+
+// poolKey identifies the inputs of a pool component, excluding the objects it refers to.
+type poolKey struct {
+	name       string
+	generation uint64
+	// spec never changes. The generation alone would not do, because the forks that previews come from reuse its number.
+	spec *provisionrv1.PoolSpec
+	cidr string
+	// standby is set for machines that must not serve.
+	standby bool
+}
+
+// cachedPool is an encoded pool component, with what it reads of the membership.
+type cachedPool struct {
+	part  roster.Part
+	reads reads
+	// zoned is set if a template reads the machine's availability zone.
+	zoned  bool
+	refers references
+	// context holds the values of the references at the time of encoding.
+	context string
+	// level is [State.Level].
+	level uint32
+	// common and basis are checked in each epoch of a view, and were last in this one.
+	common *common
+	basis  *basis
+	epoch  uint64
+}
+
+// references are a pool component's dependencies other than its pool and network.
+type references struct{ secrets, roles []string }
+
+func (v *view) keyOf(p *provisionrv1.Pool, m *provisionrv1.Machine) poolKey {
+	return poolKey{
+		name: p.GetMetadata().GetName(), generation: p.GetMetadata().GetGeneration(), spec: p.GetSpec(),
+		cidr: v.s.Network(m.GetSpec().GetNetwork()).GetSpec().GetCidr(), standby: m.GetStatus().GetStandby() != nil,
+	}
+}
+
+func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
+	known, ok := v.pools[key]
+	if ok && known.epoch == v.epoch {
+		return known, nil
+	}
+	var refers references
+	if ok {
+		refers = known.refers
+	} else {
+		refers = referencesOf(p)
+	}
+	secrets := v.secretRefs(p, refers.secrets)
+	in := v.networks(p, key.cidr)
+	uid, creates := v.repositoryRole(p)
+	context := v.context(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" level ", v.s.FeatureLevel(), uid, creates)
+	if !ok || known.context != context {
+		component, err := poolComponent(p, in, v.poolsOf)
+		if err != nil {
+			return nil, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
+		}
+		component.Secrets = secrets
+		if b := component.Backups; b != nil {
+			b.Uid, b.Creates = uid, creates
+		}
+		if v.s.FeatureLevel() < state.LevelWatched {
+			watchAsBefore(component)
+		}
+		if key.standby {
+			standBy(component)
+		}
+		known = &cachedPool{reads: readsOf(component, p.GetSpec()), refers: refers, context: context, level: feature.AgentLevel(p.GetSpec())}
+		known.zoned = slices.ContainsFunc(sites.Templates(p.GetSpec()), func(s sites.Site) bool { return tmpl.ReadsZone(s.Text) })
+		if known.part, err = roster.Encode("pool", component); err != nil {
+			return nil, err
+		}
+	}
+	shared, err := v.common(p, in, known)
+	if err != nil {
+		return nil, err
+	}
+	known.common, known.basis, known.epoch = shared, v.basisOf(p, known.zoned), v.epoch
+	v.pools[key] = known
+	return known, nil
+}
+
+// referencesOf finds the secrets of files and templates and the roles of firewall rules.
+func referencesOf(p *provisionrv1.Pool) references {
+	spec, roles := p.GetSpec(), map[string]bool{}
+	ends := slices.Clone(spec.GetFirewall().GetSshFrom())
+	for _, r := range spec.GetFirewall().GetRules() {
+		ends = append(ends, r.GetFrom()...)
+	}
+	for _, r := range spec.GetFirewall().GetEgress() {
+		ends = append(ends, r.GetTo()...)
+	}
+	for _, end := range ends {
+		if role, ok := strings.CutPrefix(end, "role:"); ok {
+			roles[role] = true
+		}
+	}
+	return references{secrets: state.SecretsOf(p), roles: slices.Sorted(maps.Keys(roles))}
+}
+
+// context returns the current values of the references as a comparable string.
+func (v *view) context(secrets []*agentv1.SecretRef, roles []string) string {
+	var b strings.Builder
+	for _, ref := range secrets {
+		b.WriteString(ref.Name + "=" + strconv.FormatUint(ref.Revision, 10) + ";")
+	}
+	for _, role := range roles {
+		b.WriteString(role + ":" + strings.Join(v.poolsOf(role), ",") + ";")
+	}
+	return b.String()
+}
+
+// secretRefs returns the revisions of secrets that a pool's generation uses, with 0 for a missing one.
+func (v *view) secretRefs(p *provisionrv1.Pool, names []string) []*agentv1.SecretRef {
+	r := v.s.CurrentRevision(p)
+	var refs []*agentv1.SecretRef
+	for _, name := range names {
+		refs = append(refs, &agentv1.SecretRef{Name: name, Revision: v.s.SecretRevision(r, name)})
+	}
+	return refs
+}
+
+// poolsOf returns the names of the pools of a role, in order.
+func (v *view) poolsOf(role string) []string {
+	if v.roles == nil {
+		v.roles = map[string][]string{}
+		for p := range v.s.Pools() {
+			name, roles := p.GetMetadata().GetName(), p.GetSpec().GetRoles()
+			if !v.newest {
+				roles = v.s.Roles(p)
+			}
+			for _, r := range roles {
+				v.roles[r] = append(v.roles[r], name)
+			}
+		}
+	}
+	return v.roles[role]
+}

@@ -1,0 +1,110 @@
+package desired
+
+import (
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/implied"
+	"github.com/provisionr/provisionr/internal/machine/pkgconf"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Recipe returns the part of a pool that can be baked into an image, given its network's mirrors. It has nothing that names the pool or
+// is secret. The error says why the pool cannot have an image.
+func Recipe(p *provisionrv1.Pool, mirrors map[string]string, sharedKernel bool) (*agentv1.Recipe, error) {
+	whole, err := poolComponent(p, networks{}, func(string) []string { return nil })
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range whole.GetRepositories() {
+		if slices.ContainsFunc(r.GetUris(), mayHoldSecret) || mayHoldSecret(r.GetSignedByUrl()) {
+			return nil, errs.New(errs.Unsupported, "a URL of repository %s may hold a secret", r.GetName())
+		}
+	}
+	for _, mirror := range mirrors {
+		if mayHoldSecret(mirror) {
+			return nil, errs.New(errs.Unsupported, "the URL of a package mirror may hold a secret")
+		}
+	}
+	os := p.GetSpec().GetOs()
+	machine := &agentv1.MachineComponent{
+		Os:             &agentv1.OperatingSystem{Distribution: os.GetDistribution(), Release: os.GetRelease()},
+		PackageMirrors: mirrors, SharedKernel: sharedKernel,
+	}
+	// The packages keep their order, on which the IDs of the accounts that they create depend.
+	pool := &agentv1.PoolComponent{Repositories: whole.GetRepositories(), Packages: whole.GetPackages(), Locale: whole.GetLocale()}
+	for _, name := range implied.Packages(machine, whole) {
+		if !slices.ContainsFunc(pool.Packages, func(listed *agentv1.Package) bool { return listed.GetName() == name }) {
+			pool.Packages = append(pool.Packages, &agentv1.Package{Name: name})
+		}
+	}
+	for _, d := range whole.GetDownloads() {
+		early := pkgconf.Download(d, whole)
+		if early && (slices.ContainsFunc(d.GetUrls(), mayHoldSecret) || private(d.GetPath(), d.GetMode())) {
+			return nil, unshared(d.GetPath())
+		}
+		if early || standsAlone(d, whole) {
+			pool.Downloads = append(pool.Downloads, d)
+		}
+	}
+	for _, f := range whole.GetFiles() {
+		if !pkgconf.Path(f.GetPath(), whole) {
+			continue
+		}
+		if !shareable(f) {
+			return nil, unshared(f.GetPath())
+		}
+		pool.Files = append(pool.Files, f)
+	}
+	return &agentv1.Recipe{Machine: machine, Pool: pool}, nil
+}
+
+func unshared(path string) error {
+	return errs.New(errs.Unsupported, "%s configures the package manager, and is a template or may hold a secret", path)
+}
+
+// credentials matches a password, a private key, and a URL with a user or a query. The queries of dnf's mirror lists are public.
+var credentials = regexp.MustCompile(`(?im)password|private key|://[^/\s]*@|^\s*(deb|uris|baseurl).*\?`)
+
+// shareable reports whether a file is the same on all machines, and may be read by whoever can read an image.
+func shareable(f *agentv1.File) bool {
+	switch {
+	case f.GetDirectory(), f.GetAbsent():
+		return true
+	case f.GetSecret() != "", f.GetTemplate() != "", slices.ContainsFunc(f.GetParts().GetParts(), (*agentv1.Part).GetRender):
+		return false
+	}
+	return !private(f.GetPath(), f.GetMode()) && !credentials.MatchString(pkgconf.Text(f))
+}
+
+func private(path string, mode uint32) bool {
+	return strings.HasPrefix(path, "/etc/apt/auth.conf") || mode != 0 && mode&0o004 == 0
+}
+
+// mayHoldSecret reports whether a URL has a user or a query, as signed URLs do.
+func mayHoldSecret(address string) bool {
+	u, err := url.Parse(address)
+	return err != nil || u.User != nil || u.RawQuery != ""
+}
+
+// standsAlone reports whether a download is the same if it comes before the pool's accounts and file systems. Outside /opt and /usr, its
+// directories may be ones that a package's script should have created.
+func standsAlone(d *agentv1.Download, pool *agentv1.PoolComponent) bool {
+	within := func(dir string) bool { return dir != "" && strings.HasPrefix(d.GetPath()+"/", dir+"/") }
+	owns := func(account string) bool {
+		return account != defaultOwner && (account == d.GetOwner() || account == d.GetGroup())
+	}
+	switch {
+	case !within("/opt") && !within("/usr"), slices.ContainsFunc(d.GetUrls(), mayHoldSecret):
+	case slices.ContainsFunc(pool.GetFilesystems(), func(f *agentv1.Filesystem) bool { return within(f.GetPath()) }):
+	case slices.ContainsFunc(pool.GetUsers(), func(u *agentv1.User) bool { return owns(u.GetName()) || within(u.GetHome()) }):
+	case slices.ContainsFunc(pool.GetGroups(), func(g *agentv1.Group) bool { return owns(g.GetName()) }):
+	default:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,143 @@
+package desired
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/roster"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// State is the desired state of one machine. It is immutable; bodies are shared between machines.
+type State struct {
+	// Level is the feature level that an agent needs to understand this state. One of a lower level must not get it.
+	Level uint32
+
+	machine    string
+	index      uint32
+	generation uint64
+	wait       bool
+	hold       *agentv1.Hold
+	own        roster.Part
+	common     *common
+	// neighbours are in the hash if common has a ring.
+	neighbours []*agentv1.Member
+	hash       string
+}
+
+// common holds what the machines of a pool share. It is immutable, except for differences.
+type common struct {
+	// settings are the components pool and, if there is one, vpn. rosters are in order of pool.
+	settings []roster.Part
+	rosters  []*roster.Roster
+	// wanted is their input to the hash of a desired state. narrow says that it leaves out the members that are not read.
+	wanted []byte
+	narrow bool
+	// ring is the machines' own pool, if each depends on its neighbours there and not on all members.
+	ring *roster.Roster
+
+	differences differences
+}
+
+// with returns the state of the same machine with other shared components.
+func (c *State) with(shared *common) *State {
+	if c.common == shared {
+		return c
+	}
+	next := *c
+	next.common = shared
+	var room [roster.AllPeers + 1]*agentv1.Member
+	neighbours := room[:0]
+	if shared.ring != nil {
+		neighbours = appendNeighbours(neighbours, shared.ring.Members, c.index, c.machine)
+	}
+	if c.common != nil && slices.Equal(neighbours, c.neighbours) && bytes.Equal(c.common.wanted, shared.wanted) {
+		return &next
+	}
+	// The hash covers each component's name, a zero octet and its hash, in order of name, and then the members that are read singly.
+	hash := sha256.Sum256(appendMembers(append(appendWanted(nil, c.own), shared.wanted...), neighbours))
+	next.neighbours, next.hash = slices.Clone(neighbours), hex.EncodeToString(hash[:])
+	return &next
+}
+
+// appendWanted appends a component's input to the hash of a desired state. Readiness has none.
+func appendWanted(to []byte, p roster.Part) []byte {
+	if p.Wanted == nil {
+		return to
+	}
+	return append(append(append(to, p.Ref.Name...), 0), p.Wanted()...)
+}
+
+// Hash returns the hash of the desired state in lower case hexadecimal, as agents' reports are recorded.
+func (c *State) Hash() string { return c.hash }
+
+func (c *State) rawHash() []byte {
+	raw, _ := hex.DecodeString(c.hash)
+	return raw
+}
+
+// settings returns the components other than membership.
+func (c *State) settings() []roster.Part { return append([]roster.Part{c.own}, c.common.settings...) }
+
+// parts returns all components in order of name.
+func (c *State) parts() []roster.Part {
+	parts := c.settings()
+	for _, r := range c.common.rosters {
+		parts = append(parts, r.Parts()...)
+	}
+	roster.Sort(parts)
+	return parts
+}
+
+// Desired returns the list of all components.
+func (c *State) Desired() *agentv1.Desired {
+	d := &agentv1.Desired{Hash: c.rawHash(), PoolGeneration: c.generation, Wait: c.wait, Hold: c.hold}
+	for _, p := range c.parts() {
+		d.Components = append(d.Components, p.Ref)
+	}
+	return d
+}
+
+// Components returns the components with their bodies, except those with the hashes in have.
+func (c *State) Components(have [][]byte) (components []*agentv1.Component) {
+	known := make(map[string]bool, len(have))
+	for _, hash := range have {
+		known[string(hash)] = true
+	}
+	for _, p := range c.parts() {
+		if !known[string(p.Ref.Hash)] {
+			components = append(components, &agentv1.Component{Hash: p.Ref.Hash, Body: p.Body})
+		}
+	}
+	return components
+}
+
+// Body returns the body of the component with the hash.
+func (c *State) Body(hash []byte) ([]byte, bool) {
+	for _, p := range c.parts() {
+		if bytes.Equal(p.Ref.Hash, hash) {
+			return p.Body, true
+		}
+	}
+	return nil, false
+}
+
+// Secrets returns the revisions of the secrets that the pool component refers to, by name.
+func (c *State) Secrets() (map[string]uint64, error) {
+	var pool agentv1.PoolComponent
+	if err := proto.Unmarshal(c.common.settings[0].Body, &pool); err != nil {
+		return nil, errs.New(errs.Internal, "cannot read a component that was just compiled: %w", err)
+	}
+	revisions := make(map[string]uint64, len(pool.GetSecrets()))
+	for _, ref := range pool.GetSecrets() {
+		revisions[ref.GetName()] = ref.GetRevision()
+	}
+	return revisions, nil
+}
+
+func samePart(a, b roster.Part) bool { return bytes.Equal(a.Ref.Hash, b.Ref.Hash) }

@@ -1,0 +1,243 @@
+package desired
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/roster"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/network/dnszone"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// view compiles machines of one snapshot at a time, and remembers the results and what they share.
+type view struct {
+	s        *state.Snapshot
+	programs map[string][]byte
+	// newest is [Compiler.Newest].
+	newest bool
+	// states are the compiled machines. epoch counts the changes of shared inputs; a state of an earlier one must be checked.
+	states map[string]checkedState
+	epoch  uint64
+	// pools caches what the machines of a pool share, and written holds the epoch in which each pool last changed.
+	pools   map[poolKey]*cachedPool
+	written map[string]uint64
+	// members are the rosters of the pools, vpns the encoded nodes that each generation of a pool sees.
+	members map[string]*membership
+	vpns    map[string]roster.Part
+	// nodes holds the members of each VPN, and roles the pools of each role. Both are filled on demand.
+	nodes map[string]*vpnNodes
+	roles map[string][]string
+	// origins are the cluster's zones. servers and ranges hold DNS endpoints and server addresses by network. authorities are the SSH
+	// signing keys.
+	origins     []string
+	servers     map[string][]string
+	ranges      map[string][]string
+	authorities []string
+	// serviceRoots is filled on demand.
+	serviceRoots []byte
+}
+
+type checkedState struct {
+	*State
+	epoch uint64
+	// pool and key are of the generation that it was compiled from. pool is nil once the machine's own inputs have been written.
+	pool *provisionrv1.Pool
+	key  poolKey
+	// basis is that of its own component.
+	basis *basis
+}
+
+// newView returns a view that reuses the cache of the previous one, which may be nil.
+func newView(s *state.Snapshot, before *view) *view {
+	v := &view{
+		s: s, states: map[string]checkedState{}, pools: map[poolKey]*cachedPool{}, written: map[string]uint64{},
+		members: map[string]*membership{}, vpns: map[string]roster.Part{}, nodes: map[string]*vpnNodes{},
+		servers: map[string][]string{}, ranges: map[string][]string{}, origins: dnszone.Origins(s), authorities: sshAuthorities(s),
+	}
+	if before != nil {
+		v.epoch = before.epoch + 1
+		for key, cached := range before.pools {
+			if cached.epoch == before.epoch {
+				v.pools[key] = cached
+			}
+		}
+		// Rosters are kept, because a difference between two of them is found by the members that they share.
+		for pool, m := range before.members {
+			if s.Pool(pool) != nil {
+				v.members[pool] = &membership{Roster: m.Roster, all: true}
+			}
+		}
+	}
+	return v
+}
+
+// advance moves the view to another snapshot and forgets what has changed. It reports false if a new view is needed.
+func (v *view) advance(s *state.Snapshot, c Changes) bool {
+	if c.all {
+		return false
+	}
+	v.s = s
+	for _, id := range c.deleted {
+		delete(v.states, id)
+	}
+	for id := range c.Machines {
+		if known, ok := v.states[id]; ok {
+			v.states[id] = checkedState{State: known.State}
+		}
+	}
+	for pool := range c.pools {
+		// What was not used between two changes is of a generation that no machine has any more.
+		deleted, last := s.Pool(pool) == nil, v.written[pool]
+		maps.DeleteFunc(v.pools, func(key poolKey, cached *cachedPool) bool {
+			return key.name == pool && (deleted || cached.epoch < last)
+		})
+		v.written[pool] = v.epoch + 1
+		if deleted {
+			delete(v.members, pool)
+			delete(v.written, pool)
+			maps.DeleteFunc(v.states, func(_ string, known checkedState) bool { return known.key.name == pool })
+		}
+	}
+	for key, name := range c.slots {
+		if m := v.members[key.pool]; m != nil && !m.all {
+			m.slots[key.index] = name
+		}
+	}
+	if c.Shared {
+		v.epoch++
+		v.vpns, v.roles = map[string]roster.Part{}, nil
+	}
+	return true
+}
+
+// poolOf returns a machine's pool at the generation to compile, or nil.
+func (v *view) poolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
+	if v.newest {
+		return v.s.Pool(m.GetSpec().GetPool())
+	}
+	return v.s.PoolOf(m)
+}
+
+func (v *view) compile(machineID string) (*State, error) {
+	known := v.states[machineID]
+	if known.pool != nil && known.epoch == v.epoch {
+		return known.State, nil
+	}
+	ok := known.pool != nil && known.epoch >= v.written[known.key.name]
+	var m *provisionrv1.Machine
+	if !ok {
+		if m = v.s.Machine(machineID); m == nil {
+			return nil, errs.New(errs.NotFound, "cannot compile the desired state of machine %q: it does not exist", machineID)
+		}
+		if known.pool = v.poolOf(m); known.pool == nil {
+			return nil, errs.New(errs.NotFound, "cannot compile the desired state of %s: its pool %s does not exist",
+				m.GetSpec().GetSlot(), m.GetSpec().GetPool())
+		}
+		known.key = v.keyOf(known.pool, m)
+	}
+	shared, err := v.pool(known.pool, known.key)
+	if err != nil {
+		return nil, err
+	}
+	if !ok {
+		if known.basis != nil && known.basis.digest == shared.basis.digest {
+			known.State = new(*known.State)
+		} else if known.State, err = v.own(m, shared.basis, known.State); err != nil {
+			return nil, err
+		}
+		known.basis = shared.basis
+		known.Level, known.generation, known.wait, known.hold = shared.level, known.key.generation, v.waits(m), v.hold(m)
+	}
+	known.State, known.epoch = known.with(shared.common), v.epoch
+	v.states[machineID] = known
+	return known.State, nil
+}
+
+// common joins a pool's component with the membership and the VPN nodes that its machines need.
+func (v *view) common(pool *provisionrv1.Pool, in networks, cached *cachedPool) (*common, error) {
+	c := &common{settings: []roster.Part{cached.part}, narrow: v.s.FeatureLevel() >= state.LevelMembers}
+	name := pool.GetMetadata().GetName()
+	if v.s.Vpn(pool.GetSpec().GetVpn().GetName()) != nil {
+		nodes, err := v.vpn(pool, in.own)
+		if err != nil {
+			return nil, err
+		}
+		c.settings = append(c.settings, nodes)
+	}
+	for _, other := range cached.reads.pools {
+		r, err := v.roster(other)
+		if err != nil {
+			return nil, err
+		}
+		c.rosters = append(c.rosters, r)
+	}
+	old := cached.common
+	if old != nil && old.narrow == c.narrow && slices.Equal(old.rosters, c.rosters) && slices.EqualFunc(old.settings, c.settings, samePart) {
+		return old, nil
+	}
+	wanted := slices.Clone(c.settings)
+	var selected []*agentv1.Member
+	for _, r := range c.rosters {
+		some, all := cached.reads.of(r, name, in)
+		if all || !c.narrow {
+			wanted = append(wanted, r.Parts()...)
+		} else if selected = append(selected, some...); r.Pool == name {
+			c.ring = r
+		}
+	}
+	roster.Sort(wanted)
+	for _, p := range wanted {
+		c.wanted = appendWanted(c.wanted, p)
+	}
+	c.wanted = appendMembers(c.wanted, selected)
+	return c, nil
+}
+
+// waits reports whether a machine must wait for a turn before it interrupts a service.
+func (v *view) waits(m *provisionrv1.Machine) bool {
+	pool := v.s.Pool(m.GetSpec().GetPool())
+	atOnce := state.AtOnce(pool, m) && !v.s.Paused(pool)
+	serves := state.Served(m) && m.GetStatus().GetStandby() == nil
+	return v.s.FeatureLevel() >= state.LevelProven && serves && !state.MayInterrupt(m) && !atOnce
+}
+
+// hold returns what a machine's agent must know of its holds, or nil. A person's and a run's together last as long as either.
+func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
+	run := v.s.RunHold(m)
+	h := cmp.Or(m.GetStatus().GetHold(), run)
+	if h == nil {
+		return nil
+	}
+	out := &agentv1.Hold{Reason: findings.Held(h), Until: h.GetUntil(), Run: findings.HoldingRun(run)}
+	if run.GetUntil().AsTime().After(h.GetUntil().AsTime()) {
+		out.Until = run.GetUntil()
+	}
+	return out
+}
+
+// own begins a state with the machine's own component. Most writes leave that alone, and then it is a copy of the previous state, which
+// saves hashing.
+func (v *view) own(m *provisionrv1.Machine, b *basis, previous *State) (*State, error) {
+	component := v.machine(m, b.pool)
+	if component.Programs = v.programs; b.zoned {
+		component.AvailabilityZone = m.GetStatus().GetLaunch().GetChoice().GetZone()
+	}
+	own, err := roster.Encode("machine", component)
+	if err != nil {
+		return nil, err
+	}
+	if previous != nil && samePart(previous.own, own) {
+		return new(*previous), nil
+	}
+	if len(v.programs) > 0 {
+		component.Programs = nil
+		bare, _ := roster.Encode("machine", component) // It is less than what was just encoded.
+		own.Wanted = bare.Wanted
+	}
+	return &State{machine: component.MachineId, index: component.Index, own: own}, nil
+}

@@ -1,0 +1,25 @@
+package session
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/machine/proofsum"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestANewSessionIsToldWhichProofsAreStored(t *testing.T) {
+	m := start(t, nil)
+	a := m.join(t, m.log.launch(t, "zk", 1))
+	proofs := []*agentv1.Proof{
+		{Assumption: "dns.forward", Machine: a.id, State: agentv1.ProofState_PROOF_STATE_FAILED, Expected: "x", Found: "y", Remedy: "z"},
+		{Assumption: "clock", Machine: a.id, State: agentv1.ProofState_PROOF_STATE_PROVEN},
+	}
+	for i, step := range []struct{ sent, stored []*agentv1.Proof }{{proofs[:1], proofs[:1]}, {proofs[1:], proofs}, {nil, proofs}} {
+		a.mustConnect(m)
+		a.say(reportMessage(&agentv1.Report{Sequence: 1, Proofs: step.sent}))
+		if got := a.hear(isAck).GetReportAck().GetProofsDigest(); !bytes.Equal(got, proofsum.Of(step.stored)) {
+			t.Errorf("session %d: the digest %x is not that of %v", i, got, step.stored)
+		}
+	}
+}

@@ -1,0 +1,199 @@
+package session
+
+import (
+	"context"
+	"crypto"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/provisionr/provisionr/internal/api/share"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/machine/desired"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// State is what a Hub reads.
+type State interface {
+	Read() *state.Snapshot
+	Watch(tables ...state.Table) <-chan struct{}
+}
+
+// Consensus is where a Hub writes.
+type Consensus interface {
+	// Do commits a command and waits until the local state has it. Commands that are given at the same time are batched.
+	Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, command *raftlogv1.Command) (*provisionrv1.Version, error)
+	// Sync waits until the local state is as fresh as asked.
+	Sync(ctx context.Context, consistency provisionrv1.Consistency) error
+}
+
+// Tokens checks join tokens.
+type Tokens interface {
+	// CheckMachineToken refuses a token that is not that of the machine and attempt.
+	CheckMachineToken(machineID string, attempt uint32, token string) error
+}
+
+// Authority issues certificates.
+type Authority interface {
+	// Issue returns a certificate chain in PEM, leaf first.
+	Issue(id pki.ID, key crypto.PublicKey, ttl time.Duration) ([]byte, error)
+	// RootsPEM returns the certificates that agents are to trust.
+	RootsPEM() []byte
+}
+
+// Peers reaches agents at any member.
+type Peers interface {
+	// IsConnected reports whether a machine has a session.
+	IsConnected(machineID string) bool
+	// Ask asks such a machine.
+	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
+}
+
+// Secrets decrypts secrets.
+type Secrets interface {
+	OpenSecret(s *provisionrv1.Secret) ([]byte, error)
+}
+
+// HostSigner certifies SSH host keys.
+type HostSigner interface {
+	// SignHost signs a public key in authorized_keys(5) format, and returns the content of a -cert.pub file. A malformed key has kind
+	// Invalid.
+	SignHost(publicKey []byte, principals []string, ttl time.Duration) ([]byte, error)
+}
+
+// Programs holds the binaries that agents can download.
+type Programs interface {
+	// Program returns the content with a hash.
+	Program(sha256 []byte) (content io.ReaderAt, size int64, ok bool)
+	// Helpers returns the hashes of helper binaries by NAME/GOARCH, such as wireguard/amd64.
+	Helpers() map[string][]byte
+}
+
+// Config of a Hub.
+type Config struct {
+	// Member is this member's name, Cluster the cluster's id. Required.
+	Member, Cluster string
+	// State, Consensus, Tokens, Authority and Logger are required.
+	State     State
+	Consensus Consensus
+	Tokens    Tokens
+	Authority Authority
+	Logger    *slog.Logger
+	// Peers returns access to the agents of all members. It is first called when agents are served, so the result may be built
+	// from this Hub. Default: the agents of this member.
+	Peers func() Peers
+	// Secrets, the signers and Programs answer the calls of agents about them. Default: each is unsupported.
+	Secrets       Secrets
+	HostSigner    HostSigner
+	ServiceSigner ServiceSigner
+	Programs      Programs
+	// Dial opens a TCP connection to a machine, to see whether it can be reached. Default: a net.Dialer's.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// PushInterval is the minimum time between two passes over the sessions after changes of the state. Zero means 100 ms.
+	PushInterval time.Duration
+	// ReportInterval is how long reports are gathered before they are committed. Zero means 50 ms.
+	ReportInterval time.Duration
+	// SendTimeout is how long one message may wait for an agent to read before the agent is disconnected. Zero means 30 s.
+	SendTimeout time.Duration
+	// Differs is told of the machines whose kept desired states a check has found wrong, and mended. Default: there are no checks.
+	Differs func(subjects []string)
+}
+
+// Hub serves all agents of one member.
+type Hub struct {
+	agentv1.UnimplementedAgentServiceServer
+	cfg Config
+
+	mu       sync.Mutex
+	sessions map[string]*session
+	// displaced remembers, for each connected machine, the session that its current one replaced.
+	displaced map[string]origin
+	revision  uint64
+	changed   chan struct{}
+	// ids caches the keys of sessions for one revision.
+	ids []string
+	// behind are the sessions that wait for this server to catch up, and caughtUp those that then wait for their first desired state.
+	behind, caughtUp map[*session]bool
+
+	// opened is signalled when a session begins.
+	opened chan struct{}
+	// fresh wakes Run to send new sessions their first desired state.
+	fresh    chan struct{}
+	compiler desired.Compiler
+	reports  reports
+	// checked is the state that endOverwritten saw last.
+	checked state.Mark
+	// confirms and fetches limit how many slow agent calls run at once.
+	confirms, fetches *share.Limit
+	// Per-machine rate limits.
+	callLimit, reportLimit, eventLimit, factsLimit *rateLimit
+}
+
+var _ agentv1.AgentServiceServer = (*Hub)(nil)
+
+// New makes a Hub. Sessions get their desired state, and reports are committed, while Run runs.
+func New(cfg Config) (*Hub, error) {
+	if cfg.Member == "" || cfg.Cluster == "" || cfg.State == nil || cfg.Consensus == nil || cfg.Tokens == nil || cfg.Authority == nil || cfg.Logger == nil {
+		return nil, errors.New("session: member, cluster, state, consensus, tokens, authority and logger are required")
+	}
+	for value, standard := range map[*time.Duration]time.Duration{
+		&cfg.PushInterval: 100 * time.Millisecond, &cfg.ReportInterval: 50 * time.Millisecond, &cfg.SendTimeout: 30 * time.Second,
+	} {
+		if *value <= 0 {
+			*value = standard
+		}
+	}
+	if cfg.Dial == nil {
+		cfg.Dial = new(net.Dialer).DialContext
+	}
+	h := &Hub{
+		cfg: cfg,
+		// A member that restarted must not repeat revisions that others remember.
+		revision: uint64(time.Now().UnixNano()),
+		sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}),
+		behind: map[*session]bool{}, caughtUp: map[*session]bool{},
+		opened: make(chan struct{}, 1), fresh: make(chan struct{}, 1), reports: reports{pending: map[string]*report{}, wake: make(chan struct{}, 1)},
+		confirms: limitCalls("confirmations", maxConfirms), fetches: limitCalls("transfers of programs", maxFetches),
+		callLimit: newRateLimit(callEvery, callBurst), reportLimit: newRateLimit(reportEvery, reportBurst),
+		eventLimit: newRateLimit(eventEvery, eventBurst), factsLimit: newRateLimit(factsEvery, factsBurst),
+	}
+	if h.cfg.Programs != nil {
+		h.compiler.Programs = h.cfg.Programs.Helpers()
+	}
+	if h.cfg.Peers == nil {
+		h.cfg.Peers = func() Peers { return h }
+	}
+	return h, nil
+}
+
+// Register adds the hub's service to a server made with [ServerOptions].
+func (h *Hub) Register(s *grpc.Server) { agentv1.RegisterAgentServiceServer(s, h) }
+
+// Run pushes desired state and commits reports until ctx ends, which is not an error. It ends all sessions.
+func (h *Hub) Run(ctx context.Context) error {
+	var group sync.WaitGroup
+	group.Go(func() { h.commitReports(ctx) })
+	group.Go(func() { h.keepCurrent(ctx) })
+	h.push(ctx)
+	group.Wait()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, s := range h.sessions {
+		s.end(errs.New(errs.Unavailable, "this server is shutting down"))
+	}
+	return nil
+}
+
+// caller returns the identity under which a machine's commands are committed.
+func caller(machineID string) *provisionrv1.Caller {
+	return &provisionrv1.Caller{Name: machineID, Kind: string(pki.Agent)}
+}

@@ -1,0 +1,192 @@
+package session
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/server/machine/desired"
+)
+
+// Limits of one agent's queues. Desired state and trust are not queued, because only the newest matters.
+const (
+	maxQueued = 256
+	maxWanted = 8192
+	// maxMessage is the largest message from an agent, in bytes.
+	maxMessage = 4 << 20
+)
+
+// outbox holds the pending messages for one agent. Adding never blocks; an overflow fails the session.
+type outbox struct {
+	mu sync.Mutex
+	// wake needs only one slot, because the sender drains all queues when it wakes.
+	wake   chan struct{}
+	queue  []*agentv1.ServerMessage
+	trust  *agentv1.Trust
+	wanted [][]byte
+	// offered is the newest desired state. The agent has sent once it has got the messages in sending; before that, it has the
+	// components in cached.
+	offered, sent *desired.State
+	sending       []*agentv1.ServerMessage
+	cached        [][]byte
+	takesUpdates  bool
+	// sentTrust is the trust last sent to the agent.
+	sentTrust *agentv1.Trust
+	err       error
+}
+
+func newOutbox(hello *agentv1.Hello) outbox {
+	return outbox{wake: make(chan struct{}, 1), cached: hello.GetHave(), takesUpdates: hello.GetTakesUpdates()}
+}
+
+// fail ends the sender with the first error that it is called with.
+func (o *outbox) fail(err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.err == nil {
+		o.err = err
+	}
+	wake(o.wake)
+}
+
+// add queues a message.
+func (o *outbox) add(m *agentv1.ServerMessage) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if w := m.GetWelcome(); w != nil {
+		o.sentTrust = w.GetTrust()
+	}
+	if len(o.queue) >= maxQueued {
+		o.err = slow()
+	} else {
+		o.queue = append(o.queue, m)
+	}
+	wake(o.wake)
+}
+
+func slow() error {
+	return errs.New(errs.Exhausted, "the agent does not read what it is sent").WithHint("it may reconnect")
+}
+
+// offer queues a desired state, and reports whether the agent needs it.
+func (o *outbox) offer(c *desired.State) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !c.Outdates(o.sent) {
+		o.offered = o.sent
+		return false
+	}
+	o.offered = c
+	wake(o.wake)
+	return true
+}
+
+// transition returns the messages that take the agent from the state that it was sent to the newest.
+func (o *outbox) transition() (messages []*agentv1.ServerMessage) {
+	var components []*agentv1.Component
+	var update *agentv1.Update
+	if o.sent != nil && o.takesUpdates {
+		components, update = o.offered.Update(o.sent)
+	}
+	last := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Update{Update: update}}
+	if update == nil {
+		if o.sent != nil {
+			for _, ref := range o.sent.Desired().GetComponents() {
+				o.cached = append(o.cached, ref.GetHash())
+			}
+		}
+		components, last.Kind = o.offered.Components(o.cached), &agentv1.ServerMessage_Desired{Desired: o.offered.Desired()}
+	}
+	for _, c := range components {
+		messages = append(messages, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: c}})
+	}
+	o.sent, o.cached = o.offered, nil
+	return append(messages, last)
+}
+
+// offerTrust queues the trust if its roots or endpoints have changed.
+func (o *outbox) offerTrust(t *agentv1.Trust) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if sameTrust(o.sentTrust, t) {
+		return
+	}
+	o.sentTrust, o.trust = t, t
+	wake(o.wake)
+}
+
+func sameTrust(a, b *agentv1.Trust) bool {
+	return a != nil && b != nil && bytes.Equal(a.Roots, b.Roots) && slices.Equal(a.Endpoints, b.Endpoints)
+}
+
+// want queues components by hash, or the whole state.
+func (o *outbox) want(w *agentv1.Want) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if w.GetWhole() {
+		o.sent, o.cached = nil, nil
+	}
+	hashes := w.GetHashes()
+	if len(o.wanted)+len(hashes) > maxWanted {
+		o.err = slow()
+	} else {
+		o.wanted = append(o.wanted, hashes...)
+	}
+	wake(o.wake)
+}
+
+// next returns the next message, or nil. It skips components of superseded states, since the agent has been sent a newer one.
+func (o *outbox) next() (*agentv1.ServerMessage, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case o.err != nil:
+		return nil, o.err
+	case len(o.queue) > 0:
+		m := o.queue[0]
+		o.queue[0], o.queue = nil, o.queue[1:]
+		return m, nil
+	case o.trust != nil:
+		m := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Trust{Trust: o.trust}}
+		o.trust = nil
+		return m, nil
+	case len(o.sending) == 0 && o.offered != o.sent:
+		o.sending = o.transition()
+	}
+	if len(o.sending) > 0 {
+		m := o.sending[0]
+		o.sending[0], o.sending = nil, o.sending[1:]
+		return m, nil
+	}
+	for len(o.wanted) > 0 {
+		hash := o.wanted[0]
+		o.wanted = o.wanted[1:]
+		if o.sent == nil {
+			continue
+		}
+		if body, ok := o.sent.Body(hash); ok {
+			return &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: &agentv1.Component{Hash: hash, Body: body}}}, nil
+		}
+	}
+	o.queue, o.wanted = nil, nil
+	return nil, nil
+}
+
+// flush writes the outbox to the stream until it is empty, or either fails. A write that blocks longer than timeout ends the session.
+func (s *session) flush(stream agentv1.AgentService_SessionServer, timeout time.Duration) error {
+	stalled := time.AfterFunc(timeout, func() { s.end(slow()) })
+	defer stalled.Stop()
+	for {
+		m, err := s.out.next()
+		if m == nil {
+			return err
+		}
+		stalled.Reset(timeout)
+		if err := stream.Send(m); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package session
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+)
+
+// overwriteReport lets a session report, and then commits a report that its former server sent.
+func overwriteReport(t *testing.T) (*Hub, *session, context.Context) {
+	f, s, ctx := sessionAtFollower(t)
+	f.connected.Store(true)
+	f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9, Interrupts: []string{"restart app"}}, f.hub.eventLimit)
+	if time.Sleep(2*syncInterval + time.Second); ctx.Err() != nil {
+		t.Fatalf("the session ended although its report stands: %v", context.Cause(ctx))
+	}
+	late := &raftlogv1.ReportMachine{Id: s.machine, Agent: &provisionrv1.AgentStatus{PoolGeneration: 8}}
+	f.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: late}})
+	return f.hub, s, ctx
+}
+
+func TestLateReportDoesNotLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, _, session := overwriteReport(t)
+		if time.Sleep(syncInterval); session.Err() == nil {
+			t.Error("the agent will not repeat its request for a turn")
+		}
+	})
+}
+
+func TestNextReportDoesNotHideALateOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, s, session := overwriteReport(t)
+		h.reports.add(s, &agentv1.Report{PoolGeneration: 9}, h.eventLimit)
+		if time.Sleep(syncInterval); session.Err() == nil {
+			t.Error("the agent will not repeat its proofs")
+		}
+	})
+}
+
+func TestLateReportDuringACommitIsNoticed(t *testing.T) {
+	for _, outcome := range []error{nil, context.DeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			f, s, session := sessionAtFollower(t)
+			f.connected.Store(true)
+			f.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
+			f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9}, f.hub.eventLimit)
+			time.Sleep(time.Second)
+			synctest.Wait()
+			f.inTransit = func() error {
+				late := &raftlogv1.ReportMachine{Id: s.machine, Agent: &provisionrv1.AgentStatus{Reported: &timestamppb.Timestamp{Seconds: 1}}}
+				f.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: late}})
+				return outcome
+			}
+			f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9}, f.hub.eventLimit)
+			if time.Sleep(2 * syncInterval); session.Err() == nil {
+				t.Errorf("after a commit that ended with %v, the agent will not repeat its proofs", outcome)
+			}
+		})
+	}
+}
+
+func TestLateReportKillsNoCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, s, session := overwriteReport(t)
+		s.waiting = map[string]*exchange{}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := h.Exec(ctx, s.machine, s.slot, &provisionrv1.ExecRequest{Command: []string{"backup"}}, nil); ctx.Err() == nil || session.Err() != nil {
+			t.Errorf("the command ended with %v, and its session with %v", err, context.Cause(session))
+		}
+		if time.Sleep(syncInterval); session.Err() == nil {
+			t.Error("the session outlives the command")
+		}
+	})
+}
+
+func TestOnlyChangedRecordsAreComparedWithReports(t *testing.T) {
+	l, p, sessions := pusherOf(t)
+	for _, step := range []struct {
+		name string
+		do   func()
+		want int
+	}{
+		{"the first pass", func() {}, 3},
+		{"nothing", func() {}, 0},
+		{"a write", func() { l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY) }, 1},
+		{"a report that wrote nothing", func() { sessions[1].committed = []time.Time{time.Unix(0, 0)} }, 1},
+		{"nothing again", func() {}, 0},
+	} {
+		step.do()
+		if got := p.endOverwritten(); got != step.want {
+			t.Errorf("%s: %d records were read, want %d", step.name, got, step.want)
+		}
+	}
+}

@@ -1,0 +1,157 @@
+package session
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+)
+
+func TestOldAgentGetsOnlyWhatItUnderstands(t *testing.T) {
+	m := start(t, nil)
+	m.log.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
+	m.log.must(t, apply(poolObject("new", &provisionrv1.PoolSpec{
+		Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
+		Files: []*provisionrv1.File{{Path: "/srv/data", Directory: true, Owner: "999"}},
+	})))
+	for i, level := range []uint32{0, fsm.Level} {
+		a := m.join(t, m.log.launch(t, "new", uint32(i+1)))
+		a.level = level
+		a.mustConnect(m)
+		a.say(reportMessage(&agentv1.Report{Sequence: 1}))
+		a.hear(func(m *agentv1.ServerMessage) bool { return m.GetReportAck() != nil })
+		s, err := m.session(a.id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.offer(m.log.store.Read(), []*session{s})
+		stored := m.log.store.Read().Machine(a.id).GetStatus().GetAgent().GetLevel()
+		if got, want := s.out.started(), level == fsm.Level; got != want || stored != level {
+			t.Errorf("level %d is stored as %d; got a desired state: %t, want %t", level, stored, got, want)
+		}
+	}
+}
+
+// started reports whether a desired state was offered.
+func (o *outbox) started() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.offered != nil
+}
+
+// pusherOf returns a pusher with three sessions, of which it has served two. Nothing runs in the background.
+func pusherOf(t *testing.T) (*log, *pusher, []*session) {
+	l := newLog(t)
+	h, err := New(Config{
+		Member: "s1", Cluster: clusterID, State: l.store, Consensus: l, Tokens: authority{}, Authority: noRoots{},
+		Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var sessions []*session
+	for i := range uint32(3) {
+		sessions = append(sessions, &session{machine: l.launch(t, "zk", i+1), out: newOutbox(nil)})
+		h.enter(sessions[i], time.Now())
+	}
+	p := &pusher{Hub: h, last: l.store.Read(), recent: map[string]bool{}}
+	h.release(sessions[:2])
+	p.serveNew()
+	p.serveChanged(time.Now())
+	return l, p, sessions
+}
+
+func TestOnlyAffectedSessionsAreVisited(t *testing.T) {
+	l, p, sessions := pusherOf(t)
+	report := &raftlogv1.ReportMachine{Id: sessions[0].machine, Agent: &provisionrv1.AgentStatus{Version: "new"}}
+	l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
+	if got := p.serveChanged(time.Now()); got != 0 {
+		t.Errorf("a report: %d sessions were visited, want 0", got)
+	}
+	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	if got := p.serveChanged(time.Now()); got != 2 {
+		t.Errorf("a ready member: %d sessions were visited, want the 2 that are current", got)
+	}
+}
+
+func TestNewSessionLearnsThatAChangeWasUndone(t *testing.T) {
+	l, p, sessions := pusherOf(t)
+	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	p.serveChanged(time.Now())
+	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_UNREACHABLE)
+	p.release(sessions[2:])
+	p.serveNew()
+	seen := sessions[2].out.offered
+	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	if p.serveChanged(time.Now()); !sessions[2].out.offered.Outdates(seen) {
+		t.Error("the session still has the state in which its peer was unreachable")
+	}
+}
+
+func TestChangesOfMembersArePaced(t *testing.T) {
+	l, p, sessions := pusherOf(t)
+	now := time.Now()
+	p.paid = now.Add(time.Second)
+	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	if got := p.serveChanged(now); got != 1 || !p.owed {
+		t.Errorf("%d sessions were visited, want only the machine's own", got)
+	}
+	if got := p.serveChanged(p.paid); got != 2 || p.owed {
+		t.Errorf("later, %d sessions were visited, want both", got)
+	}
+}
+
+func TestOutboxSendsWhatTheAgentLacks(t *testing.T) {
+	l, p, sessions := pusherOf(t)
+	o := &sessions[0].out
+	o.takesUpdates, o.cached = true, [][]byte{o.offered.Desired().GetComponents()[0].GetHash()}
+	expect := func(when, want string) {
+		t.Helper()
+		p.serveChanged(time.Now())
+		got := ""
+		for m, _ := o.next(); m != nil; m, _ = o.next() {
+			if kind := m.ProtoReflect(); m.GetTrust() == nil {
+				got += string(kind.WhichOneof(kind.Descriptor().Oneofs().Get(0)).Name()) + " "
+			}
+		}
+		if got != want {
+			t.Errorf("%s: sent %q, want %q", when, got, want)
+		}
+	}
+	expect("at first", "component component desired ")
+	l.phase(t, sessions[1].machine, provisionrv1.Phase_PHASE_READY)
+	expect("a ready peer", "update ")
+	o.want(&agentv1.Want{Whole: true})
+	expect("on request", "component component component component desired ")
+	o.takesUpdates = false
+	l.phase(t, sessions[2].machine, provisionrv1.Phase_PHASE_READY)
+	expect("to an older agent", "component desired ")
+}
+
+func TestChangeOfMembersWaitsOneRoundAtMost(t *testing.T) {
+	l, p, _ := pusherOf(t)
+	now := time.Now()
+	for size := range uint32(20) {
+		debian := &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
+		l.must(t, apply(poolObject("zk", &provisionrv1.PoolSpec{Size: 3 + size, Os: debian})))
+		p.serveChanged(now)
+	}
+	if wait := p.paid.Sub(now); wait != 2*namesEvery {
+		t.Errorf("after 20 rounds to two sessions, the next waits %s", wait)
+	}
+}
+
+func TestSlowPassDelaysTheNextChangeByASecondAtMost(t *testing.T) {
+	h := &Hub{cfg: Config{PushInterval: 100 * time.Millisecond}}
+	for took, want := range map[time.Duration]time.Duration{
+		time.Millisecond: 100 * time.Millisecond, 50 * time.Millisecond: 250 * time.Millisecond, 12 * time.Second: time.Second,
+	} {
+		if got := h.restAfter(took); got != want {
+			t.Errorf("after a pass of %v it rests for %v, want %v", took, got, want)
+		}
+	}
+}

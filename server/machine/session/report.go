@@ -1,0 +1,403 @@
+package session
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// Limits of one machine's uncommitted report. The excess is dropped, and its count is logged.
+const (
+	maxProofs = 4096
+	maxEvents = 64
+	// maxCommits is how many reports are committed at a time; they share log entries.
+	maxCommits = 256
+	// maxText bounds an event's text, in bytes.
+	maxText = 1024
+	// maxFact bounds a text among the facts, in bytes.
+	maxFact = 255
+	// maxInterrupts limits the pending interruptions in a report.
+	maxInterrupts = 16
+	// maxEvidence limits the lines of a failure, and maxFilesystems the file systems among the facts.
+	maxEvidence    = 12
+	maxFilesystems = 32
+)
+
+// retryReports is how long to wait after reports could not be committed.
+const retryReports = time.Second
+
+// holdFor is how long a report waits for the proofs that follow it, so that a change costs one command instead of two.
+const holdFor = 3 * time.Second
+
+// reports buffers agents' reports until they are committed, merged into one per session.
+type reports struct {
+	mu      sync.Mutex
+	pending map[string]*report
+	wake    chan struct{}
+}
+
+// report holds one machine's uncommitted updates.
+type report struct {
+	session  *session
+	sequence uint64
+	status   *provisionrv1.AgentStatus
+	proofs   map[proofKey]*provisionrv1.Proof
+	events   []*provisionrv1.Event
+	dropped  int
+	// facts are the newest that the agent has reported in its session, or nil.
+	facts *provisionrv1.Facts
+	// reclaim is the cloud's notice, or nil.
+	reclaim *agentv1.Reclaim
+	// heldUntil is when it is committed even if no other report has followed. It is zero for most.
+	heldUntil time.Time
+}
+
+type proofKey struct{ machine, assumption string }
+
+// add merges a report of an agent.
+func (r *reports) add(s *session, in *agentv1.Report, events *rateLimit) {
+	fresh := &report{session: s, sequence: in.GetSequence(), status: statusOf(s, in), proofs: map[proofKey]*provisionrv1.Proof{}}
+	for _, p := range in.GetProofs() {
+		fresh.addProof(proofOf(p, fresh.status.GetDesiredHash()))
+	}
+	for _, c := range in.GetChanges() {
+		switch e := eventOf(s, c, in.GetPoolGeneration()); {
+		case e == nil:
+		case len(fresh.events) < maxEvents && events.allow(s.machine):
+			fresh.addEvent(e)
+		default:
+			fresh.dropped++
+		}
+	}
+	if in.GetFacts() != nil {
+		s.facts = factsOf(in.GetFacts())
+	}
+	fresh.facts, fresh.reclaim = s.facts, in.GetReclaim()
+	hold := awaitsProofs(in, s.proven) && fresh.reclaim == nil && len(fresh.events)+fresh.dropped == 0
+	if s.proven = nil; uneventful(in) && bytes.Equal(in.GetProvenHash(), in.GetDesiredHash()) {
+		s.proven = in.GetProvenHash()
+	}
+	r.mu.Lock()
+	if old := r.pending[s.machine]; old != nil {
+		fresh, hold = merge(old, fresh), false
+	}
+	if hold {
+		fresh.heldUntil = time.Now().Add(holdFor)
+	}
+	r.pending[s.machine] = fresh
+	r.mu.Unlock()
+	if hold {
+		// The agent sends nothing more until then. Nothing can be lost: the report is only a status, which each new session repeats.
+		s.acknowledge(&agentv1.ReportAck{Sequence: in.GetSequence()})
+	}
+	r.signal()
+}
+
+// uneventful reports whether an agent has converged, and has nothing to say about it.
+func uneventful(in *agentv1.Report) bool {
+	return in.GetConverged() && !in.GetFailed() && in.GetFailure() == nil && in.GetMessage() == "" && len(in.GetInterrupts()) == 0
+}
+
+// awaitsProofs reports whether a report only says that a machine has gone from the proven state to another, whose proofs are to follow.
+// Until it is committed, the machine looks as if it had not finished the change.
+func awaitsProofs(in *agentv1.Report, proven []byte) bool {
+	movedOn := len(proven) > 0 && bytes.Equal(in.GetProvenHash(), proven) && !bytes.Equal(in.GetDesiredHash(), proven)
+	return movedOn && uneventful(in) && !in.GetStartedServices() && len(in.GetProofs()) == 0 && in.GetFacts() == nil
+}
+
+func (s *session) acknowledge(ack *agentv1.ReportAck) {
+	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ReportAck{ReportAck: ack}})
+}
+
+// merge puts a newer report over an older one. Both are consumed.
+func merge(older, newer *report) *report {
+	events := newer.events
+	newer.events = older.events
+	newer.dropped += older.dropped
+	for _, e := range events {
+		newer.addEvent(e)
+	}
+	for key, p := range older.proofs {
+		if newer.proofs[key] == nil {
+			newer.addProof(p)
+		}
+	}
+	return newer
+}
+
+func (r *report) addProof(p *provisionrv1.Proof) {
+	key := proofKey{p.Machine, p.Assumption}
+	if _, known := r.proofs[key]; !known && len(r.proofs) >= maxProofs {
+		r.dropped++
+		return
+	}
+	r.proofs[key] = p
+}
+
+func (r *report) addEvent(e *provisionrv1.Event) {
+	if len(r.events) >= maxEvents {
+		r.dropped++
+		return
+	}
+	r.events = append(r.events, e)
+}
+
+// takeAllowed removes and returns the reports that are not held and that the rate limit allows. The others stay pending.
+func (r *reports) takeAllowed(within *rateLimit) (taken map[string]*report, left bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	taken, now := map[string]*report{}, time.Now()
+	for id, pending := range r.pending {
+		if !pending.heldUntil.After(now) && within.allow(id) {
+			taken[id] = pending
+			delete(r.pending, id)
+		}
+	}
+	return taken, len(r.pending) > 0
+}
+
+// putBack requeues a report that failed to commit. It is dropped if a newer session has reported, because the agent resends it.
+func (r *reports) putBack(old *report) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if newer := r.pending[old.session.machine]; newer != nil {
+		if newer.session == old.session {
+			r.pending[old.session.machine] = merge(old, newer)
+		}
+		return
+	}
+	r.pending[old.session.machine] = old
+}
+
+// commitReports commits what was gathered, in rounds, until ctx ends.
+func (h *Hub) commitReports(ctx context.Context) {
+	wait := h.cfg.ReportInterval
+	tick := time.NewTicker(syncInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			h.endOverwritten()
+			continue
+		case <-h.reports.wake:
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+		wait = h.cfg.ReportInterval
+		round, left := h.reports.takeAllowed(h.reportLimit)
+		if !h.commitRound(ctx, round) {
+			wait = retryReports
+			h.reports.signal()
+		} else if left {
+			// Retry the held and throttled reports later, without delaying the others.
+			time.AfterFunc(retryReports, h.reports.signal)
+		}
+	}
+}
+
+// signal wakes commitReports.
+func (r *reports) signal() { wake(r.wake) }
+
+// commitRound commits reports concurrently, so that they share log entries, and reports whether all succeeded.
+func (h *Hub) commitRound(ctx context.Context, round map[string]*report) (complete bool) {
+	var group errgroup.Group
+	group.SetLimit(maxCommits)
+	for _, r := range round {
+		group.Go(func() error { return h.commitReport(ctx, r) })
+	}
+	failed := group.Wait()
+	if failed != nil && ctx.Err() == nil {
+		h.cfg.Logger.Warn("cannot commit reports of agents; trying again", "error", failed)
+	}
+	return failed == nil
+}
+
+// commitReport commits and acknowledges one report. It returns only errors that are worth a retry; a permanent refusal is acknowledged too.
+func (h *Hub) commitReport(ctx context.Context, r *report) error {
+	s := r.session
+	if present, err := h.session(s.machine); err != nil || present != s {
+		return nil // The agent resends it in its next session.
+	}
+	if err := h.commitReclaim(ctx, s.machine, r.reclaim); err != nil {
+		h.reports.putBack(r)
+		return err
+	}
+	c := &raftlogv1.ReportMachine{Id: s.machine, Agent: r.status, Events: r.events}
+	for _, p := range r.proofs {
+		c.Proofs = append(c.Proofs, p)
+	}
+	snapshot := h.cfg.State.Read()
+	s.checkStatus(snapshot)
+	// No other report can then slip in between the check and the commit, and this one cannot replace a newer one.
+	c.Follows, c.Facts = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported(), r.facts
+	if snapshot.FeatureLevel() < state.LevelSubjects {
+		for _, e := range c.Events {
+			e.Subject = ""
+		}
+	}
+	if level := snapshot.FeatureLevel(); level < state.LevelFailures {
+		c = proto.CloneOf(c)
+		s.lowered = lower(c, level) || s.lowered
+	}
+	known, allowance := snapshot.Machine(s.machine).GetStatus().GetFacts(), s.machine
+	if !proto.Equal(c.Facts.GetBackup(), known.GetBackup()) {
+		allowance += "/backup" // A disk that fills up must not hold this back: no later report may come.
+	}
+	if c.Facts != nil && (proto.Equal(c.Facts, known) || !h.factsLimit.allow(allowance)) {
+		c.Facts = nil
+	}
+	if r.dropped > 0 {
+		h.cfg.Logger.Warn("part of an agent's report dropped", "machine", s.machine, "dropped", r.dropped)
+		r.dropped = 0
+	}
+	err := h.do(ctx, s.machine, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: c}})
+	ack := &agentv1.ReportAck{Sequence: r.sequence}
+	switch reported := r.status.GetReported().AsTime(); errs.KindOf(err) {
+	case "":
+		if len(s.committed) == 0 {
+			ack.ProofsDigest = proofsDigest(h.cfg.State.Read(), r)
+		}
+		s.committed = []time.Time{reported}
+	case errs.Invalid, errs.NotFound, errs.Conflict, errs.Denied, errs.Unsupported:
+		h.cfg.Logger.Warn("agent's report refused", "machine", s.machine, "error", err)
+	default:
+		if len(s.committed) > 0 {
+			s.committed = slices.Compact(append(s.committed, reported))
+		}
+		h.reports.putBack(r)
+		return err
+	}
+	s.acknowledge(ack)
+	return nil
+}
+
+// lower removes from a report what servers of a feature level cannot store, and reports whether there was anything. They take a machine
+// out of service for any failed proof, so one that is only a warning holds for them.
+func lower(c *raftlogv1.ReportMachine, level uint32) bool {
+	for _, p := range c.GetProofs() {
+		if poolview.Warning(p) {
+			p.State = provisionrv1.ProofState_PROOF_STATE_PROVEN
+		}
+	}
+	return state.Lower(c, level)
+}
+
+// failureOf maps a failure, which may be nil; the kinds have the same numbers on both sides.
+func failureOf(f *agentv1.Failure) *provisionrv1.Failure {
+	if f == nil {
+		return nil
+	}
+	out := &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind(f.GetKind()), Subject: text.Head(f.GetSubject(), maxText), Cause: text.Head(f.GetCause(), maxText),
+		Next: text.Head(f.GetNext(), maxText), Command: text.Head(f.GetCommand(), maxText),
+	}
+	for _, line := range f.GetEvidence()[:min(len(f.GetEvidence()), maxEvidence)] {
+		out.Evidence = append(out.Evidence, text.Head(line, maxText))
+	}
+	return out
+}
+
+func statusOf(s *session, in *agentv1.Report) *provisionrv1.AgentStatus {
+	status := &provisionrv1.AgentStatus{
+		Version: s.version, BootId: s.boot, DesiredHash: hex.EncodeToString(in.GetDesiredHash()), PoolGeneration: in.GetPoolGeneration(),
+		Converged: in.GetConverged(), Message: in.GetMessage(), Reported: timestamppb.Now(),
+		Program: s.program, TakesTurns: s.takesTurns, Level: s.level, Failed: in.GetFailed(),
+		Failure: failureOf(in.GetFailure()), StartedServices: in.GetStartedServices(),
+	}
+	for _, what := range in.GetInterrupts()[:min(len(in.GetInterrupts()), maxInterrupts)] {
+		status.Interrupts = append(status.Interrupts, text.Head(what, maxFact))
+	}
+	if c := in.GetCopy(); c != nil {
+		status.Copy = &provisionrv1.CopyProgress{
+			Final: c.Final, Verifying: c.Verifying, Done: c.Done, Bytes: c.Bytes, TotalBytes: c.TotalBytes, Error: text.Head(c.Error, maxText),
+		}
+	}
+	if in.ProvenHash != nil {
+		status.ProvenHash = proto.String(hex.EncodeToString(in.GetProvenHash()))
+	}
+	if in.GetAgentVersion() != "" {
+		status.Version = in.GetAgentVersion()
+	}
+	return status
+}
+
+// proofOf maps a proof; the states have the same numbers on both sides.
+func proofOf(p *agentv1.Proof, desiredHash string) *provisionrv1.Proof {
+	return &provisionrv1.Proof{
+		Machine: p.GetMachine(), Assumption: p.GetAssumption(), State: provisionrv1.ProofState(p.GetState()),
+		Expected: p.GetExpected(), Found: p.GetFound(), Remedy: p.GetRemedy(), DesiredHash: desiredHash,
+		Failure: failureOf(p.GetFailure()), Holds: p.Holds,
+	}
+}
+
+// factsOf converts and truncates facts.
+func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
+	facts := &provisionrv1.Facts{
+		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), maxFact),
+		VpnPublicKey: text.Head(f.GetVpnPublicKey(), maxFact), RebootRequired: text.Head(f.GetRebootRequired(), maxFact),
+		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Filesystems: disksOf(f.GetFilesystems()),
+	}
+	if b := f.GetBackup(); b != nil {
+		facts.Backup = &provisionrv1.BackupReport{
+			Snapshot: text.Head(b.Snapshot, maxFact), Repository: text.Head(b.Repository, maxFact), Error: text.Head(b.Error, maxText),
+		}
+		if b.Time.IsValid() {
+			facts.Backup.Time = b.Time
+		}
+	}
+	for _, key := range f.GetSshHostKeys()[:min(len(f.GetSshHostKeys()), maxHostKeys)] {
+		// A truncated key is useless.
+		if len(key) <= maxKey {
+			facts.SshHostKeys = append(facts.SshHostKeys, text.Head(key, maxKey))
+		}
+	}
+	return facts
+}
+
+// eventOf returns the event for a failure, an audit difference or a drift repair, and nil for other changes.
+func eventOf(s *session, c *agentv1.ResourceChange, generation uint64) *provisionrv1.Event {
+	e := &provisionrv1.Event{Time: c.GetAt(), Machine: s.machine, Slot: s.slot, Subject: text.Head(c.GetResource(), maxText)}
+	switch {
+	case c.GetError() != "":
+		e.Reason, e.Warning = "ResourceFailed", true
+		e.Message = fmt.Sprintf("%s cannot be brought to its desired state: %s", c.GetResource(), c.GetError())
+		if e.Failure = failureOf(c.GetFailure()); e.Failure != nil {
+			e.Message = findings.Line(e.Failure)
+		} else {
+			e.Failure = state.FailureFromText(text.Head(c.GetResource(), maxText), text.Head(c.GetError(), maxText))
+		}
+		e.Failure.Generation = generation
+	case c.GetAudit():
+		e.Reason, e.Warning = "AuditDifference", true
+		e.Message = fmt.Sprintf("%s differs from its desired state, and was left unchanged: %s", c.GetResource(), c.GetDiff())
+	case c.GetDrift():
+		e.Reason = "DriftRepaired"
+		e.Message = fmt.Sprintf("%s had drifted and was repaired: %s", c.GetResource(), c.GetDiff())
+	default:
+		return nil
+	}
+	e.Message = text.Head(e.Message, maxText)
+	return e
+}

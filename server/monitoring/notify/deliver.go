@@ -1,0 +1,111 @@
+package notify
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/delivery"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// attempts bounds how often a target is tried for one notice, retryAfter is the first wait between them, which doubles.
+	attempts   = 5
+	retryAfter = 10 * time.Second
+	// maxWait bounds the wait that a target can ask for.
+	maxWait = 5 * time.Minute
+	// sendTimeout bounds one attempt.
+	sendTimeout = 15 * time.Second
+)
+
+// Sender delivers notices and records the results. All fields are required.
+type Sender struct {
+	Store *state.Store
+	// Console is the URL of this server's console, without a final slash.
+	Console string
+	// Commit applies a command.
+	Commit func(ctx context.Context, command *raftlogv1.Command) error
+	Logger *slog.Logger
+}
+
+// send delivers a notice, with retries, and records the result in an event under a key.
+func (s Sender) send(ctx context.Context, t Target, key string, n Notice) error {
+	err := deliver(ctx, t, s.complete(n))
+	if ctx.Err() == nil {
+		s.record(ctx, t, key, n, err)
+	}
+	return err
+}
+
+// complete adds the cluster's name and the link to a notice.
+func (s Sender) complete(n Notice) Notice {
+	n.Cluster = cmp.Or(s.Store.Read().Cluster().GetName(), "provisionr")
+	switch {
+	case n.Run != "":
+		n.URL = s.Console + "/runs/" + n.Run
+	case n.Workflow != "":
+		n.URL = s.Console + "/workflows/" + n.Workflow
+	case n.Pool != "":
+		n.URL = s.Console + "/pools/" + n.Pool
+	}
+	return n
+}
+
+func (s Sender) record(ctx context.Context, t Target, key string, n Notice, failure error) {
+	e := &provisionrv1.Event{Reason: delivery.Sent, Message: t.String() + ": " + key, Pool: n.Pool, Run: n.Run}
+	e.NoticeTarget, e.NoticeKey = t.String(), key
+	if failure != nil {
+		e.Reason, e.Warning, e.Message = delivery.Failed, true, e.Message+delivery.NotDelivered+failure.Error()
+		s.Logger.Warn("cannot send a notification", "target", t.String(), "notice", key, "err", failure)
+	}
+	if err := s.commitEvent(ctx, e); err != nil && ctx.Err() == nil {
+		s.Logger.Warn("cannot record a notification; it may be sent again", "target", t.String(), "err", err)
+	}
+}
+
+func (s Sender) commitEvent(ctx context.Context, e *provisionrv1.Event) error {
+	state.Lower(e, s.Store.Read().FeatureLevel())
+	return s.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
+}
+
+// busy is the error of a target that may have asked for a wait before the next attempt.
+type busy struct {
+	error
+	wait time.Duration
+}
+
+func (b busy) Unwrap() error { return b.error }
+
+func deliver(ctx context.Context, t Target, n Notice) error {
+	for i, wait := 1, retryAfter; ; i, wait = i+1, wait*2 {
+		err := attempt(ctx, t, n)
+		if err == nil || errs.Is(err, errs.Invalid) || i == attempts {
+			return err
+		}
+		asked, _ := errors.AsType[busy](err)
+		select {
+		case <-time.After(max(wait, asked.wait)):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func attempt(ctx context.Context, t Target, n Notice) error {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	return t.Send(ctx, n)
+}
+
+// oneLine replaces each run of spaces and control characters with one space.
+func oneLine(s string) string {
+	return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }), " ")
+}

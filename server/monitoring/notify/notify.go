@@ -1,0 +1,160 @@
+package notify
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/delivery"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// checkInterval is the least time between two checks of the state.
+	checkInterval = time.Second
+	// restFactor keeps the description of a stopped rollout, which covers all machines of its pool, to a fiftieth of the time.
+	restFactor = 50
+)
+
+// Notice is one notification.
+type Notice struct {
+	Cluster, Pool string
+	Generation    uint64
+	// State is halted or waiting for a rollout, silent for machines, and failing, recovered or acknowledged for a workflow.
+	State  string
+	Reason string
+	// Next says what happens by itself; Remedies are commands with their effects.
+	Next     string
+	Remedies []*provisionrv1.Remedy
+	// Subject and Message replace the first line of the text in a notice that is not about a pool.
+	Subject, Message string
+	// Workflow and Run are set if it is about them. URL is the page of the console that shows more.
+	Workflow, Run, URL string
+}
+
+func (n Notice) subject() string { return cmp.Or(n.Subject, "pool "+n.Pool+" is "+n.State) }
+
+// Text renders the notice for people.
+func (n Notice) Text() string {
+	var b strings.Builder
+	switch {
+	case n.Subject != "":
+		fmt.Fprintf(&b, "%s: %s\n", n.Cluster, strings.TrimSpace(n.Message))
+	case n.State == silent:
+		fmt.Fprintf(&b, "%s: in pool %s, %s\n", n.Cluster, n.Pool, n.Reason)
+	default:
+		fmt.Fprintf(&b, "%s: generation %d of pool %s is %s: %s\n", n.Cluster, n.Generation, n.Pool, n.State, n.Reason)
+	}
+	if n.Next != "" {
+		fmt.Fprintf(&b, "next: %s\n", n.Next)
+	}
+	for _, r := range n.Remedies {
+		fmt.Fprintf(&b, "%s   # %s\n", r.GetCommand(), r.GetEffect())
+	}
+	if n.URL != "" {
+		fmt.Fprintln(&b, n.URL)
+	}
+	return b.String()
+}
+
+// Config of a Notifier. All fields are required.
+type Config struct {
+	Sender
+	// Target has a Notifier of its own, so that a slow target does not delay others.
+	Target Target
+	// Rollouts returns the status of at least those rollouts that need a person.
+	Rollouts func(*state.Snapshot) []*provisionrv1.RolloutStatus
+}
+
+// Notifier notifies one target of rollouts, silent machines, workflows and a data key that need a person.
+type Notifier struct {
+	config Config
+	// told holds the latest notice about silent machines of each pool.
+	told map[string]told
+	// alarms holds what the target knows of each workflow.
+	alarms map[string]alarm
+	// unreachable holds the machines in that phase by ID, as of mark.
+	unreachable map[string]*provisionrv1.Machine
+	mark        state.Mark
+}
+
+// New makes a Notifier.
+func New(c Config) *Notifier { return &Notifier{config: c, told: map[string]told{}} }
+
+// Run sends notices until ctx ends. Only the leader may call it.
+func (n *Notifier) Run(ctx context.Context) error {
+	n.recallAlarms(n.config.Store.Read())
+	for {
+		changed := n.config.Store.Watch(state.TablePools, state.TableMachines, state.TableWorkflows)
+		snapshot, began := n.config.Store.Read(), time.Now()
+		rollouts := n.config.Rollouts(snapshot)
+		rest := min(max(checkInterval, restFactor*time.Since(began)), quietFor)
+		for _, r := range rollouts {
+			if needsPerson(r) {
+				n.notify(ctx, snapshot, r)
+			}
+		}
+		n.notifySilence(ctx, snapshot)
+		n.notifyWorkflows(ctx)
+		n.notifyKeyFault(ctx, snapshot)
+		select {
+		case <-changed:
+		case <-time.After(quietFor):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		select {
+		case <-time.After(rest):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// needsPerson reports whether a rollout has stopped for a decision. A manual pause does not count.
+func needsPerson(r *provisionrv1.RolloutStatus) bool {
+	return r.GetState() == "halted" || r.GetState() == "waiting" && r.GetAsks()
+}
+
+// notify sends the notice for a rollout, unless that was already done.
+func (n *Notifier) notify(ctx context.Context, snapshot *state.Snapshot, r *provisionrv1.RolloutStatus) {
+	key := fmt.Sprintf("generation %d is %s", r.GetGeneration(), r.GetState())
+	if !n.notified(snapshot, r.GetPool(), key, r.GetStateSince().AsTime()) {
+		n.send(ctx, key, Notice{
+			Pool: r.GetPool(), Generation: r.GetGeneration(), State: r.GetState(), Reason: r.GetReason(), Next: r.GetNext(), Remedies: r.GetRemedies(),
+		})
+	}
+}
+
+// notifyKeyFault passes on a recent event DataKeyFault, which any server may record, even while it starts.
+func (n *Notifier) notifyKeyFault(ctx context.Context, snapshot *state.Snapshot) {
+	const reason = "DataKeyFault"
+	var latest *provisionrv1.Event
+	for e := range snapshot.Events(0) {
+		if e.GetReason() == reason {
+			latest = e
+		}
+	}
+	if at := latest.GetTime().AsTime(); time.Since(at) < warningRepeat && !n.notified(snapshot, "", reason, at) {
+		n.send(ctx, reason, Notice{Subject: reason, Message: latest.GetMessage()})
+	}
+}
+
+// send delivers a notice that is not tried again once it has been given up. The event reports the error.
+func (n *Notifier) send(ctx context.Context, key string, notice Notice) {
+	_ = n.config.send(ctx, n.config.Target, key, notice)
+}
+
+// notified reports whether the notice with a key was sent, or given up, since a time.
+func (n *Notifier) notified(snapshot *state.Snapshot, pool, key string, since time.Time) bool {
+	name := n.config.Target.String()
+	for e := range snapshot.Events(0) {
+		if target, k := delivery.Recorded(e); target == name && k == key && e.GetPool() == pool && !e.GetTime().AsTime().Before(since) {
+			return true
+		}
+	}
+	return false
+}

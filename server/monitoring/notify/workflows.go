@@ -1,0 +1,113 @@
+package notify
+
+import (
+	"context"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/delivery"
+	"github.com/provisionr/provisionr/internal/status/triggerstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// The states of notices about workflows.
+const (
+	failing      = "failing"
+	recovered    = "recovered"
+	acknowledged = "acknowledged"
+)
+
+// flapInterval is the least time between two notices that a workflow fails, so that one that fails every other minute does not flood
+// a channel. It is also the wait after a notice that could not be delivered.
+const flapInterval = 15 * time.Minute
+
+// alarm is what a target knows about a workflow.
+type alarm struct {
+	// raised means that the last notice it accepted said that the workflow fails.
+	raised bool
+	// tried is when a notice of a failure was last sent or given up.
+	tried time.Time
+}
+
+func workflowKey(name, state string) string { return "workflow " + name + " is " + state }
+
+// recallAlarms reads what earlier leaders have told the target.
+func (n *Notifier) recallAlarms(snapshot *state.Snapshot) {
+	n.alarms = map[string]alarm{}
+	notices := map[string]Notice{}
+	for w := range snapshot.Workflows() {
+		name := w.GetMetadata().GetName()
+		for _, state := range []string{failing, recovered, acknowledged} {
+			notices[workflowKey(name, state)] = Notice{Workflow: name, State: state}
+		}
+	}
+	for e := range snapshot.Events(0) {
+		target, key := delivery.Recorded(e)
+		if notice, ok := notices[key]; ok && target == n.config.Target.String() {
+			n.noteAlarm(notice.Workflow, notice.State, e.GetReason() == delivery.Sent, e.GetTime().AsTime())
+		}
+	}
+}
+
+func (n *Notifier) noteAlarm(name, state string, delivered bool, at time.Time) {
+	a := n.alarms[name]
+	if state == failing {
+		a = alarm{raised: delivered, tried: at}
+	} else {
+		a.raised = false
+	}
+	n.alarms[name] = a
+}
+
+// notifyWorkflows tells the target when a workflow begins to fail, once a day while that lasts, and when it has ended.
+func (n *Notifier) notifyWorkflows(ctx context.Context) {
+	for name := range n.alarms {
+		if n.config.Store.Read().Workflow(name) == nil {
+			delete(n.alarms, name)
+		}
+	}
+	for w := range n.config.Store.Read().Workflows() {
+		name := w.GetMetadata().GetName()
+		if notice, due := n.workflowNotice(name); due && ctx.Err() == nil {
+			err := n.config.send(ctx, n.config.Target, workflowKey(name, notice.State), notice)
+			n.noteAlarm(name, notice.State, err == nil, time.Now())
+		}
+	}
+}
+
+// workflowNotice reads the state anew, because the delivery of the previous notice can take minutes.
+func (n *Notifier) workflowNotice(name string) (notice Notice, due bool) {
+	snapshot, a := n.config.Store.Read(), n.alarms[name]
+	w := snapshot.Workflow(name)
+	f, interval := w.GetStatus().GetFailure(), flapInterval
+	if a.raised && !f.GetSince().AsTime().After(a.tried) {
+		interval = warningRepeat
+	}
+	switch {
+	case f != nil && time.Since(a.tried) >= interval:
+		return Notice{
+			Workflow: name, Run: f.GetRun(), State: failing, Reason: triggerstate.Detail(f), Remedies: triggerstate.Remedies(w),
+			Subject: "workflow " + name + " " + triggerstate.Headline(f), Message: triggerstate.DescribeFailure(name, f),
+		}, true
+	case f == nil && a.raised && w != nil:
+		return endOfFailure(snapshot, w), true
+	}
+	return Notice{}, false
+}
+
+// endOfFailure returns the notice that a workflow no longer needs a person, in the words of the event that says why.
+func endOfFailure(snapshot *state.Snapshot, w *provisionrv1.Workflow) Notice {
+	name := w.GetMetadata().GetName()
+	subject := "workflow " + name + " no longer needs a person"
+	notice := Notice{Workflow: name, State: recovered, Subject: subject, Message: subject}
+	for e := range snapshot.Events(0) {
+		ending := e.GetReason() == state.Recovered || e.GetReason() == state.Acknowledged
+		if ending && state.SubjectOf(e) == "workflow/"+name {
+			notice.State, notice.Message, notice.Run = recovered, e.GetMessage(), e.GetRun()
+			if e.GetReason() == state.Acknowledged {
+				notice.State = acknowledged
+			}
+		}
+	}
+	return notice
+}

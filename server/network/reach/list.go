@@ -1,0 +1,243 @@
+package reach
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Max bounds the rows that [List] returns.
+const Max = 10_000
+
+// otherProtocols is the protocol of a row about all those that no rule names.
+const otherProtocols = "other"
+
+// source is a named origin of connections, with a representative packet.
+type source struct {
+	name string
+	firewall.Packet
+}
+
+// List returns which sources can reach which ports of which pools. The error is of kind NotFound for an unknown pool or source, and
+// Exhausted for more than [Max] rows.
+func List(s *state.Snapshot, q *provisionrv1.ListReachRequest) ([]*provisionrv1.Reach, error) {
+	if q.GetTo() != "" && s.Pool(q.GetTo()) == nil {
+		return nil, errs.New(errs.NotFound, "cannot find pool %q", q.GetTo()).WithHint("`provisionr get pools` lists them")
+	}
+	var all []*provisionrv1.Reach
+	known := q.GetFrom() == ""
+	for pool := range s.Pools() {
+		if q.GetTo() != "" && pool.GetMetadata().GetName() != q.GetTo() {
+			continue
+		}
+		t, err := targetOf(s, pool)
+		if err != nil {
+			return nil, err
+		}
+		for _, from := range t.sources(q.GetFrom()) {
+			known = true
+			all = append(all, t.reached(from, q)...)
+			if len(all) > Max {
+				return nil, errs.New(errs.Exhausted, "the answer has more than %d lines", Max).WithHint("ask about one source or one pool")
+			}
+		}
+	}
+	if !known {
+		return nil, errs.New(errs.NotFound, "cannot find source %q", q.GetFrom()).WithHint("give a pool, a machine, network, vpn, outside, or an address")
+	}
+	return all, nil
+}
+
+// target is a destination pool.
+type target struct {
+	name   string
+	world  firewall.World
+	policy firewall.Policy
+	// groups holds the rules of each cloud firewall that is in front of the machines.
+	groups [][]firewall.Allow
+	// vpn is the range of the pool's Vpn.
+	vpn netip.Prefix
+}
+
+func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
+	first := s.NamedPlaces(pool)[0]
+	v := now(s, pool, first.Provider, s.Network(first.Network))
+	f, own, err := v.firewall()
+	if err != nil {
+		return nil, err
+	}
+	t := &target{name: pool.GetMetadata().GetName(), world: v.world(), policy: f.Policy(own)}
+	for _, at := range v.places {
+		if spec.Cloud(s.Provider(at.Provider)) {
+			t.groups = append(t.groups, GroupOf(s, pool, at.Provider, s.Network(at.Network)).Rules)
+		}
+	}
+	t.vpn = vpnRange(s, pool)
+	return t, nil
+}
+
+// outside are documentation addresses (RFC 5737). The first that no rule matches represents the rest of the world.
+var outside = []string{"198.51.100.1", "203.0.113.1", "192.0.2.1", "198.51.100.254", "203.0.113.254", "192.0.2.254"}
+
+// sources returns all sources, or only those that match wanted.
+func (t *target) sources(wanted string) []source {
+	if a, err := netip.ParseAddr(wanted); err == nil {
+		return []source{{wanted, t.packetFrom(a.Unmap())}}
+	}
+	if pool, index := firewall.SplitSlot(wanted); index > 0 {
+		for _, h := range t.world.Machines(pool) {
+			if h.Slot == wanted {
+				return []source{{wanted, t.packetFrom(h.Addresses[0])}}
+			}
+		}
+	}
+	ranges := t.ranges()
+	var all []source
+	for _, p := range t.world.Peers() {
+		if wanted == "" || wanted == p.Name {
+			all = append(all, t.members(p, len(ranges) > 0)...)
+		}
+	}
+	unnamed := func(a netip.Addr) bool {
+		return !slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(a) }) && t.packetFrom(a).Pool == ""
+	}
+	if t.world.Network.IsValid() {
+		for a, left := t.world.Network.Addr().Next(), 1024; t.world.Network.Contains(a) && left > 0; a, left = a.Next(), left-1 {
+			if unnamed(a) {
+				all = append(all, source{"network", firewall.Packet{From: a}})
+				break
+			}
+		}
+	}
+	if t.vpn.IsValid() {
+		all = append(all, source{"vpn", firewall.Packet{From: t.vpn.Addr().Next(), VPN: true}})
+	}
+	for _, text := range outside {
+		if a := netip.MustParseAddr(text); unnamed(a) && !t.world.InNetwork(a) {
+			all = append(all, source{"outside", firewall.Packet{From: a}})
+			break
+		}
+	}
+	for _, r := range ranges {
+		all = append(all, source{firewall.Source{Kind: firewall.Range, Range: r}.String(), t.packetFrom(r.Addr())})
+	}
+	return slices.DeleteFunc(all, func(from source) bool { return wanted != "" && wanted != from.name && wanted != from.Pool })
+}
+
+// ranges returns the address ranges that the rules mention.
+func (t *target) ranges() (all []netip.Prefix) {
+	for _, r := range t.policy {
+		for _, s := range r.From {
+			if s.Kind == firewall.Range && !slices.Contains(all, s.Range) {
+				all = append(all, s.Range)
+			}
+		}
+	}
+	return all
+}
+
+// members returns a pool as one source, or its machines separately if the rules treat them differently.
+func (t *target) members(p firewall.Peer, apart bool) []source {
+	apart = apart || p.Spread() || slices.ContainsFunc(t.policy, func(r firewall.Rule) bool {
+		return slices.ContainsFunc(r.From, func(s firewall.Source) bool { return s.Kind == firewall.Machine })
+	})
+	whole := source{p.Name, firewall.Packet{Pool: p.Name, From: p.Network.Addr()}}
+	var all []source
+	for _, h := range t.world.Machines(p.Name) {
+		whole.From = h.Addresses[0]
+		all = append(all, source{h.Slot, firewall.Packet{Pool: p.Name, Slot: h.Slot, From: h.Addresses[0]}})
+	}
+	if !apart || len(all) < 2 || !t.differ(all) {
+		return []source{whole}
+	}
+	return all
+}
+
+// differ reports whether a rule for a single machine, a range or the network matches only some of the sources.
+func (t *target) differ(all []source) bool {
+	for _, r := range t.policy {
+		for _, s := range r.From {
+			if s.Kind != firewall.Machine && s.Kind != firewall.Range && (s.Kind != firewall.Network || r.Own) {
+				continue
+			}
+			named := func(from source) bool {
+				if s.Kind == firewall.Network {
+					return t.world.InNetwork(from.From)
+				}
+				return s.Name == from.Slot && s.Name != "" || s.Range.Contains(from.From)
+			}
+			if first := named(all[0]); slices.ContainsFunc(all, func(from source) bool { return named(from) != first }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// packetFrom returns a packet from an address, attributed to the machine that has it, if any.
+func (t *target) packetFrom(a netip.Addr) firewall.Packet {
+	for _, p := range t.world.Peers() {
+		for _, h := range t.world.Machines(p.Name) {
+			if slices.Contains(h.Addresses, a) {
+				return firewall.Packet{Pool: p.Name, Slot: h.Slot, From: a}
+			}
+		}
+	}
+	return firewall.Packet{From: a, VPN: t.vpn.IsValid() && t.vpn.Contains(a)}
+}
+
+// reached returns the open port ranges for a source, or the verdict for the requested port.
+func (t *target) reached(from source, q *provisionrv1.ListReachRequest) (all []*provisionrv1.Reach) {
+	for _, protocol := range t.policy.Protocols() {
+		if wanted := q.GetProtocol(); wanted != "" && wanted != string(protocol) || wanted == "" && q.GetPort() != 0 && protocol != firewall.TCP {
+			continue
+		}
+		parts := t.policy.Ports(protocol)
+		if port := uint16(q.GetPort()); port != 0 {
+			parts = []firewall.Ports{{First: port, Last: port}}
+		}
+		var last *provisionrv1.Reach
+		for _, ports := range parts {
+			packet := from.Packet
+			packet.Protocol, packet.Port = protocol, ports.First
+			rule, decided := t.policy.Decide(t.world, packet)
+			r := &provisionrv1.Reach{
+				From: from.name, To: t.name, Protocol: string(protocol), First: uint32(ports.First), Last: uint32(ports.Last),
+				Open: decided && !rule.Drop, Rule: rule.Name,
+			}
+			if !protocol.HasPorts() {
+				r.Protocol, r.First, r.Last = protocol.Name(), 0, 0
+			}
+			if protocol == firewall.All {
+				r.Protocol = otherProtocols
+			}
+			if len(t.groups) > 0 && !packet.VPN {
+				r.Cloud = t.cloudVerdict(packet)
+				r.Open = r.Open && r.Cloud == "open"
+			}
+			switch {
+			case !r.Open && q.GetPort() == 0:
+			case last != nil && last.Last+1 == r.First && last.Rule == r.Rule && last.Cloud == r.Cloud:
+				last.Last = r.Last
+			default:
+				all, last = append(all, r), r
+			}
+		}
+	}
+	return all
+}
+
+// cloudVerdict returns "open" if the groups of all places admit a packet, or else "shut".
+func (t *target) cloudVerdict(p firewall.Packet) string {
+	for _, group := range t.groups {
+		if !slices.ContainsFunc(group, func(a firewall.Allow) bool { return a.Admits(t.world, p) }) {
+			return "shut"
+		}
+	}
+	return "open"
+}

@@ -1,0 +1,112 @@
+// Package reach resolves the sources that firewall rules name against the state, and computes who can reach a pool's machines.
+package reach
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/network/dnszone"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Policies returns what a pool's firewall admits and what it lets out once all rollouts are done, for [firewall.Gained].
+func Policies(s *state.Snapshot, pool *provisionrv1.Pool) (in, out firewall.Side, err error) {
+	v := finally(s, pool, s.NamedPlaces(pool)[0])
+	f, own, err := v.firewall()
+	in = firewall.Side{Policy: f.Policy(own), World: v.world(), VPN: vpnRange(s, pool)}
+	out = in
+	out.Policy = f.Outbound()
+	return in, out, err
+}
+
+// KeptOut describes what a pool's cloud groups block although its rules admit it. A group can drop a pool only with its whole network.
+func KeptOut(s *state.Snapshot, pool *provisionrv1.Pool) (all []string) {
+	for _, at := range s.NamedPlaces(pool) {
+		v := finally(s, pool, at)
+		f, own, err := v.firewall()
+		if err != nil || !slices.ContainsFunc(f.Rules, func(r firewall.Rule) bool { return r.Drop }) {
+			return nil
+		}
+		_, blocked := f.Cloud(own, v.world())
+		all = append(all, slices.DeleteFunc(blocked, func(text string) bool { return slices.Contains(all, text) })...)
+	}
+	return all
+}
+
+// LeftBehind returns what a pool admits from another at any of the addresses from, before that moves, and not at the address to
+// afterwards. Built-in rules do not count.
+func LeftBehind(before, after firewall.Side, moving string, from []netip.Addr, to netip.Addr) (lost []firewall.Traffic) {
+	both := slices.Concat(before.Policy, after.Policy)
+	for _, protocol := range both.Protocols() {
+		t := firewall.Traffic{Protocol: protocol, Source: firewall.Source{Kind: firewall.Pool, Name: moving}}
+		for _, ports := range both.Ports(protocol) {
+			admits := func(side firewall.Side, a netip.Addr) bool {
+				rule, ok := side.Policy.Decide(side.World, firewall.Packet{Protocol: protocol, Port: ports.First, From: a, Pool: moving})
+				return ok && !rule.Drop && (!rule.Own || a == to)
+			}
+			if slices.ContainsFunc(from, func(a netip.Addr) bool { return admits(before, a) }) && !admits(after, to) {
+				t.Ports = append(t.Ports, ports)
+			}
+		}
+		if len(t.Ports) > 0 {
+			lost = append(lost, t)
+		}
+	}
+	return lost
+}
+
+// vpnRange returns the range of a pool's VPN, or the zero Prefix without one.
+func vpnRange(s *state.Snapshot, pool *provisionrv1.Pool) netip.Prefix {
+	prefix, _ := netip.ParsePrefix(s.Vpn(pool.GetSpec().GetVpn().GetName()).GetSpec().GetCidr())
+	return prefix.Masked()
+}
+
+// addressesOf returns all source addresses of a machine.
+func addressesOf(s *state.Snapshot, m *provisionrv1.Machine) []netip.Addr {
+	addresses := dnszone.Addresses(s, m)
+	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
+		return nil
+	}
+	if a, err := netip.ParseAddr(m.GetStatus().GetAddress6()); err == nil && !slices.Contains(addresses, a.Unmap()) {
+		addresses = append(addresses, a.Unmap())
+	}
+	return addresses
+}
+
+func rangeOf(n *provisionrv1.Network) netip.Prefix {
+	prefix, err := netip.ParsePrefix(n.GetSpec().GetCidr())
+	if err != nil {
+		return netip.Prefix{}
+	}
+	return prefix.Masked()
+}
+
+// Servers returns the known source addresses of members for the machines of a network: their addresses in that network, and their agent,
+// Raft and API addresses.
+func Servers(s *state.Snapshot, network string) []netip.Prefix {
+	var found []netip.Prefix
+	for m := range s.Members() {
+		hosts := []string{m.GetNetworkHosts()[network], hostOf(m.GetAgentAddress()), hostOf(m.GetRaftAddress()), hostOf(m.GetApiAddress())}
+		if _, err := netip.ParseAddr(hostOf(m.GetAgentAddress())); err != nil {
+			hosts = append(hosts, hostOf(m.GetDnsAddress())) // The server has looked its name up.
+		}
+		for _, host := range hosts {
+			if addr, err := netip.ParseAddr(host); err == nil && !addr.IsUnspecified() && !addr.IsLoopback() && addr.Zone() == "" {
+				found = append(found, netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen()))
+			}
+		}
+	}
+	slices.SortFunc(found, netip.Prefix.Compare)
+	return slices.Compact(found)
+}
+
+func hostOf(address string) string {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return ""
+	}
+	return host
+}

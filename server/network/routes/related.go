@@ -1,0 +1,74 @@
+package routes
+
+import (
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Relations knows which pools of one snapshot refer to each other. It reads each pool's references once.
+type Relations struct {
+	s       *state.Snapshot
+	targets map[string][]firewall.Source
+}
+
+// RelationsIn returns the relations of a snapshot.
+func RelationsIn(s *state.Snapshot) Relations { return Relations{s, map[string][]firewall.Source{}} }
+
+// Of returns, by name, the other pools that refer to a pool or that it refers to.
+func (r Relations) Of(p *provisionrv1.Pool) (related []*provisionrv1.Pool) {
+	for other := range r.s.Pools() {
+		if other.GetMetadata().GetName() != p.GetMetadata().GetName() && (r.refers(other, p) || r.refers(p, other)) {
+			related = append(related, other)
+		}
+	}
+	return related
+}
+
+func (r Relations) refers(from, to *provisionrv1.Pool) bool {
+	name := from.GetMetadata().GetName()
+	targets, known := r.targets[name]
+	if !known {
+		targets = targetsOf(from.GetSpec())
+		r.targets[name] = targets
+	}
+	return slices.ContainsFunc(targets, func(t firewall.Source) bool {
+		return t.Kind == firewall.Pool && t.Name == to.GetMetadata().GetName() ||
+			t.Kind == firewall.Role && slices.Contains(to.GetSpec().GetRoles(), t.Name)
+	})
+}
+
+// targetsOf returns what a pool's templates list, its services wait for and its rules allow. A rule that drops asks for no way.
+func targetsOf(spec *provisionrv1.PoolSpec) (targets []firewall.Source) {
+	add := func(pools ...string) {
+		for _, pool := range pools {
+			targets = append(targets, firewall.Source{Kind: firewall.Pool, Name: pool})
+		}
+	}
+	for _, site := range sites.Templates(spec) {
+		add(tmpl.Pools(site.Text)...)
+	}
+	for _, s := range spec.GetServices() {
+		for _, w := range s.GetWaitFor() {
+			add(w.GetPool())
+		}
+	}
+	f, _ := firewall.Of(spec) // Validation has checked it.
+	for _, r := range slices.Concat(f.Rules, f.Egress) {
+		for _, source := range r.From {
+			switch {
+			case r.Drop:
+			case source.Kind == firewall.Machine:
+				pool, _ := firewall.SplitSlot(source.Name)
+				add(pool)
+			default:
+				targets = append(targets, source)
+			}
+		}
+	}
+	return targets
+}

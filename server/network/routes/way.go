@@ -1,0 +1,168 @@
+package routes
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// End is the machines of one pool in one place.
+type End struct {
+	Pool string
+	At   state.Place
+	// Vpn is their part in a VPN, or nil.
+	Vpn *provisionrv1.PoolVpn
+	// Public is set if they have public addresses.
+	Public bool
+}
+
+// EndOf returns the end that a machine belongs to.
+func EndOf(s *state.Snapshot, m *provisionrv1.Machine) End {
+	return End{m.GetSpec().GetPool(), state.PlaceOf(m), s.PoolOf(m).GetSpec().GetVpn(), public(m.GetSpec().GetPlacement())}
+}
+
+func public(p *provisionrv1.Placement) bool {
+	return p.GetPublicAddress() || len(p.GetPublicAddresses()) > 0
+}
+
+// endsOf returns the places that a pool names, and then the others in which it still has machines.
+func endsOf(s *state.Snapshot, p *provisionrv1.Pool) (ends []End) {
+	if p == nil || p.GetMetadata().GetDeleted() != nil {
+		return nil
+	}
+	name, named := p.GetMetadata().GetName(), s.NamedPlaces(p)
+	for _, at := range named {
+		there := state.At(p, at.Provider).GetSpec()
+		ends = append(ends, End{name, at, there.GetVpn(), public(there.GetPlacement())})
+	}
+	for _, at := range s.OccupiedPlaces(name) {
+		for m := range s.MachinesIn(name, at) {
+			if !slices.Contains(named, at) {
+				ends = append(ends, EndOf(s, m))
+			}
+			break
+		}
+	}
+	return ends
+}
+
+// Way is how two ends reach each other.
+type Way struct {
+	// Exists is false if they do not.
+	Exists bool
+	// How continues "they reach each other", or says why they cannot.
+	How string
+	// Remedy says what to do if there is no way or, if there is one, should packets not arrive.
+	Remedy string
+}
+
+// Between returns the way between two ends. A Vpn that joins their networks takes precedence over routes, as it does on the machines.
+func Between(s *state.Snapshot, a, b End) Way {
+	x, y := a.At.Network, b.At.Network
+	for _, end := range []End{a, b} {
+		if vpn := s.Vpn(end.Vpn.GetName()); Joins(vpn, x, y) {
+			return through(s, vpn, a, b)
+		}
+	}
+	switch {
+	case x == y:
+		return Way{true, "within the network", "check the network's own filters"}
+	case hostRoutes(s, x, y):
+		return Way{true, "through their host", "check that no other firewall of the host drops forwarded packets: nft list ruleset"}
+	case declared(s, x, y):
+		return Way{true, "by the routes that routedTo declares", "check the routes and filters of both networks, in both directions"}
+	}
+	none := Way{How: "no routes are declared between the networks, and no Vpn joins them"}
+	if sameHost(s, x, y) {
+		none.Remedy = fmt.Sprintf("add `routedTo: [%s]` to Network %s, and their host routes between them", x, y)
+		return none
+	}
+	tunnel := fmt.Sprintf("put the machines in a Vpn with `networks: [%s, %s]`", x, y)
+	if name := cmp.Or(a.Vpn.GetName(), b.Vpn.GetName()); name != "" {
+		tunnel = fmt.Sprintf("list %s and %s in spec.networks of Vpn %s", x, y, name)
+	}
+	none.Remedy = fmt.Sprintf("if routes connect them, add `routedTo: [%s]` to Network %s; otherwise %s", x, y, tunnel)
+	return none
+}
+
+// through returns the way through a Vpn that joins the networks of two ends.
+func through(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) Way {
+	name := vpn.GetMetadata().GetName()
+	for _, end := range []End{a, b} {
+		if end.Vpn.GetName() != name {
+			return Way{
+				How:    fmt.Sprintf("vpn %s joins the networks, but the machines in network %s are not in it", name, end.At.Network),
+				Remedy: fmt.Sprintf("give their pool `vpn: {name: %s}`, and let that roll out first", name),
+			}
+		}
+	}
+	machines, relays := Members(s, name)
+	limit := cmp.Or(vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)
+	mesh := len(relays) == 0 || machines < limit // A replacement comes before a machine goes.
+	check := fmt.Sprintf("check that UDP port %d is open between the networks, and see `wg show pvn0` on both machines",
+		cmp.Or(vpn.GetSpec().GetPort(), state.DefaultVpnPort))
+	const addRelay = "add a pool with `vpn: {name: %s, relay: true}` and placement.publicAddress in one of the networks"
+	switch {
+	case mesh && Meet(s, vpn, a, b):
+		return Way{true, "through vpn " + name, check}
+	case slices.ContainsFunc(relays, func(r End) bool { return Meet(s, vpn, r, a) && Meet(s, vpn, r, b) }):
+		return Way{true, "through a relay of vpn " + name, check}
+	case mesh:
+		return Way{
+			How:    fmt.Sprintf("neither side can open a connection of vpn %s to the other, and no relay is within reach of both", name),
+			Remedy: fmt.Sprintf("set placement.publicAddress on one side, or "+addRelay, name),
+		}
+	}
+	return Way{
+		How:    fmt.Sprintf("vpn %s outgrows its meshLimit of %d, and no relay is within reach of both", name, limit),
+		Remedy: fmt.Sprintf("raise meshLimit, or "+addRelay, name),
+	}
+}
+
+// Joins reports whether a Vpn, which may be nil, carries its machines' traffic between two networks.
+func Joins(vpn *provisionrv1.Vpn, x, y string) bool {
+	listed := vpn.GetSpec().GetNetworks()
+	return x != y && slices.Contains(listed, x) && slices.Contains(listed, y)
+}
+
+// Meet reports whether one of two ends can open a WireGuard connection to the other.
+func Meet(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) bool {
+	routed, joined := Routed(s, a.At.Network, b.At.Network), Joins(vpn, a.At.Network, b.At.Network)
+	accepts := func(e End) bool { return !e.Vpn.GetBehindNat() && (routed || joined && e.Public) }
+	return accepts(a) || accepts(b)
+}
+
+// Routed reports whether machines of two networks are known to reach each other's addresses without a VPN.
+func Routed(s *state.Snapshot, x, y string) bool {
+	return x == y || declared(s, x, y) || hostRoutes(s, x, y)
+}
+
+func declared(s *state.Snapshot, x, y string) bool {
+	return slices.Contains(s.Network(x).GetSpec().GetRoutedTo(), y) || slices.Contains(s.Network(y).GetSpec().GetRoutedTo(), x)
+}
+
+func hostRoutes(s *state.Snapshot, x, y string) bool {
+	return sameHost(s, x, y) && (s.Network(x).GetHostRoutes() || s.Network(y).GetHostRoutes())
+}
+
+func sameHost(s *state.Snapshot, x, y string) bool {
+	a, b := s.Provider(s.Network(x).GetSpec().GetProvider()), s.Provider(s.Network(y).GetSpec().GetProvider())
+	return spec.OnHost(a) && spec.OnHost(b) && spec.Owner(a) == spec.Owner(b)
+}
+
+// Members counts the machines that pools want in a VPN, and returns where its relays are.
+func Members(s *state.Snapshot, vpn string) (machines uint32, relays []End) {
+	for p := range s.Pools() {
+		if part := p.GetSpec().GetVpn(); part.GetName() == vpn {
+			machines += p.GetSpec().GetSize()
+			if part.GetRelay() && p.GetSpec().GetSize() > 0 {
+				relays = append(relays, endsOf(s, p)...)
+			}
+		}
+	}
+	return machines, relays
+}

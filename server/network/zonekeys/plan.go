@@ -1,0 +1,109 @@
+package zonekeys
+
+import (
+	"maps"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/dnsserver/dnssec"
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/network/dnszone"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// parentTTL is the longest TTL that parent zones give DS records.
+	parentTTL = 48 * time.Hour
+	// grace is how long a zone keeps its keys after signing is turned off, so that turning it on again matches the parent's DS record.
+	grace = 48 * time.Hour
+	// unknownTTL, the largest possible TTL, is assumed for a zone that is no longer signed.
+	unknownTTL = 24 * time.Hour
+)
+
+// plan lists the work that is due. next is when more will be, or zero if nothing is scheduled.
+type plan struct {
+	// make are origins that need their first key.
+	make     []string
+	commands []*raftlogv1.Command
+	next     time.Time
+}
+
+func (p *plan) wakeAt(t time.Time) {
+	if p.next.IsZero() || t.Before(p.next) {
+		p.next = t
+	}
+}
+
+// planOf decides which keys to create, refresh and remove. It updates unsigned, which records since when each origin that has keys has not
+// been signed.
+func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p plan) {
+	signed := map[string]dnszone.SignedZone{}
+	for _, z := range dnszone.Signed(s) {
+		signed[z.Origin] = z
+		delete(unsigned, z.Origin)
+		if s.ActiveZoneKey(z.Origin) == nil {
+			p.make = append(p.make, z.Origin)
+		}
+	}
+	with := map[string]bool{}
+	for k := range s.ZoneKeys() {
+		z, ok := signed[k.GetOrigin()]
+		if with[k.GetOrigin()] = true; !ok {
+			p.removeAfterGrace(k, now, unsigned)
+			continue
+		}
+		switch k.GetState() {
+		case state.KeyActive:
+			p.sign(k, z.Mode, now)
+		case state.KeyRetired:
+			p.remove(k, removableAt(k, z.TTL), now)
+		}
+	}
+	maps.DeleteFunc(unsigned, func(origin string, _ time.Time) bool { return !with[origin] })
+	return p
+}
+
+// removableAt returns when a retired key is no longer needed.
+func removableAt(k *provisionrv1.ZoneKey, ttl time.Duration) time.Time {
+	return k.GetSince().AsTime().Add(dnssec.Timing{TTL: ttl, DS: parentTTL}.Retire())
+}
+
+// sign advances a zone's signing time. For online signing, the time only has to stay recent enough for a switch to presigning.
+func (p *plan) sign(k *provisionrv1.ZoneKey, mode zone.Signing, now time.Time) {
+	signed := k.GetSigned().AsTime()
+	step := dnssec.Tick
+	if mode == zone.Online {
+		step = dnssec.Interval
+	}
+	// A signing time in the future means that the clock was set back.
+	if due := signed.Truncate(dnssec.Tick).Add(step); now.Before(due) && signed.Before(now.Add(dnssec.Tick)) {
+		p.wakeAt(due)
+		return
+	}
+	again := proto.CloneOf(k)
+	again.Signed = timestamppb.New(now)
+	p.commands = append(p.commands, put(again))
+}
+
+func (p *plan) removeAfterGrace(k *provisionrv1.ZoneKey, now time.Time, unsigned map[string]time.Time) {
+	since, seen := unsigned[k.GetOrigin()]
+	if !seen {
+		since = now
+		unsigned[k.GetOrigin()] = now
+	}
+	p.remove(k, since.Add(grace), now)
+}
+
+func (p *plan) remove(k *provisionrv1.ZoneKey, after, now time.Time) {
+	if now.Before(after) {
+		p.wakeAt(after)
+		return
+	}
+	p.commands = append(p.commands, &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveZoneKey{
+		RemoveZoneKey: &raftlogv1.RemoveZoneKey{Name: k.GetMetadata().GetName()},
+	}})
+}

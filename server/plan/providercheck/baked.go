@@ -1,0 +1,59 @@
+package providercheck
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/bake/recipe"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// The verdicts on baked images.
+const (
+	verdictCached  = "cached"
+	verdictGarbage = "garbage"
+)
+
+// bakedImages lists a provider's images, without those of another provider in the same account. A cloud is not asked if nothing is baked
+// there, and may refuse while no bake has got far enough to leave anything.
+func bakedImages(ctx context.Context, snapshot *state.Snapshot, name string, p provider.Provider) ([]*provisionrv1.BakedImage, error) {
+	bakes := snapshot.BakesAt(name)
+	if len(bakes) == 0 && !spec.OnHost(snapshot.Provider(name)) && len(recipe.Needs(snapshot, name)) == 0 {
+		return nil, nil
+	}
+	images, err := provider.Images(ctx, p)
+	launched := func(b *raftlogv1.Bake) bool {
+		return b.GetProviderId() != "" && b.GetPhase() != raftlogv1.Bake_PHASE_CLEARED
+	}
+	if provider.KindOf(err) == provider.Unauthorized && !slices.ContainsFunc(bakes, launched) {
+		return nil, nil
+	}
+	return slices.DeleteFunc(images, func(i *provisionrv1.BakedImage) bool {
+		b := snapshot.Bake(i.GetMachine())
+		return b != nil && b.GetProvider() != name
+	}), err
+}
+
+// imageEntries gives each image of a provider its verdict, and the pools that need it.
+func imageEntries(snapshot *state.Snapshot, name string, images []*provisionrv1.BakedImage) (entries []*provisionrv1.AuditEntry) {
+	if len(images) == 0 {
+		return nil
+	}
+	needs := recipe.Needs(snapshot, name)
+	for _, i := range images {
+		e := &provisionrv1.AuditEntry{ProviderId: i.GetId(), Image: i, State: "unfinished or unusable image", Verdict: verdictGarbage}
+		if i.GetReady() {
+			e.State = fmt.Sprintf("image, %d GiB", i.GetSizeGib())
+		}
+		if b, need := snapshot.Bake(i.GetMachine()), needs[i.GetKey()]; b != nil && b.GetPhase() <= raftlogv1.Bake_PHASE_READY && need != nil {
+			e.Verdict, e.Pools = verdictCached, need.Pools
+		}
+		entries = append(entries, e)
+	}
+	return entries
+}

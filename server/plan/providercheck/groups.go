@@ -1,0 +1,166 @@
+package providercheck
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// firewall adds the changes of a pool's firewall group to its plan, including those that undo a change by hand.
+func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string, network *provisionrv1.Network) {
+	groups, ok := p.(provider.FirewallGroups)
+	if !ok {
+		return
+	}
+	whole := cmp.Or(q.after.Pool(q.change.Name), q.pool) // q.pool may be its part at this provider.
+	was, wanted := rulesIn(q.snapshot, q.change.Name, name), planner.FirewallOf(q.after, whole, name, network)
+	plan, err := groups.PlanFirewall(ctx, wanted)
+	if err != nil {
+		q.recordProviderError(name, "firewall group", err)
+		return
+	}
+	if q.unchanged && !plan.Differs() {
+		return
+	}
+	for _, line := range plan.Lines() {
+		q.say("firewall: %s", line)
+	}
+	if q.unchanged && maps.Equal(was, wanted.Texts()) {
+		q.warn("its firewall group at %s differs from the manifest; the servers correct that within ten minutes, with or without an apply", name)
+		return
+	}
+	for _, rule := range plan.Remove {
+		if !was[rule] {
+			q.change.Losses = append(q.change.Losses, fmt.Sprintf("%q is removed from its firewall group at %s; no manifest had that rule", rule, name))
+		}
+	}
+	for _, kept := range wanted.Kept {
+		q.warn("the firewall group of %s keeps out %s", name, kept)
+	}
+}
+
+// firewallsIn returns a pool's firewall groups at a provider as a state has them. There are none if the pool does not exist.
+func firewallsIn(s *state.Snapshot, name, providerName string) (all []provider.Firewall) {
+	pool := s.Pool(name)
+	if pool == nil {
+		return nil
+	}
+	for _, at := range s.Places(pool) {
+		if at.Provider == providerName {
+			all = append(all, planner.FirewallOf(s, pool, providerName, s.Network(at.Network)))
+		}
+	}
+	return all
+}
+
+// rulesIn returns the rules of [firewallsIn], which are the same in each network.
+func rulesIn(s *state.Snapshot, name, providerName string) map[string]bool {
+	if all := firewallsIn(s, name, providerName); len(all) > 0 {
+		return all[0].Texts()
+	}
+	return nil
+}
+
+// sameGroups reports whether two states give a pool the same rules at each of its providers.
+func sameGroups(before, after *state.Snapshot, pool *provisionrv1.Pool) bool {
+	name := pool.GetMetadata().GetName()
+	return !slices.ContainsFunc(after.NamedPlaces(pool), func(at state.Place) bool {
+		return !maps.Equal(rulesIn(before, name, at.Provider), rulesIn(after, name, at.Provider))
+	})
+}
+
+// reviewUnchanged asks the providers about the pools that a manifest holds unchanged, and about other pools whose firewall group follows
+// from it. The latter are reported with the first change. All share one time limit, and none can make the apply fail.
+func (d *Desk) reviewUnchanged(ctx context.Context, m *plan.Plan) {
+	snapshot, after, objects, changes := m.Before, m.After, m.Objects, m.Changes
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	own := map[string]*provisionrv1.Change{}
+	var firstPool, first *provisionrv1.Change
+	for i, c := range slices.Backward(changes) {
+		if objects[i].GetPool() != nil {
+			own[c.Name] = c
+		}
+		if c.Action != plan.None {
+			first = c
+			if own[c.Name] == c {
+				firstPool = c
+			}
+		}
+	}
+	cause := cmp.Or(firstPool, first)
+	var asked, parts []*inquiry
+	for pool := range after.Pools() {
+		name := pool.GetMetadata().GetName()
+		switch {
+		case !plan.HasGroup(after, pool), pool.GetMetadata().GetDeleted() != nil:
+			continue
+		case own[name] != nil:
+			if own[name].Action != plan.None {
+				continue
+			}
+		case cause == nil, ctx.Err() != nil, !m.Sees(name), sameGroups(snapshot, after, pool):
+			continue
+		}
+		q := &inquiry{desk: d, snapshot: snapshot, after: after, objects: objects, change: &provisionrv1.Change{Name: name}, unchanged: true}
+		asked, parts = append(asked, q), append(parts, q.perProvider(pool)...)
+	}
+	inParallel(parts, func(_ int, q *inquiry) { q.run(ctx) })
+	for _, q := range parts {
+		q.report()
+	}
+	for _, q := range asked {
+		c, prefix := own[q.change.Name], ""
+		if c == nil {
+			c, prefix, q.change.Outlook = cause, "pool "+q.change.Name+": ", nil
+		}
+		add := func(to *[]string, lines ...string) {
+			for _, line := range lines {
+				*to = append(*to, prefix+line)
+			}
+		}
+		add(&c.Provider, q.change.Provider...)
+		add(&c.Losses, q.change.Losses...)
+		add(&c.Outlook, q.change.Outlook...)
+		add(&c.Warnings, append(q.change.Warnings, q.change.Errors...)...)
+	}
+}
+
+// alteredGroups returns an audit entry for each rule by which a firewall group differs from its pool.
+func alteredGroups(
+	ctx context.Context, snapshot *state.Snapshot, name string, groups provider.FirewallGroups, present []string,
+) ([]*provisionrv1.AuditEntry, error) {
+	var wanted []provider.Firewall
+	for pool := range snapshot.Pools() {
+		// A group is set up before the first launch.
+		set := slices.Contains(present, pool.GetMetadata().GetName())
+		for m := range snapshot.MachinesOf(pool.GetMetadata().GetName()) {
+			set = set || m.GetStatus().GetAttempt() > 0 && m.GetSpec().GetProvider() == name
+		}
+		if set && pool.GetMetadata().GetDeleted() == nil {
+			wanted = append(wanted, firewallsIn(snapshot, pool.GetMetadata().GetName(), name)...)
+		}
+	}
+	entries, failures := make([][]*provisionrv1.AuditEntry, len(wanted)), make([]error, len(wanted))
+	inParallel(wanted, func(i int, f provider.Firewall) {
+		var plan provider.FirewallPlan
+		plan, failures[i] = groups.PlanFirewall(ctx, f)
+		add := func(how string, rules []string) {
+			for _, rule := range rules {
+				entries[i] = append(entries[i], &provisionrv1.AuditEntry{ProviderId: "firewall/" + f.Pool, State: how + rule, Verdict: verdictAltered})
+			}
+		}
+		add("extra: ", plan.Remove)
+		add("lacks: ", plan.Add)
+	})
+	return slices.Concat(entries...), errors.Join(failures...)
+}

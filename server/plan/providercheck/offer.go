@@ -1,0 +1,292 @@
+package providercheck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// inquiry checks one pool, one network without a pool, or one provider's new settings with the provider.
+type inquiry struct {
+	desk *Desk
+	// snapshot and after are the state before and after the manifest, which holds the objects.
+	snapshot, after *state.Snapshot
+	objects         []*provisionrv1.Object
+	// whole is a pool, and pool its part at the provider that is asked.
+	whole, pool *provisionrv1.Pool
+	// change collects the findings. For a pool, they are then added to planned.
+	change, planned *provisionrv1.Change
+	// grows is set if machines will be launched, and unchanged if the manifest leaves the pool as it is.
+	grows, unchanged bool
+	// alone is the network if there is no pool. completed is the network with the provider's values filled in.
+	alone, completed *provisionrv1.Network
+	// resettled is the provider if there is neither.
+	resettled *provisionrv1.Provider
+	// kinds holds the kind of each entry in change.Errors.
+	kinds []errs.Kind
+}
+
+// Check adds the providers' offers to the changes, and returns an error if one rejects a change. A provider that does not answer causes a
+// warning.
+func (d *Desk) Check(ctx context.Context, m *plan.Plan) error {
+	snapshot, after, objects, changes := m.Before, m.After, m.Objects, m.Changes
+	var pools, providers []*inquiry
+	for i, o := range objects {
+		q := &inquiry{desk: d, snapshot: snapshot, after: after, objects: objects, change: changes[i]}
+		switch {
+		case changes[i].Action == plan.None:
+		case o.GetPool() != nil:
+			q.grows = slices.ContainsFunc(changes[i].Machines, launches)
+			pools = append(pools, q.perProvider(o.GetPool())...)
+		case o.GetProvider() != nil && changes[i].Action == plan.Update:
+			q.resettled = o.GetProvider()
+			providers = append(providers, q)
+		}
+	}
+	asked := slices.Concat(providers, pools, d.networks(pools, snapshot, objects, changes))
+	inParallel(asked, func(_ int, q *inquiry) {
+		ctx, cancel := context.WithTimeout(ctx, Timeout)
+		defer cancel()
+		q.run(ctx)
+	})
+	checkOverlaps(ctx, m, asked)
+	for _, q := range pools {
+		q.report()
+	}
+	d.reviewUnchanged(ctx, m)
+	return refusal(asked)
+}
+
+// launches reports whether a line of a plan launches a machine.
+func launches(line string) bool {
+	return strings.HasPrefix(line, "create ") || strings.HasPrefix(line, "replace ")
+}
+
+// refusal combines the providers' rejections into one error, or returns nil.
+func refusal(asked []*inquiry) error {
+	var texts []string
+	kind := errs.Exhausted
+	for _, q := range asked {
+		for i, why := range q.change.Errors {
+			texts = append(texts, fmt.Sprintf("%s %s: %s", strings.ToLower(q.change.Kind), q.change.Name, why))
+			if q.kinds[i] != errs.Exhausted {
+				kind = errs.Invalid
+			}
+		}
+	}
+	if len(texts) == 0 {
+		return nil
+	}
+	if len(texts) > text.MaxNamed {
+		texts = append(texts[:text.MaxNamed], "and more")
+	}
+	return errs.New(kind, "cannot apply: %s", strings.Join(texts, "; ")).
+		WithHint("run `provisionr plan` for details; nothing was changed")
+}
+
+func (q *inquiry) fail(kind errs.Kind, format string, args ...any) {
+	q.change.Errors = append(q.change.Errors, fmt.Sprintf(format, args...))
+	q.kinds = append(q.kinds, kind)
+}
+
+func (q *inquiry) warn(format string, args ...any) {
+	q.change.Warnings = append(q.change.Warnings, fmt.Sprintf(format, args...))
+}
+
+func (q *inquiry) say(format string, args ...any) {
+	q.change.Provider = append(q.change.Provider, fmt.Sprintf(format, args...))
+}
+
+func (q *inquiry) run(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx) // It ends the trial provider.
+	defer cancel()
+	if q.alone != nil {
+		q.resolveNetwork(ctx)
+		return
+	}
+	if q.resettled != nil {
+		q.checkAccount(ctx)
+		return
+	}
+	name := state.ProviderName(q.pool)
+	p, err := q.provider(ctx, name)
+	if err != nil {
+		q.recordProviderError(name, "images, types and quota", err)
+		return
+	}
+	network := q.network()
+	if network == nil {
+		q.fail(errs.Invalid, "provider %s has no network: apply one with spec.provider: %s", name, name)
+		return
+	}
+	q.userData(network, p.Capabilities())
+	if spec.Cloud(q.providerObject(name)) {
+		// For clouds, EnsureNetwork is read-only.
+		network, err = completed(ctx, p, network)
+		if err != nil {
+			q.recordProviderError(name, "network "+network.GetMetadata().GetName(), err)
+			return
+		}
+		q.completed = network
+	}
+	if !q.unchanged {
+		q.resolve(ctx, p, network)
+	}
+	q.lookForNewerImage(ctx, p, network)
+	q.firewall(ctx, p, name, network)
+	q.balancers(ctx, p, name)
+}
+
+// provider returns the running provider, or a trial one if the manifest changes it.
+func (q *inquiry) provider(ctx context.Context, name string) (provider.Provider, error) {
+	for _, o := range q.objects {
+		if p := o.GetProvider(); p.GetMetadata().GetName() == name && !proto.Equal(p.GetSpec(), q.snapshot.Provider(name).GetSpec()) {
+			return q.desk.Providers.Trial(ctx, p)
+		}
+	}
+	return q.desk.Provider(ctx, q.snapshot, name)
+}
+
+// providerObject returns a provider from the manifest or else from the state.
+func (q *inquiry) providerObject(name string) *provisionrv1.Provider {
+	for _, o := range q.objects {
+		if p := o.GetProvider(); p.GetMetadata().GetName() == name {
+			return p
+		}
+	}
+	return q.snapshot.Provider(name)
+}
+
+// network returns the pool's network, from the manifest or else from the state.
+func (q *inquiry) network() *provisionrv1.Network {
+	named := q.pool.GetSpec().GetNetwork()
+	var first *provisionrv1.Network
+	for _, o := range q.objects {
+		n := o.GetNetwork()
+		switch {
+		case n == nil:
+		case named != "" && n.GetMetadata().GetName() == named:
+			return n
+		case named == "" && n.GetSpec().GetProvider() == state.ProviderName(q.pool):
+			if first == nil || n.GetMetadata().GetName() == state.ProviderName(q.pool) || n.GetMetadata().GetName() < first.GetMetadata().GetName() {
+				first = n
+			}
+		}
+	}
+	if n := q.snapshot.NetworkOf(q.pool); n != nil && (first == nil || n.GetMetadata().GetName() != first.GetMetadata().GetName()) {
+		return n
+	}
+	return first
+}
+
+func completed(ctx context.Context, p provider.Provider, n *provisionrv1.Network) (*provisionrv1.Network, error) {
+	s, err := p.EnsureNetwork(ctx, proto.CloneOf(n))
+	if err != nil || s == nil {
+		return n, err
+	}
+	n = proto.CloneOf(n)
+	n.Spec = s
+	return n, nil
+}
+
+func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *provisionrv1.Network) {
+	s, name := q.pool.GetSpec(), state.ProviderName(q.pool)
+	wish := q.snapshot.WishOf(q.pool, network)
+	wish.Count = shareOf(q.whole, name)
+	offer, err := q.pinnedOffer(ctx, p, wish)
+	if provider.KindOf(err) == provider.QuotaExceeded && state.FallsBack(q.whole) {
+		short := err
+		if offer, err = q.pinnedOffer(ctx, p, q.snapshot.WishOf(q.pool, network)); err == nil {
+			q.warn("provider %s cannot take the whole pool: %s", name, short)
+		}
+	}
+	if err != nil {
+		q.recordProviderError(name, "image, type and quota", err)
+		return
+	}
+	q.change.Warnings = append(q.change.Warnings, offer.GetWarnings()...)
+	q.change.Provider = append(q.change.Provider, choiceLines(offer.GetChoices())...)
+	for _, why := range offer.GetNotes() {
+		q.say("why: %s", why)
+	}
+	if first, second := state.InTurn(offer.GetChoices(), 1), state.InTurn(offer.GetChoices(), 2); state.Spreads(s.GetPlacement()) &&
+		wish.GetCount() != 1 && len(first) > 0 && first[0].GetZone() != second[0].GetZone() {
+		one, two := firstSlots(q.whole, name)
+		q.say("why: machines are spread across zones: %s-%d %s, %[1]s-%[4]d %s", q.change.Name, one, first[0].GetZone(), two, second[0].GetZone())
+	}
+}
+
+// recordProviderError records a definite rejection as a plan error, and any other failure as a warning.
+func (q *inquiry) recordProviderError(name, what string, err error) {
+	switch kind := provider.KindOf(err); {
+	case errs.Is(err, errs.Unsupported):
+		q.warn("provider %s is not applied yet, so its %s cannot be checked", name, what)
+	case errs.Is(err, errs.Conflict):
+		q.warn("%s: %s", err, errs.HintOf(err))
+	case kind == provider.Unauthorized && q.alone != nil:
+		q.warn("provider %s: %s", name, err) // No machine is launched yet, and the servers may get credentials later.
+	case errs.Is(err, errs.Invalid), kind == provider.Invalid, kind == provider.NotFound, kind == provider.Unauthorized:
+		q.fail(errs.Invalid, "provider %s: %s", name, err)
+	case kind == provider.QuotaExceeded && q.grows && !state.FallsBack(q.whole):
+		q.fail(errs.Exhausted, "provider %s: %s", name, err)
+	case kind == provider.QuotaExceeded, kind == provider.NoCapacity:
+		q.warn("provider %s: %s", name, err)
+	case errors.Is(err, context.DeadlineExceeded):
+		q.warn("provider %s did not answer within %s, so its %s cannot be checked", name, Timeout, what)
+	default:
+		q.warn("provider %s did not answer, so its %s cannot be checked: %s", name, what, err)
+	}
+}
+
+// choiceLines describes the choices with one line per property, in order of preference.
+func choiceLines(choices []*provisionrv1.Choice) []string {
+	var lines []string
+	line := func(what, between string, text func(*provisionrv1.Choice) string) {
+		var all []string
+		for _, c := range choices {
+			if t := text(c); t != "" && !slices.Contains(all, t) {
+				all = append(all, t)
+			}
+		}
+		if len(all) > 0 {
+			lines = append(lines, what+": "+strings.Join(all, between))
+		}
+	}
+	line("image", ", then ", func(c *provisionrv1.Choice) string { return state.Named(c.GetImageName(), c.GetImage()) })
+	line("type", ", then ", func(c *provisionrv1.Choice) string {
+		t := state.Named(c.GetTypeName(), c.GetType())
+		if t == "" || c.GetCpus() == 0 && c.GetMemoryMib() == 0 {
+			return t
+		}
+		return fmt.Sprintf("%s: %d cpus, %d MiB", t, c.GetCpus(), c.GetMemoryMib())
+	})
+	line("price", ", then ", func(c *provisionrv1.Choice) string {
+		if c.GetMaxPrice() != "" {
+			return c.GetPriceClass() + " up to " + c.GetMaxPrice() + " an hour"
+		}
+		return c.GetPriceClass()
+	})
+	line("network", ", ", func(c *provisionrv1.Choice) string { return c.GetNetwork() })
+	line("zone", ", ", func(c *provisionrv1.Choice) string {
+		if c.GetZone() != "" && c.GetSubnet() != "" {
+			return c.GetZone() + ", subnet " + c.GetSubnet()
+		}
+		if c.GetSubnet() != "" {
+			return "subnet " + c.GetSubnet()
+		}
+		return c.GetZone()
+	})
+	return lines
+}

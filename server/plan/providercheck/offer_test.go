@@ -1,0 +1,33 @@
+package providercheck
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// silent is a provider that never answers.
+type silent struct{ provider.Provider }
+
+func (silent) Resolve(ctx context.Context, _ *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// A provider that does not answer leaves a plan without its part, after a bounded time.
+func TestSilentProvider(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := &inquiry{snapshot: state.New().Read(), change: &provisionrv1.Change{Name: "web"}, pool: &provisionrv1.Pool{}}
+		ctx, cancel := context.WithTimeout(t.Context(), Timeout)
+		defer cancel()
+		q.resolve(ctx, silent{}, nil)
+		if w := q.change.Warnings; len(w) != 1 || !strings.Contains(w[0], "did not answer within 15s") || len(q.change.Errors) > 0 {
+			t.Errorf("%v", q.change)
+		}
+	})
+}

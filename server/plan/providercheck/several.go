@@ -1,0 +1,57 @@
+package providercheck
+
+import (
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// perProvider returns a copy of q for each of a pool's providers. They can run at the same time, and [inquiry.report] to q's change.
+func (q *inquiry) perProvider(pool *provisionrv1.Pool) (parts []*inquiry) {
+	for _, name := range spec.Providers(pool.GetSpec()) {
+		part := *q
+		part.whole, part.pool, part.planned = pool, state.At(pool, name), q.change
+		part.change = &provisionrv1.Change{Kind: q.change.Kind, Name: q.change.Name, Action: q.change.Action}
+		parts = append(parts, &part)
+	}
+	return parts
+}
+
+// report adds what one provider has said of a pool to the pool's change.
+func (q *inquiry) report() {
+	prefix := ""
+	if len(q.whole.GetSpec().GetProviders()) > 1 {
+		prefix = state.ProviderName(q.pool) + ": "
+	}
+	for _, line := range q.change.Provider {
+		q.planned.Provider = append(q.planned.Provider, prefix+line)
+	}
+	for _, line := range q.change.Outlook {
+		q.planned.Outlook = append(q.planned.Outlook, prefix+line)
+	}
+	q.planned.Losses = append(q.planned.Losses, q.change.Losses...)
+	q.planned.Warnings = append(q.planned.Warnings, q.change.Warnings...)
+	q.planned.Errors = append(q.planned.Errors, q.change.Errors...)
+}
+
+// shareOf returns how many of a pool's machines a provider may have to supply.
+func shareOf(pool *provisionrv1.Pool, provider string) (n uint32) {
+	for index := range state.FinalNumbers(pool) {
+		if state.FallsBack(pool) || state.ProviderFor(pool, index) == provider {
+			n++
+		}
+	}
+	return n
+}
+
+// firstSlots returns the numbers of the first two slots that a provider may get.
+func firstSlots(pool *provisionrv1.Pool, provider string) (first, second int) {
+	if state.FallsBack(pool) {
+		return 1, 2
+	}
+	all := spec.Providers(pool.GetSpec())
+	first = slices.Index(all, provider) + 1
+	return first, first + len(all)
+}

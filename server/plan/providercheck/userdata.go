@@ -1,0 +1,63 @@
+package providercheck
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Placeholders with the real lengths of a machine id and a token (32 bytes in unpadded base64url).
+const (
+	anyMachine = "m-aaaaaaaaaaaaaaaa"
+	tokenBytes = 43
+)
+
+// userData checks that the pool's user-data names a reachable server and fits the provider's limit. Only ids, names and tokens differ
+// between machines, so it checks the one with the longest name.
+func (q *inquiry) userData(network *provisionrv1.Network, c provider.Capabilities) {
+	if !q.grows {
+		return
+	}
+	seed, err := q.desk.Seed(q.snapshot, network)
+	if err != nil {
+		q.warn("the user-data is unknown: %s", err)
+		return
+	}
+	if stranded := state.Stranded(network.GetMetadata().GetName(), seed); stranded != nil && !c.HostBound {
+		q.fail(errs.Invalid, "%s", state.Sentence(stranded))
+		return
+	}
+	// Adopted machines, and those on a server's host, need not have the default architecture.
+	if arch := provider.Architecture(q.pool.GetSpec().GetHardware()); seed.GetAgentSha256()[arch] == "" && !c.Adopted && !c.HostBound {
+		q.warn("new machines cannot join, because the servers have no agent for %[1]s: install a release that includes linux/%[1]s", arch)
+	}
+	if c.Adopted || c.UserDataLimit == 0 {
+		return
+	}
+	data, err := cloudinit.Render(seedOf(seed, q.snapshot, q.pool))
+	switch {
+	case err != nil:
+		q.fail(errs.Invalid, "%s", err)
+	case len(data) > c.UserDataLimit:
+		q.fail(errs.Invalid, "the user-data has %d bytes, but the provider's limit is %d: use fewer server addresses", len(data), c.UserDataLimit)
+	}
+}
+
+func seedOf(seed *provisionrv1.Seed, snapshot *state.Snapshot, pool *provisionrv1.Pool) cloudinit.Seed {
+	domain := snapshot.Zone(snapshot.ZoneName(pool)).GetSpec().GetDomain()
+	if domain == "" {
+		domain = "provisionr.internal" // The zone is not applied yet, and a few bytes do not matter.
+	}
+	return cloudinit.Seed{
+		ClusterID: snapshot.Cluster().GetId(), MachineID: anyMachine, Attempt: 1,
+		JoinToken: strings.Repeat("j", tokenBytes), BeaconToken: strings.Repeat("b", tokenBytes),
+		FQDN:   fmt.Sprintf("%s-%d.%s", pool.GetMetadata().GetName(), max(1, pool.GetSpec().GetSize()), domain),
+		CAPins: seed.GetCaPins(), APIEndpoints: seed.GetApiEndpoints(), AgentEndpoints: seed.GetAgentEndpoints(),
+		AgentSHA256: seed.GetAgentSha256(),
+	}
+}

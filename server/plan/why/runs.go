@@ -1,0 +1,143 @@
+package why
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// maxCause bounds the cause in [TurnWait.String], in bytes, so that the command still fits the reason that a run stores.
+const maxCause = 130
+
+// TurnWait is what keeps a run from a machine's turn. The zero value means that nothing lasting does.
+type TurnWait struct {
+	Cause  string
+	Remedy *provisionrv1.Remedy
+}
+
+func (w TurnWait) String() string {
+	if w.Remedy == nil {
+		return w.Cause
+	}
+	return fmt.Sprintf("%s; `%s` %s", text.Clip(w.Cause, maxCause), w.Remedy.GetCommand(), w.Remedy.GetEffect())
+}
+
+func turnWait(cause, command, effect string) TurnWait {
+	return TurnWait{cause, &provisionrv1.Remedy{Command: "provisionr " + command, Effect: effect}}
+}
+
+// TurnWaits explains the waits of runs at one moment. It looks at the slots of each pool once.
+type TurnWaits struct {
+	Snapshot *state.Snapshot
+	Now      time.Time
+	pools    map[string]TurnWait
+}
+
+// Of returns what keeps a run with these steps from the turn of a machine.
+func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) TurnWait {
+	s, slot, name := t.Snapshot, findings.Name(m), m.GetSpec().GetPool()
+	pool, status := s.Pool(name), m.GetStatus()
+	switch {
+	case pool == nil, status.GetTurn() != nil, status.GetReboot() != nil, findings.Leaves(m):
+		return TurnWait{Cause: poolview.BalancerWait(s, m)}
+	case status.GetHold() != nil:
+		return TurnWait{slot + " is " + findings.Held(status.GetHold()), findings.HoldRemedy(slot, status.GetHold())}
+	case rollout.HaltKeeps(s, m, steps):
+		cause := fmt.Sprintf("the rollout is halted, and a turn would apply generation %d to %s", state.Wanted(pool, m), slot)
+		if s.RollbackTarget(pool) == nil {
+			return turnWait(cause, "rollout resume "+name, "retries it")
+		}
+		return turnWait(cause, "rollout undo "+name, "withdraws it")
+	case pool.GetRollout().GetPaused() != "":
+		effect := "ends the pause"
+		if pool.GetRollout().GetHalted() != "" {
+			effect += ", but also retries the halted generation unless you undo that first"
+		}
+		return turnWait("the pool's rollout is paused", "rollout resume "+name, effect)
+	case s.Cluster().GetPaused() != "":
+		return turnWait("all rollouts are paused", "rollout resume --all", "ends the pause")
+	case state.MayBeBusy(m):
+		return TurnWait{Cause: slot + " must finish its job first"}
+	case status.GetPhase() != provisionrv1.Phase_PHASE_READY:
+		return turnWait(slot+" is "+state.PhaseName(status.GetPhase())+", and such machines are mended safety.maxUnavailable at a time",
+			"rollout status "+name, "shows which")
+	}
+	if t.pools == nil {
+		t.pools = map[string]TurnWait{}
+	}
+	if _, known := t.pools[name]; !known {
+		t.pools[name] = t.ofPool(pool)
+	}
+	return t.pools[name]
+}
+
+// ofPool returns what keeps all working machines of a pool from a turn.
+func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
+	edit, wait := "edit pool "+pool.GetMetadata().GetName(), pool.GetRollout().GetWait()
+	view := poolview.Of(t.Snapshot, pool)
+	limit := fmt.Sprintf("safety.maxUnavailable is %d", view.Budget.Max)
+	for slot := range view.Slots() {
+		switch {
+		case view.Budget.MayInterrupt(), !slot.OutOfService():
+		case slot.HeldByHand():
+			return TurnWait{limit + ", and " + slot.Name + " is held", findings.HoldRemedy(slot.Name, slot.Hold)}
+		case slot.Unbalanced != nil && !poolview.Withdrawn(slot.Holder):
+			return turnWait(limit+", and "+slot.Name+" is not healthy in a load balancer", "why "+slot.Name, "shows which")
+		case !slot.Ready && !t.Snapshot.InMaintenance(slot.Holder):
+			return turnWait(limit+", and "+slot.Name+" does not serve", "why "+slot.Name, "shows how to mend it")
+		}
+	}
+	switch open, next := rollout.Within(pool.GetSpec().GetRollout().GetWindows(), t.Now); {
+	case view.Budget.Max == 0:
+		return turnWait(limit, edit, "can raise it")
+	case !open:
+		return turnWait("the next maintenance window opens at "+state.Moment(next), edit, "can change rollout.windows")
+	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_CHECKS:
+		return turnWait(wait.GetMessage(), edit, "can change the checks, if they are wrong")
+	case view.Slot(t.Snapshot.Slot(wait.GetSlot()).GetIndex()).CannotDrain != nil:
+		return TurnWait{Cause: wait.GetMessage()}
+	case !view.Budget.MayInterrupt():
+		return TurnWait{Cause: limit + ", and other machines have their turns"}
+	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_MACHINE && findings.Leaves(t.Snapshot.MachineNamed(wait.GetSlot())):
+		return TurnWait{Cause: wait.GetMessage()}
+	}
+	return TurnWait{}
+}
+
+// describe returns a sentence on a run that waits for a machine's turn, or "", and adds the command that ends the wait to remedies.
+func (t *TurnWaits) describe(w state.Work, remedies *[]*provisionrv1.Remedy) string {
+	if w.Run == nil || w.Settles {
+		return ""
+	}
+	wait := t.Of(t.Snapshot.Machine(w.Machine.GetId()), state.MachineSteps(w.Run, w.Step))
+	if wait.Cause == "" {
+		return ""
+	}
+	same := func(r *provisionrv1.Remedy) bool { return r.GetCommand() == wait.Remedy.GetCommand() }
+	if wait.Remedy != nil && !slices.ContainsFunc(*remedies, same) {
+		*remedies = append(*remedies, wait.Remedy)
+	}
+	return fmt.Sprintf("run %s waits for the turn of %s: %s", w.Run.GetMetadata().GetName(), w.Machine.GetName(), wait.Cause)
+}
+
+// addRuns adds each run that waits for a turn to the status of a rollout, with the first machine that it waits for.
+func addRuns(out *provisionrv1.RolloutStatus, s *state.Snapshot, now time.Time) {
+	works, waits, told := s.Works(), TurnWaits{Snapshot: s, Now: now}, map[*provisionrv1.WorkflowRun]bool{}
+	for _, m := range out.GetMachines() {
+		w := works[m.GetId()]
+		if told[w.Run] {
+			continue
+		}
+		if line := waits.describe(w, &out.Remedies); line != "" {
+			out.Next, told[w.Run] = strings.TrimPrefix(out.Next+"; "+line, "; "), true
+		}
+	}
+}

@@ -1,0 +1,193 @@
+package why
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+type step = provisionrv1.ExplanationStep
+
+// maxSteps bounds an explanation. A longer one keeps its first firstSteps steps and its end.
+const (
+	maxSteps   = 200
+	firstSteps = 30
+)
+
+// Machine explains a machine of the snapshot.
+func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisionrv1.MachineExplanation {
+	m = s.WithHold(m)
+	steps := slices.Concat(history(s, m), proofs(s, m), failures(m))
+	if extra := len(steps) - maxSteps; extra > 0 {
+		steps = slices.Replace(steps, firstSteps, firstSteps+extra+1, &step{
+			Stage: "event", Text: fmt.Sprintf("%d steps are left out: see `provisionr events --machine %s`", extra+1, m.GetMetadata().GetName()),
+		})
+	}
+	out := &provisionrv1.MachineExplanation{
+		Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName(), Summary: summary(s, m), Steps: steps, Remedies: remedies(s, m),
+		Version: s.Version(),
+	}
+	waits := TurnWaits{Snapshot: s, Now: now}
+	if line := waits.describe(s.Works()[out.Id], &out.Remedies); line != "" {
+		out.Summary += "; " + line
+	}
+	return out
+}
+
+func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
+	status := m.GetStatus()
+	reason := status.GetReason()
+	if findings.Audits(status.GetFailure()) {
+		reason = findings.Line(status.GetFailure())
+	}
+	text := withReason(fmt.Sprintf("%s is %s (since %s)", m.GetSpec().GetSlot(), state.PhaseName(status.GetPhase()),
+		status.GetSince().AsTime().Format(time.RFC3339)), reason)
+	switch agent := status.GetAgent(); {
+	case status.GetQuarantined() != "":
+		text += "; it is quarantined: " + status.GetQuarantined()
+	case s.DrainHint(m) != "":
+		text += "; " + s.DrainHint(m)
+	case status.GetFailure() != nil:
+		if line := findings.Line(status.GetFailure()); line != reason {
+			text += "; " + line
+		}
+		if status.GetStillServes() {
+			text += "; it stays in its pool's DNS names"
+		}
+	case agent.GetMessage() != "" && !agent.GetConverged() && agent.GetMessage() != status.GetReason():
+		text += "; its agent last reported: " + agent.GetMessage()
+	case !status.GetSessionSeen() && status.GetBootStage() != "":
+		text += "; its boot script last reported: " + status.GetBootStage()
+	}
+	if status.GetStandby() != nil && status.GetPhase() <= provisionrv1.Phase_PHASE_DRAINING {
+		text += "; its services are stopped, because only one machine of a slot that moves may run them"
+	}
+	if wait := poolview.BalancerWait(s, m); wait != "" {
+		text += "; " + wait
+	}
+	if hold := status.GetHold(); hold != nil {
+		text += "; it is " + findings.Held(hold)
+	}
+	return text
+}
+
+func withReason(text, reason string) string {
+	if reason == "" {
+		return text
+	}
+	return text + ": " + reason
+}
+
+// proofs returns one step for all assumptions that hold, and one for each proof that does not.
+func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
+	var steps []*step
+	var proven []string
+	failed := map[string]bool{}
+	missing := map[string]bool{}
+	for _, p := range poolview.Proofs(s, m.GetMetadata().GetName(), poolview.WithoutSession(nil, false)) {
+		if why := p.GetMissing(); why != nil {
+			if !missing[why.GetReason()] {
+				text := fmt.Sprintf("proofs are missing: %s, and last reported at %s", why.GetReason(), state.Moment(why.GetObserved().AsTime()))
+				steps, missing[why.GetReason()] = append(steps, &step{Stage: "proof", Text: text, Time: why.GetObserved(), Warning: true}), true
+			}
+			continue
+		}
+		name := p.GetAssumption()
+		if p.GetObserver() != p.GetMachine() {
+			name += ", checked by " + cmp.Or(s.Machine(p.GetObserver()).GetSpec().GetSlot(), p.GetObserver()) + ","
+		}
+		switch p.GetState() {
+		case provisionrv1.ProofState_PROOF_STATE_PROVEN:
+			proven = append(proven, p.GetAssumption())
+		case provisionrv1.ProofState_PROOF_STATE_FAILED:
+			failed[p.GetAssumption()] = true
+			text := fmt.Sprintf("%s fails: expected %s, found %s", name, p.GetExpected(), p.GetFound())
+			if findings.Audits(m.GetStatus().GetFailure()) {
+				text = name + " does not hold yet" // What it found is a diff.
+			} else if p.GetRemedy() != "" {
+				text += "; " + p.GetRemedy()
+			}
+			steps = append(steps, &step{Stage: "proof", Text: text, Time: p.GetAt(), Warning: true})
+		default:
+			steps = append(steps, &step{Stage: "proof", Text: withReason(name+" cannot be proven", p.GetFound()), Time: p.GetAt()})
+		}
+	}
+	slices.Sort(proven)
+	if proven = slices.DeleteFunc(slices.Compact(proven), func(name string) bool { return failed[name] }); len(proven) > 0 {
+		steps = slices.Insert(steps, 0, &step{Stage: "proof", Text: "proven at the last check: " + strings.Join(proven, ", ")})
+	}
+	return steps
+}
+
+// failures returns the evidence of what is wrong with a machine now, what happens next, and its warnings.
+func failures(m *provisionrv1.Machine) (steps []*step) {
+	f := m.GetStatus().GetFailure()
+	for _, line := range f.GetEvidence() {
+		steps = append(steps, &step{Stage: "failure", Text: line, Time: f.GetSince()})
+	}
+	if f.GetNext() != "" && m.GetStatus().GetHold() == nil {
+		steps = append(steps, &step{Stage: "failure", Text: "next: " + f.GetNext()})
+	}
+	for _, w := range m.GetStatus().GetWarnings() {
+		steps = append(steps, &step{Stage: "warning", Text: findings.Line(w), Time: w.GetSince(), Warning: true})
+	}
+	return steps
+}
+
+// remedies name the machine by its ID, because its slot may belong to another machine when the command runs.
+func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy {
+	id, pool, status := m.GetMetadata().GetName(), m.GetSpec().GetPool(), m.GetStatus()
+	remedy := func(command, effect string) *provisionrv1.Remedy {
+		return &provisionrv1.Remedy{Command: "provisionr " + command, Effect: effect}
+	}
+	var (
+		console = remedy("console "+id, "shows its boot console")
+		logs    = remedy("logs "+id, "shows its agent's log")
+		rollout = remedy("rollout status "+pool, "shows what the pool is waiting for")
+		replace = remedy("machine replace "+id, replacingCosts(s, m))
+		audit   = remedy("audit cloud "+m.GetSpec().GetProvider(), "shows what the provider reports")
+	)
+	switch phase := status.GetPhase(); {
+	case phase == provisionrv1.Phase_PHASE_GONE:
+		return nil
+	case phase == provisionrv1.Phase_PHASE_TERMINATING:
+		return []*provisionrv1.Remedy{audit}
+	case status.GetQuarantined() != "":
+		return []*provisionrv1.Remedy{replace}
+	case status.GetHold() != nil:
+		return []*provisionrv1.Remedy{findings.HoldRemedy(id, status.GetHold())}
+	case findings.Audits(status.GetFailure()):
+		return findings.AuditRemedies(id)
+	case phase <= provisionrv1.Phase_PHASE_BOOTING && s.Provider(m.GetSpec().GetProvider()).GetSpec().GetStatic() != nil:
+		return []*provisionrv1.Remedy{remedy("machine adopt "+id+" --address ADDRESS", "prints the command that joins an existing machine")}
+	case phase <= provisionrv1.Phase_PHASE_LAUNCHING:
+		return []*provisionrv1.Remedy{remedy("events --pool "+pool, "shows what delays the launch"), audit}
+	case phase <= provisionrv1.Phase_PHASE_JOINING, phase == provisionrv1.Phase_PHASE_FAILED:
+		return []*provisionrv1.Remedy{console}
+	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
+		all := []*provisionrv1.Remedy{remedy("ssh "+id+" -- sudo systemctl restart provisionr-agent", "starts its agent again"), console}
+		if status.GetDeadline() != nil {
+			all = append(all, remedy("rollout pause "+pool, "holds its restart and replacement for as long as it runs"))
+		}
+		if !status.GetStillServes() {
+			// A request to replace it would wait for its agent.
+			all = append(all, audit, remedy("delete machine "+id, "replaces it now; its data is lost, except on kept disks"))
+		}
+		return all
+	case phase == provisionrv1.Phase_PHASE_DEGRADED && s.Pool(pool).GetRollout().GetFailed() == m.GetSpec().GetSlot():
+		// A replacement would get the same generation.
+		return []*provisionrv1.Remedy{rollout, remedy("rollout undo "+pool, "takes the change back that it fails with"), logs}
+	case phase == provisionrv1.Phase_PHASE_DEGRADED:
+		return []*provisionrv1.Remedy{logs, remedy("verify "+pool, "runs all proofs again"), replace}
+	case phase != provisionrv1.Phase_PHASE_READY, !status.GetAgent().GetConverged():
+		return []*provisionrv1.Remedy{logs, rollout}
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package why
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+func at(second int64) *timestamppb.Timestamp { return &timestamppb.Timestamp{Seconds: second} }
+
+func degraded() *provisionrv1.Machine {
+	return &provisionrv1.Machine{
+		Metadata: &provisionrv1.Metadata{Name: "m-new", Created: at(4)},
+		Spec: &provisionrv1.MachineSpec{
+			Pool: "web", Slot: "web-1", Provider: "amazon", PoolGeneration: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
+		},
+		Status: &provisionrv1.MachineStatus{
+			Phase: provisionrv1.Phase_PHASE_DEGRADED, Reason: "a proof fails", Since: at(8), ProviderId: "i-1", LaunchedAt: at(5),
+			Launch: &provisionrv1.LaunchRequest{Choice: &provisionrv1.Choice{Type: "t3.small"}},
+		},
+	}
+}
+
+// record adds an event whose time, in seconds, is its log index.
+func record(tx *state.Tx, index int64, reason, machine string, by *provisionrv1.Caller) {
+	e := &provisionrv1.Event{Time: at(index), Reason: reason, Message: reason, Pool: "web", Slot: "web-1", Machine: machine, Caller: by}
+	tx.AddEvent(e, &provisionrv1.Version{Incarnation: 1, Index: uint64(index)})
+}
+
+func TestWholeChain(t *testing.T) {
+	ann, bob := &provisionrv1.Caller{Kind: "user", Name: "ann"}, &provisionrv1.Caller{Kind: "user", Name: "bob"}
+	tx := state.New().Begin()
+	defer tx.Abort()
+	record(tx, 1, "PoolCreated", "", ann)
+	record(tx, 2, "MachineFailed", "m-oldest", nil)
+	record(tx, 3, "ReplacementAsked", "m-old", bob)
+	record(tx, 4, "MachineCreated", "m-new", &provisionrv1.Caller{Kind: "server", Name: "s1"})
+	record(tx, 6, "MachineJoined", "m-new", nil)
+	tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, At: at(1), Caller: ann, Spec: &provisionrv1.PoolSpec{Size: 2}})
+	tx.Put(&provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "patch-1"}, Workflow: "patch", Starter: bob, Steps: []*provisionrv1.StepRun{{
+		Name: "upgrade", Machines: []*provisionrv1.MachineRun{{Id: "m-new", State: "failed", Reason: "private output", Started: at(7)}, {Id: "m-other", Started: at(7)}},
+	}}})
+	for _, name := range []string{"os", "dns"} {
+		tx.Put(&provisionrv1.Proof{Machine: "m-new", Observer: "m-new", Assumption: name, State: provisionrv1.ProofState_PROOF_STATE_PROVEN})
+	}
+	tx.Put(&provisionrv1.Proof{Machine: "m-new", Observer: "m-peer", Assumption: "dns", State: provisionrv1.ProofState_PROOF_STATE_FAILED, Expected: "A", Found: "B"})
+
+	r := Machine(&tx.Snapshot, degraded(), time.Time{})
+	var got []string
+	for _, s := range r.Steps {
+		got = append(got, fmt.Sprintf("%d %s [%s] %s", s.Index, s.Stage, s.By, s.Text))
+	}
+	if diff := cmp.Diff([]string{
+		"1 request [ann] PoolCreated (generation 1, size 2)",
+		"3 request [bob] previous machine m-old: ReplacementAsked",
+		"4 request [] MachineCreated",
+		"0 launch [] provider amazon was asked for debian 12, type t3.small, and returned instance i-1",
+		"6 boot [] MachineJoined",
+		"0 task [bob] workflow run patch-1, step upgrade: failed",
+		"0 proof [] proven at the last check: os",
+		"0 proof [] dns, checked by m-peer, fails: expected A, found B",
+		"web-1 is degraded (since 1970-01-01T00:00:08Z): a proof fails",
+		"provisionr logs m-new",
+	}, append(got, r.Summary, r.Remedies[0].Command)); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestLongHistoryKeepsItsOriginAndEnd(t *testing.T) {
+	tx := state.New().Begin()
+	defer tx.Abort()
+	for i := range int64(500) {
+		record(tx, 10+i, "DriftRepaired", "m-new", nil)
+	}
+	steps := Machine(&tx.Snapshot, degraded(), time.Time{}).Steps
+	if len(steps) != maxSteps || !strings.Contains(steps[0].Text, "events have expired") || steps[1].Stage != "launch" ||
+		!strings.HasPrefix(steps[firstSteps].Text, "303 steps are left out") || steps[maxSteps-1].Index != 509 {
+		t.Errorf("%d steps: %v", len(steps), steps)
+	}
+}
+
+func TestSilentMachineIsToBeMendedOrHeldFirst(t *testing.T) {
+	m := degraded()
+	m.Status.Phase, m.Status.Deadline = provisionrv1.Phase_PHASE_UNREACHABLE, at(9)
+	var got []string
+	for _, r := range Machine(state.New().Read(), m, time.Time{}).Remedies {
+		got = append(got, strings.Fields(r.Command)[1])
+	}
+	if diff := cmp.Diff([]string{"ssh", "console", "rollout", "audit", "delete"}, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestOnlyRolloutsThatMayNeedADecisionAreDescribed(t *testing.T) {
+	tx := state.New().Begin()
+	defer tx.Abort()
+	for name, rollout := range map[string]*provisionrv1.Rollout{
+		"approved": {Settled: 1, Approved: 2}, "asks": {Settled: 1}, "halted": {Settled: 2, Halted: "it fails"}, "settled": {Settled: 2},
+	} {
+		tx.Put(&provisionrv1.Pool{
+			Metadata: &provisionrv1.Metadata{Name: name, Generation: 2}, Rollout: rollout,
+			Spec: &provisionrv1.PoolSpec{Size: 1, Rollout: &provisionrv1.RolloutPolicy{Pause: true}},
+		})
+	}
+	var got []string
+	for _, r := range HaltedOrUnapproved(&tx.Snapshot, at(1).AsTime()) {
+		got = append(got, fmt.Sprintf("%s %s %v", r.Pool, r.State, r.Asks))
+	}
+	if diff := cmp.Diff([]string{"asks waiting true", "halted halted false"}, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestAMachineWhoseDrainStopsItsServicesIsNotFailing(t *testing.T) {
+	for phase, want := range map[provisionrv1.Phase]string{
+		provisionrv1.Phase_PHASE_DRAINING: machineChanging, provisionrv1.Phase_PHASE_CONVERGING: machineFailing,
+	} {
+		m := &provisionrv1.Machine{Status: &provisionrv1.MachineStatus{Phase: phase, Agent: &provisionrv1.AgentStatus{Failed: true}}}
+		if got := machineInRollout(state.New().Read(), &provisionrv1.Pool{}, poolview.Slot{Holder: m}, "", at(1).AsTime()); got.GetState() != want {
+			t.Errorf("%s: got %v, want %s", phase, got, want)
+		}
+	}
+}

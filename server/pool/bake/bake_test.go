@@ -1,0 +1,281 @@
+package bake_test
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/bake"
+	"github.com/provisionr/provisionr/server/pool/bake/recipe"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// bakery is a cluster on a simulated cloud, in virtual time. The tests play the baking machines.
+type bakery struct {
+	*reconciletest.World
+	t      *testing.T
+	cloud  *sim.Cloud
+	config bake.Config
+	// lose, if set, is asked at each commit whether the leader dies just before it.
+	lose func() bool
+}
+
+type tokens struct{ *reconciletest.Server }
+
+func (k tokens) CheckMachineToken(id string, attempt uint32, token string) error {
+	if want, _ := k.MachineToken(id, attempt); token != want {
+		return errs.New(errs.Unauthenticated, "wrong token")
+	}
+	return nil
+}
+
+func run(t *testing.T, test func(*bakery)) {
+	providers := map[string]provider.Provider{}
+	objects := []*provisionrv1.Object{reconciletest.ProviderObject("sim"), reconciletest.NetworkObject("sim", "sim", "10.88.0.0/16", true)}
+	config := reconciletest.Config{Providers: providers, Objects: objects, Tick: 5 * time.Second, Patience: 3 * time.Hour}
+	reconciletest.Run(t, config, func(ctx context.Context, w *reconciletest.World) {
+		p, err := sim.New(sim.Config{ClusterID: reconciletest.ClusterID})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer p.Cloud().Close()
+		providers["sim"] = p
+		b := &bakery{World: w, t: t, cloud: p.Cloud()}
+		b.config = bake.Config{
+			Store: w.Store(), Tokens: tokens{w.Start(ctx, nil)}, Logger: slog.New(slog.DiscardHandler),
+			Commit:       func(_ context.Context, c *raftlogv1.Command) error { return w.Do(c) },
+			VerifyLeader: func(ctx context.Context) error { return ctx.Err() },
+			Provider:     func(string) (provider.Provider, error) { return p, nil },
+			Seed: func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error) {
+				return reconciletest.Seed(), nil
+			},
+		}
+		go b.lead(ctx)
+		test(b)
+	})
+}
+
+// lead runs one leader after another.
+func (b *bakery) lead(ctx context.Context) {
+	for ctx.Err() == nil {
+		term, end := context.WithCancel(ctx)
+		loop := bake.Loop{Config: b.config}
+		loop.Commit = func(ctx context.Context, c *raftlogv1.Command) error {
+			if ctx.Err() != nil || b.lose != nil && b.lose() {
+				end()
+				return context.Canceled
+			}
+			return b.Do(c)
+		}
+		_ = loop.Run(term)
+		end()
+	}
+}
+
+func baked(s *provisionrv1.PoolSpec) {
+	s.Bake, s.RebakeAfter, s.Packages = new(true), durationpb.New(time.Hour), []*provisionrv1.Package{{Name: "nginx"}}
+}
+
+// await returns the latest bake once it meets a condition.
+func (b *bakery) await(what string, meets func(*raftlogv1.Bake) bool) (latest *raftlogv1.Bake) {
+	b.t.Helper()
+	b.Until(what, func(s *state.Snapshot) bool {
+		all := s.BakesAt("sim")
+		if len(all) > 0 {
+			latest = all[len(all)-1]
+		}
+		return len(all) > 0 && meets(latest)
+	})
+	return latest
+}
+
+func (b *bakery) installing() *raftlogv1.Bake {
+	b.t.Helper()
+	return b.await("a machine bakes", func(r *raftlogv1.Bake) bool {
+		return r.GetPhase() == raftlogv1.Bake_PHASE_INSTALLING && r.GetProviderId() != ""
+	})
+}
+
+func (b *bakery) post(id, token, failure string) int {
+	body, _ := proto.Marshal(&agentv1.BakeResult{Error: failure})
+	request, answer := httptest.NewRequest(http.MethodPost, cloudinit.BakePath+id, bytes.NewReader(body)), httptest.NewRecorder()
+	request.Header.Set(cloudinit.TokenHeader, token)
+	bake.Handler{Config: b.config}.ServeHTTP(answer, request)
+	return answer.Code
+}
+
+// finish has the next baking machine report, and returns its bake once the machine is gone.
+func (b *bakery) finish(failure string) *raftlogv1.Bake {
+	b.t.Helper()
+	id := b.installing().GetId()
+	token, _ := b.config.Tokens.MachineToken(id, 1)
+	if code := b.post(id, token, failure); code != http.StatusOK {
+		b.t.Fatalf("the report got status %d", code)
+	}
+	b.cloud.PowerOff(id)
+	return b.await("the baking machine is gone", func(r *raftlogv1.Bake) bool { return r.GetLaunch() == nil })
+}
+
+// imageOfNext grows a pool to a size, and returns the image of its last machine.
+func (b *bakery) imageOfNext(pool string, size uint32) string {
+	b.t.Helper()
+	b.Pool(pool, size, baked)
+	b.Until("the pool is ready", b.PoolReady(pool, int(size)))
+	return b.Machines(pool)[size-1].GetStatus().GetLaunch().GetChoice().GetImage()
+}
+
+func (b *bakery) awaitNothing() {
+	b.t.Helper()
+	b.Until("nothing is left", func(s *state.Snapshot) bool {
+		live := slices.ContainsFunc(b.cloud.Instances(), func(i sim.Instance) bool { return i.State != provider.Gone })
+		return len(s.BakesAt("sim"))+len(b.cloud.Images()) == 0 && !live
+	})
+}
+
+func TestPoolsShareAnImageUntilTheLastIsDeleted(t *testing.T) {
+	run(t, func(b *bakery) {
+		b.Pool("web", 1, baked)
+		b.installing()
+		if !b.Ready("web", 1)(b.Read()) {
+			t.Error("the bake began before the pool was ready")
+		}
+		made := b.finish("")
+		if got := b.imageOfNext("api", 1); got == "" || got != made.GetImage() {
+			t.Errorf("api-1 has image %q, want %q", got, made.GetImage())
+		}
+		b.Remove("pools", "web")
+		b.Until("web is gone", func(s *state.Snapshot) bool { return s.Pool("web") == nil })
+		if got := b.imageOfNext("api", 2); got != made.GetImage() {
+			t.Errorf("api-2 has image %q, want %q", got, made.GetImage())
+		}
+		b.Remove("pools", "api")
+		b.awaitNothing()
+	})
+}
+
+func TestBakingMachineIsNoMemberAndNoOrphan(t *testing.T) {
+	run(t, func(b *bakery) {
+		b.Pool("web", 1, baked)
+		id := b.installing().GetId()
+		if code := b.post(id, "another-machine's-token", ""); code != http.StatusForbidden {
+			t.Errorf("a wrong token got status %d", code)
+		}
+		failed := b.await("the deadline passes", (*raftlogv1.Bake).GetFailed)
+		if !strings.Contains(failed.GetReason(), "did not report within an hour") {
+			t.Errorf("the reason is %q", failed.GetReason())
+		}
+		for e := range b.Read().Events(0) {
+			if strings.HasPrefix(e.GetReason(), "Orphan") {
+				t.Errorf("there is the event %v", e)
+			}
+		}
+		b.Remove("pools", "web")
+		b.awaitNothing()
+	})
+}
+
+func TestFailedBakesBackOff(t *testing.T) {
+	run(t, func(b *bakery) {
+		b.Pool("web", 1, baked)
+		for _, want := range []time.Duration{10 * time.Minute, 20 * time.Minute} {
+			failed := b.finish("no such package")
+			if got := b.installing().GetCreated().AsTime().Sub(failed.GetSince().AsTime()); got < want || got > want+time.Minute {
+				t.Errorf("the next bake began after %s, want %s", got, want)
+			}
+		}
+	})
+}
+
+func TestMachineThatFailsGivesUpTheImage(t *testing.T) {
+	run(t, func(b *bakery) {
+		base := b.imageOfNext("web", 1)
+		b.finish("")
+		b.Break(func(slot string) bool { return slot == "web-2" })
+		b.Pool("web", 2, baked)
+		b.await("the image is discarded", (*raftlogv1.Bake).GetFailed)
+		b.Break(func(string) bool { return false })
+		if got := b.imageOfNext("web", 2); got != base {
+			t.Errorf("web-2 has image %q, want %q", got, base)
+		}
+	})
+}
+
+func TestOldImageServesUntilItsSuccessorIsReady(t *testing.T) {
+	run(t, func(b *bakery) {
+		b.Pool("web", 1, baked)
+		old := b.finish("")
+		if age := b.installing().GetCreated().AsTime().Sub(old.GetCreated().AsTime()); age < time.Hour {
+			t.Errorf("it was baked again after %s", age)
+		}
+		if got := b.imageOfNext("web", 2); got != old.GetImage() {
+			t.Errorf("web-2 has image %q, want %q", got, old.GetImage())
+		}
+		fresh := b.finish("")
+		b.Until("only the new image is left", func(*state.Snapshot) bool {
+			images := b.cloud.Images()
+			return len(images) == 1 && images[0].GetId() == fresh.GetImage()
+		})
+	})
+}
+
+func TestLeaderDiesBeforeEachCommit(t *testing.T) {
+	run(t, func(b *bakery) {
+		commits := 0
+		b.lose = func() bool {
+			commits++
+			return commits%2 == 1
+		}
+		b.Pool("web", 1, baked)
+		made := b.finish("")
+		if launched, images := b.cloud.Launched(made.GetId()), b.cloud.Images(); launched != 1 || len(images) != 1 {
+			t.Errorf("there were %d machines and the images %v, want one of each", launched, images)
+		}
+		b.Remove("pools", "web")
+		b.awaitNothing()
+	})
+}
+
+func TestStuckMachineDelaysABakeOnlyForAWhile(t *testing.T) {
+	run(t, func(b *bakery) {
+		waits := func(pool, want string) {
+			t.Helper()
+			b.Until("the pool is ready", b.PoolReady(pool, 1))
+			time.Sleep(2 * time.Minute)
+			if got := recipe.Describe(b.Read(), b.Read().Pool(pool), time.Now()); !strings.Contains(got[0], want) {
+				t.Errorf("got %q, want it to contain %q", got, want)
+			}
+		}
+		b.cloud.SetFault(func(_, id string) error {
+			if b.Read().Machine(id).GetSpec().GetPool() == "db" {
+				return provider.Errorf(provider.Held, "its disk is in use")
+			}
+			return nil
+		})
+		b.Pool("db", 1, func(s *provisionrv1.PoolSpec) { s.Safety.BootDeadline = durationpb.New(time.Hour) })
+		b.Pool("web", 1, baked)
+		waits("web", "the bake waits, because db-1 is")
+		id := b.installing().GetId()
+		b.Pool("api", 1, baked, func(s *provisionrv1.PoolSpec) { s.Packages[0].Name = "curl" })
+		waits("api", id+" of pool web still exists")
+		if phase := b.Machines("db")[0].GetStatus().GetPhase(); phase > provisionrv1.Phase_PHASE_LAUNCHING {
+			t.Errorf("db-1 is %v, want it still to wait for its launch", phase)
+		}
+	})
+}

@@ -1,0 +1,201 @@
+package bake
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/bake/recipe"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// rest is the least time between two passes over a provider, and poll the time until a pending step is looked at again.
+	rest, poll = time.Second, 10 * time.Second
+	// retry is the pause after an error.
+	retry = 30 * time.Second
+	// sweepEvery is the time between two lists of a provider's images.
+	sweepEvery = 10 * time.Minute
+	// stepTimeout bounds the calls of one step. A launch may have to build or fetch the base image.
+	stepTimeout = 10 * time.Minute
+)
+
+// Tokens derives and verifies the tokens of machines.
+type Tokens interface {
+	MachineToken(machineID string, attempt uint32) (string, error)
+	BeaconToken(machineID string, attempt uint32) (string, error)
+	CheckMachineToken(machineID string, attempt uint32, token string) error
+}
+
+// Config of a Loop and a Handler. All fields are required.
+type Config struct {
+	Store interface {
+		Read() *state.Snapshot
+		Watch(tables ...state.Table) <-chan struct{}
+	}
+	// Commit commits a command and waits until the local state has it.
+	Commit func(context.Context, *raftlogv1.Command) error
+	// VerifyLeader confirms with a quorum that this member leads.
+	VerifyLeader func(context.Context) error
+	// Provider looks up a provider by name.
+	Provider func(name string) (provider.Provider, error)
+	// Seed returns what the user-data of machines in a network needs.
+	Seed   func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
+	Tokens Tokens
+	Logger *slog.Logger
+}
+
+func (c Config) record(ctx context.Context, r *raftlogv1.RecordBake) error {
+	return c.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordBake{RecordBake: r}})
+}
+
+// update commits a change to a bake, unless the record has changed since it was read.
+func (c Config) update(ctx context.Context, b *raftlogv1.Bake, change func(*raftlogv1.Bake)) error {
+	b = state.ShallowCopy(b)
+	change(b)
+	return c.record(ctx, &raftlogv1.RecordBake{Bake: b})
+}
+
+// discard gives a bake up. A failure is reported, and delays the next attempt.
+func (c Config) discard(ctx context.Context, b *raftlogv1.Bake, failed bool, reason string) error {
+	return c.update(ctx, b, func(b *raftlogv1.Bake) { b.Phase, b.Failed, b.Reason = raftlogv1.Bake_PHASE_DISCARDED, failed, reason })
+}
+
+// Loop keeps the providers' images as the pools need them.
+type Loop struct{ Config }
+
+// Run works until ctx ends, which must happen when this member stops leading.
+func (l Loop) Run(ctx context.Context) error {
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	tended := map[string]context.CancelFunc{}
+	for {
+		changed := l.Store.Watch(state.TableProviders)
+		s := l.Store.Read()
+		for p := range s.Providers() {
+			if name := p.GetMetadata().GetName(); tended[name] == nil {
+				ctx, stop := context.WithCancel(ctx)
+				tended[name] = stop
+				workers.Go(func() { (&site{Config: l.Config, name: name}).run(ctx) })
+			}
+		}
+		for name, stop := range tended {
+			if s.Provider(name) == nil {
+				stop()
+				delete(tended, name)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-changed:
+		}
+	}
+}
+
+// site does the work at one provider, one step at a time.
+type site struct {
+	Config
+	name string
+	// sweepAt is when the images are listed next. It is zero while nothing is baked here: the credentials may not allow the call.
+	sweepAt time.Time
+	// captureAt is when the provider may be asked again for an unfinished image.
+	captureAt time.Time
+	// wake is when the next pass is due, even if nothing changes.
+	wake time.Time
+}
+
+func (t *site) run(ctx context.Context) {
+	for {
+		changed := t.Store.Watch(state.TablePools, state.TableRevisions, state.TableProviders, state.TableNetworks, state.TableBakes)
+		began, s := time.Now(), t.Store.Read()
+		needs := recipe.Needs(s, t.name)
+		pause := max(rest, 20*time.Since(began)) // Many pools must not keep a processor busy.
+		t.wake = began.Add(sweepEvery)
+		if !t.pass(ctx, s, needs) {
+			pause = retry
+			t.wake = began
+		}
+		if !times.Sleep(ctx, pause) {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-time.After(time.Until(t.wake)):
+		}
+	}
+}
+
+// pass takes the next step of each bake, and reports whether all succeeded.
+func (t *site) pass(ctx context.Context, s *state.Snapshot, needs map[string]*recipe.Need) (ok bool) {
+	ok = true
+	step := func(do func(context.Context) error) {
+		call, cancel := context.WithTimeout(ctx, stepTimeout)
+		defer cancel()
+		if err := do(call); err != nil && ctx.Err() == nil {
+			t.Logger.Warn("cannot advance the baking of images", "provider", t.name, "error", err)
+			ok = false
+		}
+	}
+	bakes := s.BakesAt(t.name)
+	for _, b := range bakes {
+		step(func(ctx context.Context) error { return t.advance(ctx, s, b, needs[b.GetKey()]) })
+	}
+	step(func(ctx context.Context) error { return t.beginNext(ctx, s, needs) })
+	if t.sweepAt.IsZero() && len(bakes) > 0 {
+		t.sweepAt = time.Now()
+	}
+	if !t.sweepAt.IsZero() && t.due(t.sweepAt) {
+		// One more sweep follows the last record, for what a late call has left.
+		if t.sweepAt = time.Now().Add(sweepEvery); len(bakes) == 0 {
+			t.sweepAt = time.Time{}
+		}
+		step(t.sweep)
+	}
+	return ok
+}
+
+// due reports whether a time has come. If not, the next pass is at that time at the latest.
+func (t *site) due(at time.Time) bool {
+	if !at.After(time.Now()) {
+		return true
+	}
+	t.wake = times.Earliest(t.wake, at)
+	return false
+}
+
+// again has the next pass follow after a pause at the latest.
+func (t *site) again(after time.Duration) { t.due(time.Now().Add(after)) }
+
+// imager is a provider that can make images.
+type imager interface {
+	provider.Provider
+	provider.Imager
+}
+
+// provider returns the provider, once it is known that this member leads and that it reaches the right account.
+func (t *site) provider(ctx context.Context) (imager, error) {
+	p, err := t.Provider(t.name)
+	if err != nil {
+		return nil, err
+	}
+	account, err := provider.AccountOf(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	if err := state.WrongAccount(t.Store.Read().Provider(t.name), account); err != nil {
+		return nil, err
+	}
+	able, ok := p.(imager)
+	if !ok {
+		return nil, provider.Errorf(provider.Invalid, "provider %s cannot make images", t.name)
+	}
+	return able, t.VerifyLeader(ctx)
+}

@@ -1,0 +1,89 @@
+package recipe
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Describe says, for each provider at which a stored pool bakes, what its new machines boot from and what happens next. Unless now is
+// zero, it adds what a bake waits for.
+func Describe(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) (lines []string) {
+	for _, provider := range spec.Providers(p.GetSpec()) {
+		if !Bakes(s, p, provider) {
+			continue
+		}
+		line := describe(s, p, provider)
+		if why := waitsFor(s, p, provider, now); why != "" {
+			line += "; the bake waits, because " + why
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+// waitsFor returns why a bake that is due does not run, or "".
+func waitsFor(s *state.Snapshot, p *provisionrv1.Pool, provider string, now time.Time) string {
+	if now.IsZero() {
+		return ""
+	}
+	r, err := Of(s, p, p.GetMetadata().GetGeneration(), provider)
+	if errors.Is(err, errUnpinned) {
+		return "the base image is chosen only with the pool's first machine there"
+	} else if err != nil {
+		return ""
+	}
+	latest, _ := s.BakesOf(provider, r.Key)
+	begun := latest != nil && latest.GetPhase() < raftlogv1.Bake_PHASE_READY
+	switch {
+	case begun && latest.GetProviderId() == "":
+		return "the provider has yet to launch that machine"
+	case begun, DueAt(s, provider, r.Key, rebakeAfter(p)).After(now):
+		return ""
+	}
+	need := Needs(s, provider)[r.Key]
+	if need == nil || need.Recipe == nil {
+		return fmt.Sprintf("generation %d is not proven on all machines", p.GetMetadata().GetGeneration())
+	}
+	return Obstacle(s, need.Recipe, provider, now)
+}
+
+func describe(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
+	line := "new machines at provider " + provider + " boot from the base image"
+	r, err := Of(s, p, p.GetMetadata().GetGeneration(), provider)
+	if err != nil && !errors.Is(err, errUnpinned) {
+		return line + "; no image is baked, because " + err.Error()
+	}
+	var latest, ready *raftlogv1.Bake
+	if err == nil {
+		latest, ready = s.BakesOf(provider, r.Key)
+	}
+	if ready != nil {
+		line = state.BakedImage(ready)
+	}
+	switch created := latest.GetCreated().AsTime(); {
+	case latest.GetFailed():
+		return fmt.Sprintf("%s; the bake is repeated after %s, because %s", line, state.Moment(RetryAt(latest)), latest.GetReason())
+	case latest == nil, latest.GetPhase() > raftlogv1.Bake_PHASE_READY:
+		return line + "; once the pool is proven, one more machine runs for some minutes to bake an image"
+	case latest == ready:
+		return fmt.Sprintf("%s; it is baked again after %s", line, state.Moment(created.Add(rebakeAfter(p))))
+	default:
+		return fmt.Sprintf("%s; machine %s has been baking an image since %s", line, latest.GetId(), state.Moment(created))
+	}
+}
+
+// Changes says what a request changes about a pool's images.
+func Changes(before, after *state.Snapshot, pool string) []string {
+	was, is := Describe(before, before.Pool(pool), time.Time{}), Describe(after, after.Pool(pool), time.Time{})
+	if len(was) > 0 && len(is) == 0 && after.Pool(pool) != nil {
+		return []string{"new machines boot from the base image; baked images that no pool needs any more are deleted"}
+	}
+	return slices.DeleteFunc(is, func(line string) bool { return slices.Contains(was, line) })
+}

@@ -1,0 +1,307 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/manifest/waveplan"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// planRollout turns the steps that package rollout plans for the pool into actions.
+func (b *budget) planRollout(p *planner) {
+	input := b.rolloutInput(p)
+	plan := input.Plan(p.now)
+	if !plan.Wake.IsZero() {
+		p.due(plan.Wake)
+	}
+	name, generation := b.pool.GetMetadata().GetName(), b.pool.GetMetadata().GetGeneration()
+	if plan.Held != "" {
+		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Held)
+	}
+	b.publishWait(p, plan.Wait)
+	steer := func(s *raftlogv1.SteerRollout) {
+		s.Pool, s.Generation = name, generation
+		p.add(Action{Op: Steer, Pool: name, Steer: s})
+	}
+	for _, s := range plan.Steps {
+		switch s.Op {
+		case rollout.Begin:
+			b.interrupt(p, s)
+		case rollout.End:
+			p.endTurn(b, p.Snapshot.Machine(s.Machine))
+		case rollout.Release:
+			p.add(Action{Op: Release, Pool: name, Generation: generation, Machines: s.Machines})
+		case rollout.Halt:
+			steer(&raftlogv1.SteerRollout{Halted: &s.Reason, Failed: s.Slot, Failure: s.Failure})
+		case rollout.Resume:
+			steer(&raftlogv1.SteerRollout{Halted: new(string)})
+		case rollout.Undo:
+			p.add(Action{Op: Undo, Pool: name, Generation: generation, Undo: &provisionrv1.Undo{Reason: s.Reason, Slot: s.Slot, Failure: s.Failure}})
+		case rollout.Resize:
+			steer(&raftlogv1.SteerRollout{Members: &s.Members})
+		case rollout.Done:
+			steer(&raftlogv1.SteerRollout{Done: true})
+		case rollout.Ask:
+			p.add(Action{Op: Examine, Pool: name})
+		}
+	}
+	p.planStages(b, input.Slots)
+}
+
+// rewordAfter is the least time before a wait is published again only because its words have changed.
+const rewordAfter = 10 * time.Second
+
+// publishWait plans to store why the pool's change is held back, so that every server can say so. wait may be nil.
+func (b *budget) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
+	name, before := b.pool.GetMetadata().GetName(), b.pool.GetRollout().GetWait()
+	same := before.GetKind() == wait.GetKind() && before.GetSlot() == wait.GetSlot() && proto.Equal(before.GetUntil(), wait.GetUntil())
+	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(rewordAfter))) {
+		return
+	}
+	p.add(Action{Op: Publish, Pool: name, Steer: &raftlogv1.SteerRollout{
+		Pool: name, Generation: b.pool.GetMetadata().GetGeneration(), Wait: cmp.Or(wait, &provisionrv1.RolloutWait{}),
+	}})
+}
+
+// interrupt starts a machine's turn: a replacement, a reboot or a change in place.
+func (b *budget) interrupt(p *planner, s rollout.Step) {
+	m := p.Snapshot.Machine(s.Machine)
+	if slot := b.slots[m.GetSpec().GetIndex()]; slot.awaitsReplacement(m) && (s.Kind == rollout.Replace || s.Kind == rollout.HandOver) {
+		p.beginMove(slot, s)
+		return
+	}
+	switch s.Kind {
+	case rollout.Replace:
+		p.removeMachine(b, m, "replaced: "+s.Reason, true)
+	case rollout.Reboot:
+		a := Action{
+			Op: Reboot, Pool: b.pool.GetMetadata().GetName(), Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
+			Deadline: p.now.Add(RebootDeadline), Later: p.hasTurns,
+		}
+		if a.Later {
+			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(b.pool.GetSpec().GetRollout()))
+		}
+		p.add(a)
+	default:
+		p.add(Action{Op: BeginTurn, Pool: b.pool.GetMetadata().GetName(), Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline})
+	}
+}
+
+// rolloutInput builds the input for package rollout.
+func (b *budget) rolloutInput(p *planner) rollout.Pool {
+	c := b.rollout
+	c.Leaving, c.Health = b.leaving, p.Health[c.Name]
+	c.Done = c.Done || !p.hasTurns || !b.needsAll // Some of the slots cannot show that a rollout has ended.
+	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
+	c.Slots = slices.Grow(c.Slots[:0], len(b.considered))
+	for _, s := range b.considered {
+		if !s.member || s.row == nil {
+			continue
+		}
+		if s.stale {
+			p.planning(s, func() {
+				s.rollout = b.rolloutSlot(p, b.view.Slot(s.index), proven)
+				b.describeMove(p, s, &s.rollout)
+			})
+		}
+		c.Slots = append(c.Slots, s.rollout)
+	}
+	b.blameRoom(p, c.Slots)
+	b.rollout.Slots = c.Slots
+	for _, m := range b.leavers {
+		if done, _ := p.drained(b, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
+			c.Leaver = m.GetSpec().GetSlot()
+		}
+	}
+	return c
+}
+
+// generationOf returns the generation for a slot's next machine. That is the settled one, unless the previous machine already had
+// the newest, or failed to come up with the settled one, which the newest may fix. A pause and a missing approval hold that attempt
+// too, unless the settled generation is itself unproven.
+func (b *budget) generationOf(p *planner, index uint32) uint64 {
+	r := b.rollout
+	fails := func(index uint32) bool { return b.slots[index].failures(r.Settled) > 0 }
+	switch {
+	case r.Settled == r.Generation:
+	case replace.NeedsNewest(p.Snapshot, b.poolAt(p, r.Generation), b.poolAt(p, r.Settled), index):
+		return r.Generation
+	case r.Halted != "":
+	case b.slots[index].tried(r.Generation), fails(index) && r.Unproven[r.Settled]:
+		return r.Generation
+	case !fails(index), r.Paused != "":
+	case !r.NeedsApproval():
+		return r.Generation
+	case !b.anyTried():
+		// The first of the failing slots stands in for the first wave.
+		for s := range b.view.Slots() {
+			if s.Index < index && s.Member && !s.Ready && fails(s.Index) {
+				return r.Settled
+			}
+		}
+		return r.Generation
+	}
+	return r.Settled
+}
+
+// anyTried reports whether a member's machine received the newest generation in an early wave.
+func (b *budget) anyTried() bool {
+	if b.tried == nil {
+		b.tried = new(slices.ContainsFunc(b.ordered, func(s *slot) bool { return s.tried(b.rollout.Generation) }))
+	}
+	return *b.tried
+}
+
+// withholdsReplacement reports whether a pause or a halt keeps a machine that its pending change would replace, even while it fails.
+func (b *budget) withholdsReplacement(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetReplace() == "" && b.rollout.Withholds(b.view.Slot(m.GetSpec().GetIndex()))
+}
+
+// allUpToDate reports whether every member of the pool is up to date and none has a turn.
+func (b *budget) allUpToDate(p *planner) bool {
+	return !slices.ContainsFunc(b.rolloutInput(p).Slots, func(s rollout.Slot) bool { return !s.AtRest || s.Turn != nil })
+}
+
+// rolloutSlot adds what only the leader knows to a slot of the view. proven is the last generation that was proven on all machines.
+func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) rollout.Slot {
+	out, m := rollout.Slot{Slot: view}, view.Holder
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	if phase := status.GetPhase(); phase < converging || phase > unreachable {
+		// A rollout waits for a machine that is coming up or leaving, and leaves its failures to the repair.
+		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = b.generationOf(p, view.Index), 0, nil, nil, false
+		return out
+	}
+	s, known, settled := b.slots[view.Index], p.recall(id), p.settled(m)
+	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
+	out.Released = known.Released
+	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, b.watched[id]
+	if f, diagnosed := p.failures[id]; diagnosed {
+		out.Failure = f
+	}
+	if w, ok := p.works[id]; ok && w.Settles {
+		// Check results from before the workflow step ended are stale.
+		out.Reported = later(out.Reported, w.Machine.GetEnded().AsTime())
+	}
+	if !p.hasTurns {
+		out.Proven = out.Wanted // This feature level does not record proven generations.
+	}
+	out.IgnoresTurns = p.hasTurns && !status.GetAgent().GetTakesTurns()
+	if !settled && (!p.hasTurns || out.IgnoresTurns) {
+		out.Ready = false // An agent that predates turns may interrupt its service whenever it converges.
+	}
+	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
+	var want rollout.Want
+	if out.Ready || status.GetPhase() == degraded {
+		want = b.want(p, s)
+	}
+	if !p.busy[id] {
+		out.Want = want
+	}
+	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(b, m, out.Want.Kind)
+	pending := p.busy[id] || p.behind(b, m) || out.Want.Kind != rollout.Nothing || status.GetReboot() != nil
+	pending = pending || p.Snapshot.RunHold(m) != nil // The turn lasts until the undo that follows a failure.
+	// One that serves although it fails with a halted change must not keep the turn from a run for ever.
+	yields := p.works[id].Settles && b.rollout.Halted != "" && out.Failure != nil
+	out.AtRest = view.Ready && (settled && !pending || yields)
+	if s.outdated != "" && s.failures(out.Wanted) == 0 {
+		// The deadline applies to the replacement. Waiting for room within maxSurge is not a failure.
+		out.Behind = p.recall(s.replacement.GetMetadata().GetName()).BehindSince
+	} else if !out.AtRest && want.Kind == rollout.Nothing { // Nor is waiting for a turn.
+		out.Behind = known.BehindSince
+	}
+	return out
+}
+
+// watching reports whether a machine that has proven its target generation must stay so for a while before that is recorded: it belongs
+// to a first wave and has started a service, which may yet crash.
+func (b *budget) watching(p *planner, m *provisionrv1.Machine) bool {
+	id, policy := m.GetMetadata().GetName(), b.pool.GetSpec().GetRollout()
+	known := p.recall(id)
+	if known.RestartedFor <= m.GetStatus().GetProvenGeneration() || state.AtOnce(b.pool, m) {
+		return false
+	}
+	if b.firstWave == nil {
+		proven := 0
+		for s := range b.view.Slots() {
+			if s.Proven == b.pool.GetMetadata().GetGeneration() {
+				proven++
+			}
+		}
+		b.firstWave = new(proven < waveplan.UpTo(policy.GetWaves(), int(state.Members(b.pool)), 0))
+	}
+	until := cmp.Or(known.SteadySince, p.now).Add(rollout.Watch(policy))
+	if !*b.firstWave || p.due(until) {
+		return false
+	}
+	b.watched[id] = until
+	return true
+}
+
+// want returns the interruption that a slot's machine needs, if any.
+func (b *budget) want(p *planner, s *slot) rollout.Want {
+	m := s.holder
+	status := m.GetStatus()
+	if status.GetHold() != nil || b.upgrading && b.upgradesFirst(p, m) {
+		return rollout.Want{}
+	}
+	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
+		want := wantOf(w, m)
+		// Only a report on the present state shows what the agent has put off.
+		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || b.rollout.Failed == m.GetSpec().GetSlot()
+		want.PassesHalt = known && !rollout.HaltKeeps(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
+		return want
+	}
+	if p.Snapshot.RunHold(m) != nil {
+		return rollout.Want{}
+	}
+	if r := b.rollout; r.Halted != "" && r.Failed != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
+		return rollout.Want{} // A run's turn must not pass to the halted replacement.
+	}
+	if s.cleared && (status.GetTurn() == nil || status.GetPhase() != ready) {
+		return s.moveTurn()
+	}
+	if s.Cause != replace.None {
+		// A machine that is not ready is left to repair, and one that gets a replacement waits for it.
+		if status.GetPhase() != ready || s.Order != replace.DeleteFirst || s.blocked() {
+			return rollout.Want{}
+		}
+		return rollout.Want{Kind: rollout.Replace, Reason: s.Why}
+	}
+	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 {
+		return rollout.Want{Kind: rollout.InPlace, Reason: firstOf(waits)}
+	}
+	if why := b.mustReboot(p, m); why != "" {
+		return rollout.Want{Kind: rollout.Reboot, Reason: why}
+	}
+	return rollout.Want{}
+}
+
+// wantOf returns the interruption that a workflow step needs. A machine that has already rebooted is not rebooted again.
+func wantOf(w state.Work, m *provisionrv1.Machine) rollout.Want {
+	reason := fmt.Sprintf("step %s of run %s", w.Step.GetName(), w.Run.GetMetadata().GetName())
+	switch {
+	case w.Action == "reboot" && w.Machine.GetBootId() == m.GetStatus().GetAgent().GetBootId():
+		return rollout.Want{Kind: rollout.Reboot, Reason: reason}
+	case w.Action == "replace":
+		return rollout.Want{Kind: rollout.Replace, Reason: reason}
+	}
+	return rollout.Want{Kind: rollout.InPlace, Reason: reason}
+}
+
+// firstOf returns the first item, and notes whether there are more.
+func firstOf(all []string) string {
+	if len(all) == 1 {
+		return all[0]
+	}
+	return all[0] + ", and more"
+}

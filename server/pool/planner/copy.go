@@ -1,0 +1,114 @@
+package planner
+
+import (
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+const (
+	// copySubject is the subject of a replacement's failure to copy its slot's data.
+	copySubject = "copy"
+	// withoutHolder says what becomes of a slot whose holder dies during the copy.
+	withoutHolder = "unless that returns, a new machine starts on the old disks, and moves later"
+	// strandedAfter is how long a machine that its pool has left may fail before its data is fetched from it as it is.
+	strandedAfter = 30 * time.Second
+)
+
+// copyObstacle returns what keeps the data of a slot from being ready for the next step, or "". That step is the holder's turn after the
+// first pass, and the hand-over after the final one. The agents do the work by their desired states.
+func (p *planner) copyObstacle(b *budget, s *slot) string {
+	if !s.copying() {
+		return ""
+	}
+	name, c := s.holder.GetSpec().GetSlot(), state.CopyProgress(s.holder, s.replacement)
+	switch {
+	case s.holder.GetStatus().GetAgent().GetLevel() < state.LevelMoves:
+		return fmt.Sprintf("its agent is too old to copy its data: `provisionr agents upgrade %s`", name)
+	case s.holder.GetStatus().GetPhase() == unreachable:
+		return "the copy of its data waits for its silent agent; " + withoutHolder
+	case c.GetError() != "":
+		p.warn("CopyFailing", b.name, s.replacement, c.GetError())
+		return "the copy of its data fails, and is tried again: " + c.GetError()
+	case !c.GetDone():
+		return s.copyProgress()
+	case s.holder.GetStatus().GetPhase() != draining && b.rollout.Halted != "" && b.rollout.Failed != name:
+		return "its data is copied, and the rollout is halted" // Even a holder that is down must not try the final pass again and again.
+	}
+	return ""
+}
+
+// copyFailure returns why the first pass of a slot's copy fails, or nil. The silence of its holder is not the fault of the move.
+func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
+	cause := state.CopyProgress(s.holder, s.replacement).GetError()
+	if !s.copying() || cause == "" || state.FinalPass(s.holder) != 0 || !p.Presence[s.holder.GetMetadata().GetName()].Connected {
+		return nil
+	}
+	f := &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_STEP, Subject: copySubject, Cause: cause, Since: timestamppb.New(p.now),
+		Next: "the old machine keeps the slot, and the agents keep trying", Command: "provisionr rollout status " + s.holder.GetSpec().GetPool(),
+	}
+	if shown := s.replacement.GetStatus().GetFailure(); shown.GetSubject() == copySubject {
+		f.Since = shown.GetSince()
+	}
+	return f
+}
+
+// stranded reports whether a machine has its slot's data at a provider that its pool has left, and does not get ready there. It may have
+// taken writes, so it must not be deleted: it is degraded, and moves like any other.
+func (p *planner) stranded(b *budget, m *provisionrv1.Machine, f *provisionrv1.Failure) bool {
+	return f != nil && p.decided(b, m).Recovers &&
+		(poolview.SeverityOf(f) == poolview.Final || p.due(f.GetSince().AsTime().Add(strandedAfter)))
+}
+
+// copyProgress describes a pass that is under way.
+func (s *slot) copyProgress() string {
+	switch c := state.CopyProgress(s.holder, s.replacement); {
+	case c.GetVerifying():
+		return "its services are stopped, and the checksums of " + findings.Bytes(c.GetTotalBytes()) + " are being compared"
+	case state.FinalPass(s.holder) != 0:
+		return "its services are stopped, and the rest of its data is being copied"
+	case c.GetTotalBytes() == 0:
+		return "the copy of its data is beginning"
+	default:
+		return fmt.Sprintf("its data is being copied while it serves: %s of %s",
+			findings.Bytes(min(c.GetBytes(), c.GetTotalBytes())), findings.Bytes(c.GetTotalBytes()))
+	}
+}
+
+// abortsCopy plans to return a holder to service if the final pass of its copy cannot begin or end well, and reports whether it did.
+func (p *planner) abortsCopy(b *budget, s *slot) bool {
+	since := s.holder.GetStatus().GetStandby()
+	cannotBegin := (s.blocked() || p.copyFailure(s) != nil) && !s.reclaimed && p.Snapshot.FeatureLevel() >= state.LevelMounts
+	if since == nil && !cannotBegin || state.DisksOf(s.holder) == nil || s.replacement != nil && !s.copying() {
+		return false
+	}
+	var why string
+	switch c, limit := state.CopyProgress(s.holder, s.replacement), rollout.Deadline(b.rollout.Policy); {
+	case s.blocked():
+		why = s.Block.String()
+	case !s.living() && s.replacement.GetStatus().GetPhase() != unreachable:
+		why = "its replacement was lost"
+	case c.GetError() != "" && !p.Presence[s.holder.GetMetadata().GetName()].Connected:
+		why = "its agent fell silent in the final pass; " + withoutHolder
+	case c.GetError() != "":
+		why = c.GetError()
+	case !p.due(since.AsTime().Add(limit)):
+		return false
+	case !p.servicesStopped(b, s):
+		why = fmt.Sprintf("its agent has not stopped them within rollout.deadline (%s)", limit)
+	case c.GetDone():
+		why = fmt.Sprintf("its replacement was not fit to take over within rollout.deadline (%s)", limit)
+	default:
+		why = fmt.Sprintf("its data was not copied and verified within rollout.deadline (%s), which must allow for reading all of it", limit)
+	}
+	p.add(Action{Op: AbortCopy, Machine: s.holder.GetMetadata().GetName(), Reason: why})
+	return true
+}

@@ -1,0 +1,201 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// diagnosis is what the leader finds wrong with a machine that has an agent. It is stored in the machine's status.
+type diagnosis struct {
+	failure     *provisionrv1.Failure
+	warnings    []*provisionrv1.Failure
+	stillServes bool
+}
+
+// diagnose returns what is wrong with a machine whose agent is connected. objection is that of its proofs, or nil.
+func (p *planner) diagnose(b *budget, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
+	d := diagnosis{warnings: p.warnings(b, m)}
+	agent, step := m.GetStatus().GetAgent(), stepFailure(m)
+	f := poolview.Root(step, objection)
+	if f == nil && b.agentTooOld(p, m) {
+		f = oldAgentFailure(b.pool, m)
+	}
+	if f == nil {
+		f = cmp.Or(p.blockFailure(b, m), p.growthFailure(b, m))
+	}
+	if f == nil {
+		return d
+	}
+	d.failure = state.ShallowCopy(f)
+	d.failure.Since, d.failure.Command = p.since(m, f), cmp.Or(f.GetCommand(), "provisionr why "+m.GetSpec().GetSlot())
+	// A failed proof outlives the report of the generation that corrects it, until the proofs have been repeated.
+	d.failure.Generation = m.GetStatus().GetFailure().GetGeneration()
+	current := f == step || agent.ProvenHash == nil || agent.GetProvenHash() == agent.GetDesiredHash()
+	if wanted := state.Wanted(b.pool, m); current && applied(m, wanted, p.DesiredHash) {
+		d.failure.Generation = wanted
+	}
+	return d
+}
+
+// stepFailure returns what a machine's agent cannot apply, or nil. Older agents send only a message.
+func stepFailure(m *provisionrv1.Machine) *provisionrv1.Failure {
+	agent := m.GetStatus().GetAgent()
+	if agent.GetFailure() == nil && agent.GetFailed() {
+		return state.FailureFromText("", agent.GetMessage())
+	}
+	return agent.GetFailure()
+}
+
+// since returns when a failure began. One that follows another of the same severity continues it, whatever its words are: otherwise
+// a machine whose symptoms alternate would never have failed for long.
+func (p *planner) since(m *provisionrv1.Machine, f *provisionrv1.Failure) *timestamppb.Timestamp {
+	status := m.GetStatus()
+	before := status.GetFailure()
+	switch behind := p.recall(m.GetMetadata().GetName()).BehindSince; {
+	case before != nil && before.GetKind() != silent && poolview.SeverityOf(before) == poolview.SeverityOf(f):
+		return before.GetSince()
+	case p.storesFailures:
+	case status.GetPhase() == degraded:
+		return status.GetSince()
+	case f.GetSince() == nil && !behind.IsZero():
+		return timestamppb.New(behind)
+	}
+	return cmp.Or(f.GetSince(), status.GetAgent().GetReported())
+}
+
+// warnings returns what needs attention on a machine although it stays in service.
+func (p *planner) warnings(b *budget, m *provisionrv1.Machine) (all []*provisionrv1.Failure) {
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	add := func(w *provisionrv1.Failure, since *timestamppb.Timestamp) {
+		w.Since = since
+		for _, before := range status.GetWarnings() {
+			if before.GetSubject() == w.GetSubject() {
+				w.Since = before.GetSince()
+			}
+		}
+		all = append(all, w)
+	}
+	if status.GetNotice() != nil {
+		add(p.noticeWarning(b, m), timestamppb.New(p.now))
+	}
+	if proof := p.Snapshot.Proof(id, "services", id); poolview.Warning(proof) {
+		add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
+	}
+	// A certificate that is about to expire is still proven.
+	if proof := p.Snapshot.Proof(id, "certificates", id); proof.GetFailure() != nil && poolview.Objection(proof, nil) == nil {
+		add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
+	}
+	if w := p.cutOff(b, m); w != nil {
+		add(w, w.GetSince())
+	}
+	if w := poolview.BackupWarning(p.Snapshot, b.pool, m, p.due); w != nil {
+		add(w, timestamppb.New(p.now))
+	}
+	for _, w := range poolview.BalancerWarnings(m) {
+		add(w, timestamppb.New(p.now))
+	}
+	for _, disk := range status.GetFacts().GetFilesystems() {
+		if w := poolview.DiskWarning(m.GetSpec().GetSlot(), disk); w != nil {
+			add(w, status.GetAgent().GetReported())
+		}
+	}
+	return all
+}
+
+// stored returns the diagnosis in a machine's status.
+func stored(m *provisionrv1.Machine) diagnosis {
+	s := m.GetStatus()
+	return diagnosis{s.GetFailure(), s.GetWarnings(), s.GetStillServes()}
+}
+
+func (d diagnosis) equal(o diagnosis) bool {
+	same := func(a, b *provisionrv1.Failure) bool { return proto.Equal(a, b) }
+	return same(d.failure, o.failure) && slices.EqualFunc(d.warnings, o.warnings, same) && d.stillServes == o.stillServes
+}
+
+// in returns a change of phase that stores the diagnosis.
+func (d diagnosis) in(set *raftlogv1.SetPhase) *raftlogv1.SetPhase {
+	set.Failure, set.Warnings, set.StillServes = d.failure, d.warnings, d.stillServes
+	return set
+}
+
+// moveFor plans a change of phase whose reason is a failure.
+func (p *planner) moveFor(m *provisionrv1.Machine, to provisionrv1.Phase, d diagnosis, deadline time.Time) {
+	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: d.in(SetPhase(m, to, findings.Line(d.failure), deadline))})
+}
+
+// show keeps a machine in its phase, and plans to store a diagnosis if it is news. The rollout reads it in this same plan.
+func (p *planner) show(m *provisionrv1.Machine, d diagnosis) {
+	p.showUntil(m, d, m.GetStatus().GetDeadline())
+}
+
+// showUntil is show with another deadline, which may be nil.
+func (p *planner) showUntil(m *provisionrv1.Machine, d diagnosis, deadline *timestamppb.Timestamp) {
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	p.failures[id] = d.failure
+	if !p.storesFailures || d.equal(stored(m)) && proto.Equal(deadline, status.GetDeadline()) {
+		return
+	}
+	set := d.in(stay(m))
+	set.Deadline = deadline
+	if phase := status.GetPhase(); (phase == degraded || phase == unreachable) && d.failure != nil {
+		set.Reason = findings.Line(d.failure)
+	}
+	p.add(Action{Op: Move, Machine: id, Phase: set})
+}
+
+// stay returns a change of phase that changes nothing.
+func stay(m *provisionrv1.Machine) *raftlogv1.SetPhase {
+	status := m.GetStatus()
+	set := SetPhase(m, status.GetPhase(), status.GetReason(), time.Time{})
+	set.Deadline = status.GetDeadline()
+	return stored(m).in(set)
+}
+
+// BlockedPhase returns a change that shows why a machine waits for something outside it, or nil if its status shows that already.
+func BlockedPhase(m *provisionrv1.Machine, why string, now time.Time, storesFailures bool) *raftlogv1.SetPhase {
+	f := Obstacle(m, why, now)
+	if m.GetStatus().GetReason() == findings.Line(f) && (!storesFailures || m.GetStatus().GetFailure() != nil) {
+		return nil
+	}
+	set := stay(m)
+	set.Reason, set.Failure = findings.Line(f), f
+	return set
+}
+
+// Obstacle returns the failure of a machine that waits for something outside it.
+func Obstacle(m *provisionrv1.Machine, why string, now time.Time) *provisionrv1.Failure {
+	f := &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: "provider/" + m.GetSpec().GetProvider(), Cause: why,
+		Since: timestamppb.New(now), Next: "the servers keep trying",
+	}
+	if before := m.GetStatus().GetFailure(); before.GetKind() == f.GetKind() {
+		f.Since = before.GetSince()
+	}
+	return f
+}
+
+// bootFailure returns the failure of a machine that did not come up.
+func bootFailure(m *provisionrv1.Machine, why string, now time.Time) *provisionrv1.Failure {
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_BOOT, Subject: "boot", Cause: why, Evidence: m.GetStatus().GetFailure().GetEvidence(),
+		Since: timestamppb.New(now), Next: "it is replaced, after a pause that grows with each failure", Command: "provisionr why " + m.GetSpec().GetSlot(),
+	}
+}
+
+// FailedPhase returns the change of a machine that did not come up to the phase failed.
+func FailedPhase(m *provisionrv1.Machine, why string, now time.Time) *raftlogv1.SetPhase {
+	set := SetPhase(m, failed, why, time.Time{})
+	set.Failure, set.Evidence = bootFailure(m, why, now), &provisionrv1.BootEvidence{Taken: timestamppb.New(now)}
+	return set
+}

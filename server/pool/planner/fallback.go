@@ -1,0 +1,61 @@
+package planner
+
+import (
+	"time"
+
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	returnReason = "it fell back to on-demand capacity, and there is spot capacity again"
+	// returnAgain is how long a pool waits after a return to spot has come to nothing. It is below ForgetAfter, because the record of
+	// that attempt's replacement is how every leader knows of it.
+	returnAgain = 30 * time.Minute
+)
+
+// mayReturn reports whether a slot's holder has run on demand for spot.returnAfter, and nothing else is under way with it. If that ceases
+// to be true, the slot's replacement is given up.
+func (p *planner) mayReturn(b *budget, s *slot) bool {
+	atRest := b.rollout.Settled == b.rollout.Generation && b.rollout.Halted == "" && !p.Snapshot.Paused(b.pool)
+	return s.BackToSpot && atRest && s.keepsName() && b.undisturbed(s.holder)
+}
+
+// returnsWithReplacement reports whether a slot's replacement is of use for its return: it is a spot machine, or has yet to be launched as one.
+func (s *slot) returnsWithReplacement() bool {
+	return s.returns && (s.replacement.GetStatus().GetLaunch() == nil || state.IsSpot(s.replacement))
+}
+
+// planReturn plans a spot replacement for the first slot that may return. It is called only while the pool has no replacement and no former holder, so
+// machines return one at a time.
+func (b *budget) planReturn(p *planner) {
+	var first *slot
+	var tried time.Time
+	for _, s := range b.considered {
+		if !s.returns {
+			continue
+		}
+		if first == nil {
+			first = s
+		}
+		tried = later(tried, s.lastReplacementEnded())
+	}
+	if first == nil || !p.due(tried.Add(returnAgain)) || !b.view.Budget.MayHandOver() || !b.mayHandOver(p, first) {
+		return
+	}
+	if open, next := rollout.Within(b.rollout.Policy.GetWindows(), p.now); !open {
+		p.due(next)
+		return
+	}
+	b.makeReplacement(p, first.index)
+}
+
+// lastReplacementEnded returns when the slot last lost a machine that was younger than its holder, or zero.
+func (s *slot) lastReplacementEnded() (at time.Time) {
+	for _, m := range s.machines {
+		if m.GetMetadata().GetCreated().AsTime().After(s.holder.GetMetadata().GetCreated().AsTime()) {
+			at = later(at, m.GetStatus().GetSince().AsTime())
+		}
+	}
+	return at
+}

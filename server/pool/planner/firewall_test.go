@@ -1,0 +1,103 @@
+package planner_test
+
+import (
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestFirewallOf(t *testing.T) {
+	needed := []string{"allow tcp 7446-7447 from pool web", "allow icmp from 0.0.0.0/0", "allow icmp6 from ::/0", "allow tcp 7446 from 10.88.0.0/24"}
+	for name, test := range map[string]struct {
+		firewall *provisionrv1.Firewall
+		vpn      string
+		want     []string
+	}{
+		"none":     {nil, "", append(needed[:4:4], "allow tcp 22 from 0.0.0.0/0", "allow tcp 22 from ::/0")},
+		"disabled": {&provisionrv1.Firewall{Disabled: true}, "", []string{"allow all from 0.0.0.0/0", "allow all from ::/0"}},
+		"pools and roles": {&provisionrv1.Firewall{SshFrom: []string{"vpn", "pool:nosuch"}, Rules: []*provisionrv1.FirewallRule{
+			{Ports: []string{"5432"}, From: []string{"role:data", "machine:far-1"}},
+		}}, "", append(needed[:4:4], "allow tcp 5432 from pool near", "allow tcp 5432 from 10.99.0.5/32", "allow tcp 5432 from 2001:db8::5/128")},
+		"vpn":  {&provisionrv1.Firewall{SshFrom: []string{"vpn"}}, "mesh", append(needed[:4:4], "allow udp 5555 from 0.0.0.0/0", "allow udp 5555 from ::/0")},
+		"drop": {&provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Ports: []string{"22"}, From: []string{"any"}, Drop: true}}}, "", needed},
+		"junk": {&provisionrv1.Firewall{SshFrom: []string{"junk"}}, "", nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := state.New()
+			tx := store.Begin()
+			tx.PutCluster(&provisionrv1.Cluster{Id: "c-1", Name: "prod"})
+			named := func(name string) *provisionrv1.Metadata { return &provisionrv1.Metadata{Name: name, Uid: name} }
+			tx.Put(&provisionrv1.Network{Metadata: named("here"), Spec: &provisionrv1.NetworkSpec{Cidr: "10.88.0.0/24", Provider: "a"}})
+			tx.Put(&provisionrv1.Network{Metadata: named("there"), Spec: &provisionrv1.NetworkSpec{Cidr: "10.99.0.0/24", Provider: "b"}})
+			web := &provisionrv1.Pool{Metadata: named("web"), Spec: &provisionrv1.PoolSpec{
+				Provider: "a", Firewall: test.firewall, Vpn: &provisionrv1.PoolVpn{Name: test.vpn}}}
+			tx.Put(&provisionrv1.Vpn{Metadata: named("mesh"), Spec: &provisionrv1.VpnSpec{Port: 5555}})
+			tx.Put(web)
+			tx.Put(&provisionrv1.Pool{Metadata: named("near"), Spec: &provisionrv1.PoolSpec{Provider: "a", Roles: []string{"data"}}})
+			tx.Put(&provisionrv1.Pool{Metadata: named("far"), Spec: &provisionrv1.PoolSpec{Provider: "b", Roles: []string{"data"}}})
+			for id, phase := range map[string]provisionrv1.Phase{"m-1": provisionrv1.Phase_PHASE_READY, "m-2": provisionrv1.Phase_PHASE_GONE} {
+				tx.Put(&provisionrv1.Machine{Metadata: named(id), Spec: &provisionrv1.MachineSpec{Pool: "far", Slot: "far-1", Provider: "b", Network: "there"},
+					Status: &provisionrv1.MachineStatus{Phase: phase, Address: "10.99.0.5", Address6: "2001:db8::5"}})
+			}
+			if err := tx.Commit(); err != nil {
+				t.Fatal(err)
+			}
+			store.Publish()
+			f := planner.FirewallOf(store.Read(), web, "a", store.Read().NetworkOf(web))
+			var got []string
+			for _, r := range f.Rules {
+				got = append(got, r.String())
+			}
+			if diff := cmp.Diff(test.want, got); diff != "" || f.ClusterID != "c-1" || f.Pool != "web" || f.Network.GetMetadata().GetName() != "here" {
+				t.Errorf("firewall %v (-want +got):\n%s", f, diff)
+			}
+		})
+	}
+}
+
+func TestGroupKeepsARemovedRuleUntilTheLastWave(t *testing.T) {
+	sshFrom := func(from string) *provisionrv1.PoolSpec {
+		return &provisionrv1.PoolSpec{Firewall: &provisionrv1.Firewall{SshFrom: []string{from}}}
+	}
+	store := state.New()
+	tx := store.Begin()
+	tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: sshFrom("192.0.2.1")})
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+	for settled, want := range map[uint64][]string{1: {"192.0.2.2/32", "192.0.2.1/32"}, 2: {"192.0.2.2/32"}} {
+		web := &provisionrv1.Pool{
+			Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2}, Spec: sshFrom("192.0.2.2"), Rollout: &provisionrv1.Rollout{Settled: settled},
+		}
+		var got []string
+		for _, r := range planner.FirewallOf(store.Read(), web, "local", nil).Rules {
+			if r.First == 22 {
+				got = append(got, r.From.String())
+			}
+		}
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("ssh while generation %d is settled (-want +got):\n%s", settled, diff)
+		}
+	}
+}
+
+func TestRulesMatchARemovedRoleUntilTheLastWave(t *testing.T) {
+	store := state.New()
+	tx := store.Begin()
+	tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: &provisionrv1.PoolSpec{Roles: []string{"app"}}})
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+	for settled, want := range map[uint64][]string{1: {"app"}, 2: nil} {
+		web := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2}, Rollout: &provisionrv1.Rollout{Settled: settled}}
+		if diff := cmp.Diff(want, store.Read().Roles(web)); diff != "" {
+			t.Errorf("roles while generation %d is settled (-want +got):\n%s", settled, diff)
+		}
+	}
+}

@@ -1,0 +1,158 @@
+package planner
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/network/reach"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// firewallDrift is the interval at which groups are checked for drift.
+	firewallDrift = 10 * time.Minute
+	// firewallRest batches the changes of a group that other pools' machines cause.
+	firewallRest = 2 * time.Second
+)
+
+// GroupKey names the firewall group of a pool in one place.
+type GroupKey struct {
+	Pool string
+	state.Place
+}
+
+// Group returns the group that an [EnsureFirewall] is about.
+func (a Action) Group() GroupKey {
+	return GroupKey{a.Pool, state.Place{Provider: a.Provider, Network: a.Network}}
+}
+
+// EnsuredFirewall records a firewall group that this leader has set up.
+type EnsuredFirewall struct {
+	// Hash of the compiled firewall, and the pool that it was compiled from.
+	Hash       string
+	UID        string
+	Generation uint64
+	At         time.Time
+	// firewall is what was set up, and Previous what this leader had set up before. Either may be nil.
+	firewall, Previous *provider.Firewall
+}
+
+// compiledFirewall is the group that a pool should have in one place. firewall and hash are filled on demand.
+type compiledFirewall struct {
+	state.Place
+	firewall *provider.Firewall
+	hash     string
+}
+
+// Groups is one list of a provider's firewall groups.
+type Groups struct {
+	// Known is set if the list is complete.
+	Known   bool
+	Started time.Time
+	// Pools that have a group.
+	Pools []string
+}
+
+// firewallPace returns firewallRest and firewallDrift for a provider with so many pools. At three calls each, their changes take a tenth
+// of its budget at most, and their checks a twentieth.
+func firewallPace(c provider.Capabilities, pools int) (rest, drift time.Duration) {
+	if c.CallsPerHour <= 0 {
+		return firewallRest, firewallDrift
+	}
+	cost := time.Duration(3*pools) * time.Hour / time.Duration(c.CallsPerHour)
+	return max(firewallRest, 10*cost), max(firewallDrift, 20*cost)
+}
+
+// planFirewalls plans to create or update the firewall group of each pool in each of its places, and to delete unused groups.
+func (p *planner) planFirewalls() {
+	groups := map[string]int{}
+	for pool := range p.Snapshot.Pools() {
+		name := pool.GetMetadata().GetName()
+		if p.compiled[name] == nil {
+			for _, at := range p.Snapshot.Places(pool) {
+				p.compiled[name] = append(p.compiled[name], &compiledFirewall{Place: at})
+			}
+		}
+		for _, c := range p.compiled[name] {
+			groups[c.Provider]++
+		}
+	}
+	for pool := range p.Snapshot.Pools() {
+		for _, c := range p.compiled[pool.GetMetadata().GetName()] {
+			p.planFirewall(pool, c, groups[c.Provider])
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.Groups)) {
+		for _, pool := range p.Groups[name].Pools {
+			if p.Groups[name].Known && p.groupUnused(name, pool) {
+				p.add(Action{Op: DeleteFirewall, Pool: pool, Provider: name})
+			}
+		}
+	}
+}
+
+// planFirewall plans one group of a provider that has so many.
+func (p *planner) planFirewall(pool *provisionrv1.Pool, c *compiledFirewall, groups int) {
+	listing, network := p.Listings[c.Provider], p.Snapshot.Network(c.Network)
+	if !listing.Known || !listing.Grouped || pool.GetMetadata().GetDeleted() != nil || !p.usable(network) {
+		return
+	}
+	name, uid, generation := pool.GetMetadata().GetName(), pool.GetMetadata().GetUid(), pool.GetMetadata().GetGeneration()
+	if c.firewall == nil {
+		c.firewall = new(FirewallOf(p.Snapshot, pool, c.Provider, network))
+		c.hash = firewallHash(uid, *c.firewall)
+	}
+	done, ok := p.Firewalls[GroupKey{name, c.Place}]
+	rest, drift := firewallPace(listing.Capabilities, groups)
+	switch {
+	case !ok || !done.isOf(pool):
+	case done.Hash != c.hash && p.due(done.At.Add(rest)):
+	case p.due(done.At.Add(drift)):
+	default:
+		return
+	}
+	p.add(Action{
+		Op: EnsureFirewall, Pool: name, Provider: c.Provider, Network: c.Network, Generation: generation, Firewall: c.firewall,
+		Ensured: &EnsuredFirewall{Hash: c.hash, UID: uid, Generation: generation, firewall: c.firewall, Previous: done.firewall},
+	})
+}
+
+// groupUnused reports whether a pool's group can be deleted: the pool has left the provider, and none of its machines can still appear there.
+func (p *planner) groupUnused(providerName, name string) bool {
+	listing := p.Listings[providerName]
+	if !listing.Known || OwnsGroup(p.Snapshot, providerName, name) {
+		return false
+	}
+	for m := range p.Snapshot.MachinesOf(name) {
+		if m.GetSpec().GetProvider() != providerName {
+			if _, listed := listing.Instances[m.GetMetadata().GetName()]; listed {
+				return false // The pool's provider shares this account.
+			}
+			continue
+		}
+		if m.GetStatus().GetPhase() != gone || !p.due(m.GetStatus().GetSince().AsTime().Add(listing.Capabilities.SettleWindow)) {
+			return false
+		}
+	}
+	return true
+}
+
+// OwnsGroup reports whether the pool exists, and has or may get machines in the provider's account.
+func OwnsGroup(s *state.Snapshot, providerName, name string) bool {
+	pool := s.Pool(name)
+	return pool != nil && slices.ContainsFunc(s.Places(pool), func(at state.Place) bool { return reach.SameAccount(s, at.Provider, providerName) })
+}
+
+// hasGroup reports whether a machine's place has its pool's current group, or needs none.
+func (p *planner) hasGroup(b *budget, m *provisionrv1.Machine) bool {
+	done, ok := p.Firewalls[GroupKey{b.name, state.PlaceOf(m)}]
+	return !p.Listings[m.GetSpec().GetProvider()].Grouped || ok && done.isOf(b.pool)
+}
+
+// isOf reports whether a group was compiled from a pool's current generation.
+func (e EnsuredFirewall) isOf(pool *provisionrv1.Pool) bool {
+	return e.UID == pool.GetMetadata().GetUid() && e.Generation == pool.GetMetadata().GetGeneration()
+}

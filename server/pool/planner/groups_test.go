@@ -1,0 +1,41 @@
+package planner_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+)
+
+// A machine at a provider that its pool has left keeps the group there, and one at the new provider waits for the group at that.
+func TestEachPlaceHasItsGroup(t *testing.T) {
+	s := newScene(2, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).machine(1, provisionrv1.Phase_PHASE_READY, nil).
+		machine(2, provisionrv1.Phase_PHASE_PENDING, func(m *provisionrv1.Machine) { m.Spec.Provider, m.Spec.Network = "other", "" }).
+		local(func(l *planner.Listing) { l.Grouped = true })
+	if err := s.tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	s.store.Publish()
+	v, now := s.view, epoch.Add(10*time.Minute)
+	v.Snapshot, v.Listings["other"] = s.store.Read(), planner.Listing{Known: true, Started: epoch, Grouped: true}
+	v.Groups["local"] = planner.Groups{Known: true, Pools: []string{"web"}}
+	for _, want := range [][]string{{"ensure firewall local", "ensure firewall other"}, {"ensure firewall other"}, {"begin other"}} {
+		actions, _ := planner.Plan(v, now)
+		actions = slices.DeleteFunc(actions, func(a planner.Action) bool {
+			return a.Op != planner.EnsureFirewall && a.Op != planner.DeleteFirewall && a.Op != planner.Begin
+		})
+		var got []string
+		for _, a := range actions {
+			got = append(got, string(a.Op)+" "+a.Provider)
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("got %q, want %q", got, want)
+		}
+		if done := actions[0].Ensured; done != nil {
+			done.At = now
+			v.Firewalls[actions[0].Group()] = *done
+		}
+	}
+}

@@ -1,0 +1,56 @@
+package planner
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// GrowthError is why the provider has not enlarged a disk.
+type GrowthError struct {
+	replace.Growth
+	Why string
+}
+
+// planGrowth plans to enlarge a disk. That interrupts nothing, so it needs no turn; nor a ready machine, whose disk may be full.
+func (p *planner) planGrowth(b *budget, m *provisionrv1.Machine) {
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	if status.GetPhase() < converging || status.GetPhase() > degraded || status.GetAgent().GetLevel() < state.LevelGrowth {
+		return
+	}
+	growths := p.decided(b, m).Growths
+	if len(growths) == 0 || p.Snapshot.HoldOf(m) != nil {
+		return
+	}
+	g := growths[0]
+	if refused := p.recall(id).NotGrown; refused.Growth == g {
+		p.warn("DiskNotGrown", b.name, m, fmt.Sprintf("disk %d of %s does not grow to %d GiB: %s", g.Disk, m.GetSpec().GetSlot(), g.Gib, refused.Why))
+	}
+	p.add(Action{Op: Grow, Machine: id, Provider: m.GetSpec().GetProvider(), Growth: g})
+}
+
+// growthFailure returns why a machine's disk does not grow, or nil. It is a step that fails: it halts a rollout, and leaves the machine
+// in service.
+func (p *planner) growthFailure(b *budget, m *provisionrv1.Machine) *provisionrv1.Failure {
+	growths := p.decided(b, m).Growths
+	if len(growths) == 0 {
+		return nil
+	}
+	const step = provisionrv1.FailureKind_FAILURE_KIND_STEP
+	g, subject := growths[0], "provider/"+m.GetSpec().GetProvider()
+	if refused := p.recall(m.GetMetadata().GetName()).NotGrown; refused.Growth == g {
+		return &provisionrv1.Failure{
+			Kind: step, Subject: subject, Cause: fmt.Sprintf("disk %d does not grow to %d GiB: %s", g.Disk, g.Gib, refused.Why),
+			Since: timestamppb.New(p.now), Next: "the machine keeps its disk, and the servers keep trying until the change is undone",
+		}
+	}
+	// What an earlier leader found stands until this one has tried.
+	if f := m.GetStatus().GetFailure(); f.GetKind() == step && f.GetSubject() == subject && f.GetGeneration() == state.Wanted(b.pool, m) {
+		return f
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+package planner
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// surveyFresh is how long after a survey its idle machines may be interrupted. Later they wait for the next one.
+	surveyFresh = 2 * time.Second
+	// minPolling is the shortest pause between two surveys, or two scaling decisions, of a pool.
+	minPolling = time.Second
+)
+
+// JobSurvey is the result of running a pool's jobs commands on all its machines.
+type JobSurvey struct {
+	Started, Ended time.Time
+	// Idle marks the machines that were running no job, by id.
+	Idle map[string]bool
+}
+
+// TakesJobs reports whether a machine is far enough set up for the jobs commands to be meaningful, and is not being terminated.
+func TakesJobs(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
+	s := m.GetStatus()
+	return pool.GetSpec().GetJobs() != nil && s.GetPhase() >= converging && s.GetPhase() <= draining &&
+		(state.Served(m) || s.GetAgent().GetConverged() || s.GetJob() != nil)
+}
+
+// mayRunJob reports whether a machine could be running a job.
+func mayRunJob(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
+	return TakesJobs(pool, m) && !state.Spent(pool, m)
+}
+
+// planSurvey plans to ask a pool's machines about their jobs, or to clear records that no longer apply.
+func (p *planner) planSurvey(b *budget) {
+	name, every := b.name, max(minPolling, b.pool.GetSpec().GetJobs().GetEvery().AsDuration())
+	relevant := func(m *provisionrv1.Machine) bool { return TakesJobs(b.pool, m) || m.GetStatus().GetJob() != nil }
+	asks := slices.ContainsFunc(b.considered, func(s *slot) bool { return slices.ContainsFunc(s.machines, relevant) })
+	if asks && p.due(p.Surveys[name].Ended.Add(every)) {
+		p.add(Action{Op: Survey, Pool: name})
+	}
+}
+
+// seenIdle reports whether a survey that started after the given time has just found the machine idle. The stored job state is too
+// old to decide this.
+func (p *planner) seenIdle(m *provisionrv1.Machine, after time.Time) bool {
+	survey := p.Surveys[m.GetSpec().GetPool()]
+	return survey.Idle[m.GetMetadata().GetName()] && survey.Started.After(after) && p.now.Sub(survey.Ended) < surveyFresh
+}
+
+// awaitsSurvey reports whether a restart or reboot must wait until the machine is seen idle. A failing machine does not wait for that,
+// because the change may be what lets it answer.
+func (p *planner) awaitsSurvey(b *budget, m *provisionrv1.Machine, kind rollout.Kind) bool {
+	return (kind == rollout.InPlace || kind == rollout.Reboot) && TakesJobs(b.pool, m) && m.GetStatus().GetPhase() == ready && !p.seenIdle(m, time.Time{})
+}
+
+// jobEnded reports whether a draining machine has no job left to wait for. It must be seen idle after beforeLeaving has stopped it
+// from taking new ones.
+func (p *planner) jobEnded(b *budget, m *provisionrv1.Machine) bool {
+	since := m.GetStatus().GetSince().AsTime()
+	if !mayRunJob(b.pool, m) || p.seenIdle(m, later(since, p.recall(m.GetMetadata().GetName()).Left)) || p.diedDraining(b, m) {
+		return true
+	}
+	limit := b.pool.GetSpec().GetJobs().GetFinishWithin()
+	if limit == nil || !p.due(since.Add(limit.AsDuration())) {
+		return false
+	}
+	p.warn("JobInterrupted", m.GetSpec().GetPool(), m, fmt.Sprintf("%s is deleted although it may be busy: jobs.finishWithin has passed", m.GetSpec().GetSlot()))
+	return true
+}
+
+// diedDraining reports whether a draining machine is lost, by the same measures as for a repair. A job can outlive its agent's
+// connection.
+func (p *planner) diedDraining(b *budget, m *provisionrv1.Machine) bool {
+	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
+	seen, known := p.Presence[id]
+	if !known || seen.Connected || !listing.Known || !p.due(seen.SilentSince.Add(b.safety.silentAfter)) {
+		return false
+	}
+	if p.stopped(m) && p.confirmed(listing, seen.SilentSince.Add(b.safety.silentAfter)) {
+		return true
+	}
+	return !seen.Unsure && p.due(seen.SilentSince.Add(hardSilence*b.safety.silentAfter)) && p.outageHold(b, m) == ""
+}

@@ -1,0 +1,107 @@
+package planner
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/port"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// knockEvery is the interval at which a silent machine's ports are tried, and maxKnocked bounds those ports.
+	knockEvery = 10 * time.Second
+	maxKnocked = 16
+)
+
+// Knocking is what a machine's ports answered from outside.
+type Knocking struct {
+	// Open ports took a connection. On Refused ones, the machine answered that nothing listens.
+	Open, Refused []uint32
+	// ByPeer is set if a machine of the same network tried them too. Servers need not be able to reach machines.
+	ByPeer bool
+}
+
+// unanswered reports whether the machine answered neither the leader nor its peers. k may be nil.
+func (k *Knocking) unanswered() bool { return k != nil && k.ByPeer && len(k.Open)+len(k.Refused) == 0 }
+
+// planKnock plans to try the ports of a silent machine.
+func (p *planner) planKnock(m *provisionrv1.Machine) {
+	id := m.GetMetadata().GetName()
+	if !p.MayKnock || !p.storesFailures || p.stopped(m) || !state.Served(m) || !p.due(p.recall(id).Knocked.Add(knockEvery)) {
+		return
+	}
+	p.add(Action{Op: Knock, Machine: id, Ports: PortsOf(p.Snapshot, m)})
+}
+
+// PortsOf returns the TCP ports on which a machine may answer.
+func PortsOf(s *state.Snapshot, m *provisionrv1.Machine) []uint32 {
+	ports := append([]uint32{port.Greeting, uint32(s.SSHPort(m))}, portsOf(s.PoolOf(m).GetSpec()).all()...)
+	return ports[:min(len(ports), maxKnocked)]
+}
+
+// servicePorts are the TCP ports of a pool's machines.
+type servicePorts struct {
+	// Clients are sent to endpoints. What a check connects to may listen on loopback only, and nothing need listen on an opened port.
+	endpoints, checked, opened []uint32
+}
+
+func (s servicePorts) all() []uint32 { return slices.Concat(s.endpoints, s.checked, s.opened) }
+
+func portsOf(spec *provisionrv1.PoolSpec) (s servicePorts) {
+	for _, e := range spec.GetEndpoints() {
+		if e.GetProtocol() != "udp" {
+			s.endpoints = append(s.endpoints, e.GetPort())
+		}
+	}
+	for _, c := range spec.GetChecks() {
+		if c.GetTcp() != 0 && c.GetOn() != "any" && c.GetOn() != "one" {
+			s.checked = append(s.checked, c.GetTcp())
+		}
+	}
+	for _, r := range spec.GetFirewall().GetRules() {
+		if protocol, _ := firewall.ParseProtocol(r.GetProtocol()); r.GetDrop() || protocol != firewall.TCP {
+			continue
+		}
+		for _, text := range r.GetPorts() {
+			// A range says too little about what listens.
+			if n, err := strconv.ParseUint(text, 10, 16); err == nil && n != uint64(firewall.SSHPort(spec)) {
+				s.opened = append(s.opened, uint32(n))
+			}
+		}
+	}
+	return s
+}
+
+// verdict reports whether a machine seems to serve, and why. A port that gives no answer at all may be behind the firewall.
+func (k *Knocking) verdict(ports servicePorts) (s service, why string) {
+	first := func(among, answered []uint32) uint32 {
+		for _, n := range among {
+			if slices.Contains(answered, n) {
+				return n
+			}
+		}
+		return 0
+	}
+	const refuses = "nothing listens on port %d"
+	all := ports.all()
+	switch {
+	case first(ports.endpoints, k.Refused) != 0:
+		return serviceDown, fmt.Sprintf(refuses, first(ports.endpoints, k.Refused))
+	case first(ports.checked, k.Refused) != 0:
+		return serviceDoubtful, fmt.Sprintf(refuses, first(ports.checked, k.Refused))
+	case first(all, k.Open) != 0:
+		return serviceUp, fmt.Sprintf("port %d takes connections", first(all, k.Open))
+	case first(all, k.Refused) != 0:
+		return serviceDoubtful, fmt.Sprintf(refuses, first(all, k.Refused))
+	case len(k.Open)+len(k.Refused) > 0:
+		return serviceUp, "the machine answers, and has no service port that could be tried"
+	case k.unanswered():
+		return serviceDoubtful, "the machine does not answer its peers either"
+	}
+	return serviceUp, "the servers cannot reach the machine, and no peer could be asked"
+}

@@ -1,0 +1,115 @@
+package planner
+
+import (
+	"cmp"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+const (
+	// maxDrain caps how long a machine keeps running for clients that have cached its address. Normally it waits one DNS TTL.
+	maxDrain   = time.Minute
+	defaultTTL = 30
+	// defaultLeaveWithin is the default of rollout.leaveWithin.
+	defaultLeaveWithin = 5 * time.Minute
+)
+
+// exitPhase returns the next phase of a machine that has to go: draining if it could be running a job or holding data that
+// rollout.mustDrain protects, otherwise terminating.
+func (p *planner) exitPhase(b *budget, m *provisionrv1.Machine) provisionrv1.Phase {
+	// The phase counts too, because the previous release recorded no proven generations.
+	phase := m.GetStatus().GetPhase()
+	mayHoldData := state.Served(m) || phase == ready || phase == degraded
+	if mayRunJob(b.pool, m) || mayHoldData && b.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns {
+		return draining
+	}
+	return terminating
+}
+
+// removeMachine plans to remove a machine that was scaled away or whose turn to be replaced has come. One that serves drains first, because
+// clients remember its address: every pool has at least its own shared name.
+func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, inTurn bool) {
+	to := p.exitPhase(b, m)
+	if p.hasTurns && (m.GetStatus().GetPhase() == ready || m.GetStatus().GetStillServes()) {
+		to = draining
+	}
+	set := SetPhase(m, to, why, time.Time{})
+	set.InTurn = inTurn && p.hasTurns
+	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
+}
+
+// drain terminates a draining machine once neither clients nor other members depend on it.
+func (p *planner) drain(b *budget, m *provisionrv1.Machine) {
+	switch s := b.slots[m.GetSpec().GetIndex()]; {
+	case !p.advanceDrain(b, m, m.GetStatus().GetSince().AsTime()), b.needsReconfiguration(m) && !b.allUpToDate(p), !p.jobEnded(b, m):
+	case s.awaitsReplacement(m) && !p.diedDraining(b, m):
+		s.drained = !p.abortsCopy(b, s)
+	default:
+		p.move(m, terminating, m.GetStatus().GetReason(), time.Time{})
+	}
+}
+
+// needsReconfiguration reports whether the remaining members must be reconfigured before this machine is removed.
+func (b *budget) needsReconfiguration(m *provisionrv1.Machine) bool {
+	return !state.IsMember(b.pool, m.GetSpec().GetIndex()) && b.pool.GetSpec().GetRollout().GetMembersAtOnce() > 0
+}
+
+// advanceDrain reports whether a machine has drained, and plans the beforeLeaving command when it is due.
+func (p *planner) advanceDrain(b *budget, m *provisionrv1.Machine, since time.Time) bool {
+	done, ask := p.drained(b, m, since)
+	if ask {
+		deadline := later(p.cachesExpire(m, since), poolview.DrainedAt(p.Snapshot, m, since)).Add(leaveWithin(b.pool.GetSpec().GetRollout()))
+		p.add(Action{Op: Leave, Pool: b.pool.GetMetadata().GetName(), Machine: m.GetMetadata().GetName(), Since: timestamppb.New(since), Deadline: deadline})
+	}
+	return done
+}
+
+// drained reports whether a machine that began draining at since may stop: it has left its load balancers, its DNS records have
+// expired, and its beforeLeaving command and workflows have finished or timed out. ask is set if the command should run now: after the
+// records have expired, or without that on a reclaimed machine, which may not live that long.
+func (p *planner) drained(b *budget, m *provisionrv1.Machine, since time.Time) (done, ask bool) {
+	left := poolview.DrainedAt(p.Snapshot, m, since)
+	if !p.due(left) {
+		return false, false
+	}
+	forgotten := later(p.cachesExpire(m, since), left)
+	expired := p.due(forgotten)
+	if !expired && !p.reclaimed(m) {
+		return false, false
+	}
+	id, policy := m.GetMetadata().GetName(), b.pool.GetSpec().GetRollout()
+	ask = len(policy.GetBeforeLeaving()) > 0 && !p.recall(id).Left.After(since) && !p.due(forgotten.Add(leaveWithin(policy)))
+	if m.GetStatus().GetPhase() == draining && (policy.GetMustDrain() || !p.due(forgotten.Add(leaveWithin(policy)))) {
+		if workflow, _ := p.Snapshot.PendingDrain(m); workflow != "" {
+			return false, ask && p.reclaimed(m) // Otherwise the command follows the workflows.
+		}
+	}
+	return expired && !ask, ask
+}
+
+// cachesExpire returns when the last cached DNS answer expires for a machine that left its pool's names at since.
+func (p *planner) cachesExpire(m *provisionrv1.Machine, since time.Time) time.Time {
+	return since.Add(p.cacheTime(m))
+}
+
+// cacheTime returns how long clients may use a machine after it has left its pool's names.
+func (p *planner) cacheTime(m *provisionrv1.Machine) time.Duration {
+	spec := p.Snapshot.Pool(m.GetSpec().GetPool()).GetSpec()
+	if spec.GetJobs() != nil && len(spec.GetAliases())+len(spec.GetEndpoints())+len(spec.GetRoles()) == 0 {
+		return 0 // Workers fetch their jobs, and would take new ones while they wait.
+	}
+	ttl := cmp.Or(p.Snapshot.Zone(m.GetSpec().GetZone()).GetSpec().GetTtl(), defaultTTL)
+	return min(time.Duration(ttl)*time.Second, maxDrain)
+}
+
+func leaveWithin(policy *provisionrv1.RolloutPolicy) time.Duration {
+	if d := policy.GetLeaveWithin(); d != nil {
+		return d.AsDuration()
+	}
+	return defaultLeaveWithin
+}

@@ -1,0 +1,100 @@
+package planner
+
+import (
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+)
+
+// Memory is what one leader has observed and done during its term. It is not replicated: a new leader starts with an empty one,
+// which can delay or repeat an action but never makes one unsafe.
+type Memory struct {
+	// Machines is keyed by machine id.
+	Machines map[string]*MachineMemory
+	// Presence is the connection state of agents, by machine id. A machine without an entry is unknown.
+	Presence map[string]Presence
+	// LastReturn is when an agent that was backing off last connected.
+	LastReturn time.Time
+	// Published is when this leader last stored why a pool's change waits.
+	Published map[string]time.Time
+	// Ensured is the generation of each network that its provider has set up.
+	Ensured map[string]uint64
+	// Firewalls are the firewall groups that have been set up.
+	Firewalls map[GroupKey]EnsuredFirewall
+	// Health is the latest result of each pool's checks.
+	Health map[string]rollout.Health
+	// Surveys and Sizings hold the latest job survey and scaling decision of each pool.
+	Surveys map[string]JobSurvey
+	Sizings map[string]Sizing
+	// Unexplained is since when complete lists have shown an instance that has no record, by PROVIDER/MACHINE.
+	Unexplained map[string]time.Time
+	// Blocked holds the errors that keep machines from launching, by the [Action.Key] of the failing Ensure, EnsureFirewall or Begin.
+	Blocked map[string]string
+	// observed is when Presence was last updated.
+	observed time.Time
+	// around counts silent agents per pool, provider and network. It is built on demand, and dropped when the counts change.
+	around map[failureDomain]*agentCount
+}
+
+// MachineMemory is the part of [Memory] that concerns one machine. A zero time means that the event has not happened.
+type MachineMemory struct {
+	// DownSince is since when every complete list has shown the machine as absent or not running.
+	DownSince time.Time
+	// BehindSince is since when the machine has differed from its desired state.
+	BehindSince time.Time
+	// InMaintenance is set while the machine is down on purpose, or may be. Released is when that last ended.
+	InMaintenance bool
+	Released      time.Time
+	// RestartedFor is the newest generation for which the machine has had a turn or started a service.
+	RestartedFor uint64
+	// SteadySince is since when it has had its target generation with every service up, until that generation is proven on it.
+	SteadySince time.Time
+	// Knocking is what its ports answered at Knocked, if its agent is silent.
+	Knocking *Knocking
+	Knocked  time.Time
+	// Crossed is when the paths of a replacement in another place were last tried. Barrier is what was wrong then, or nil.
+	Crossed time.Time
+	Barrier *provisionrv1.Failure
+	// MayInterrupt is set while a machine has its turn or is coming up, and afterwards until it has reported on the current desired
+	// state. A change that is committed just before that time ends still reaches the agent with permission to interrupt. A new leader
+	// assumes that this may have happened to any machine.
+	MayInterrupt bool
+	// OwnLaunch is set if this leader committed every launch attempt, so that no call of another leader can be in flight.
+	// LaunchEnded is then when the last call that may have created an instance returned.
+	OwnLaunch   bool
+	LaunchEnded time.Time
+	// Refused is the launch attempt that the provider refused without creating anything, or 0.
+	Refused uint32
+	// NotGrown is the error of the last Grow, if it was a refusal or one of several.
+	NotGrown GrowthError
+	// SoldOut is set if the last Begin found no choice with capacity and quota.
+	SoldOut bool
+	// When each of these actions last succeeded: Prune, Terminate, Reboot, Leave, UpgradeAgent.
+	Pruned, Terminated, RebootAsked, Left, Upgraded time.Time
+}
+
+// NewMemory returns an empty Memory.
+func NewMemory() Memory {
+	return Memory{
+		Machines: map[string]*MachineMemory{}, Presence: map[string]Presence{}, Ensured: map[string]uint64{},
+		Firewalls: map[GroupKey]EnsuredFirewall{}, Health: map[string]rollout.Health{}, Unexplained: map[string]time.Time{},
+		Blocked: map[string]string{}, Surveys: map[string]JobSurvey{}, Sizings: map[string]Sizing{}, Published: map[string]time.Time{},
+	}
+}
+
+// Machine returns a machine's entry for writing, and adds it if it is missing.
+func (mem *Memory) Machine(id string) *MachineMemory {
+	if mem.Machines[id] == nil {
+		mem.Machines[id] = &MachineMemory{}
+	}
+	return mem.Machines[id]
+}
+
+// recall returns a copy of a machine's entry, or the zero value.
+func (mem *Memory) recall(id string) MachineMemory {
+	if known := mem.Machines[id]; known != nil {
+		return *known
+	}
+	return MachineMemory{}
+}

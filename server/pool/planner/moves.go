@@ -1,0 +1,225 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// relocation is how far a slot has got in the [replace.Order] of its move.
+type relocation struct {
+	// drained is set if the holder has drained under its name.
+	drained bool
+	// cleared is set if nothing but a turn keeps the replacement from its next step. Otherwise doing may say what it has yet to do.
+	cleared bool
+	doing   string
+}
+
+// awaitsReplacement reports whether a machine is a holder that stays until a replacement in another place takes over.
+func (s *slot) awaitsReplacement(m *provisionrv1.Machine) bool {
+	return m == s.holder && s.Moves && s.outdated != ""
+}
+
+// planArrival plans a replacement in another place that is converging, and shows in its status what keeps it from taking over. Once it is
+// prepared it has no deadline, because its turn may be days away.
+func (p *planner) planArrival(b *budget, s *slot) {
+	m := s.replacement
+	if s.prepared = p.prepared(b, m); !s.prepared {
+		catchesUp := m.GetStatus().GetDeadline() == nil && p.Presence[m.GetMetadata().GetName()].Connected
+		if !catchesUp || p.outdated(b, m) != "" || p.diagnoseReplacement(b, m).failure != nil {
+			p.planStartup(b, m)
+		}
+		return
+	}
+	var d diagnosis
+	if d.failure, s.prepared = p.crossingObstacle(s); d.failure == nil {
+		d.failure = p.copyFailure(s)
+	}
+	p.showUntil(m, d, nil)
+}
+
+// diagnoseReplacement returns what is wrong with a converging replacement, other than that it lacks the name.
+func (p *planner) diagnoseReplacement(b *budget, m *provisionrv1.Machine) diagnosis {
+	objection, _ := p.judgeReplacement(b, m)
+	if !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
+		objection = nil // Proofs fail as a matter of course until then.
+	}
+	return p.diagnose(b, m, objection)
+}
+
+// servicesStopped reports whether the agent of a holder that stands by has stopped its services. Unless data depends on that, it is
+// waited for no longer than a drain.
+func (p *planner) servicesStopped(b *budget, s *slot) bool {
+	status := s.holder.GetStatus()
+	if agent := status.GetAgent(); agent.GetConverged() && agent.GetDesiredHash() == p.DesiredHash(s.holder.GetMetadata().GetName()) {
+		return true
+	}
+	return !s.copying() && p.due(status.GetStandby().AsTime().Add(leaveWithin(b.pool.GetSpec().GetRollout())))
+}
+
+// promoteMover plans the next step towards a prepared replacement in another place. If that needs a turn, it only sets s.cleared.
+func (b *budget) promoteMover(p *planner, s *slot) {
+	phase, standsBy := s.holder.GetStatus().GetPhase(), s.holder.GetStatus().GetStandby() != nil
+	if !s.prepared || phase == draining && !s.drained {
+		return
+	}
+	if standsBy && !p.servicesStopped(b, s) {
+		s.doing = "its agent has yet to stop its services"
+		return
+	}
+	if s.doing = p.copyObstacle(b, s); s.doing != "" {
+		return
+	}
+	if phase == draining && !standsBy && s.Order == replace.StopThenRename {
+		set := stay(s.holder)
+		set.StandBy = true
+		p.add(Action{Op: Move, Machine: set.GetId(), Phase: set})
+		return
+	}
+	s.cleared = true
+	// A silent holder may still serve, and is left to repair.
+	if phase == draining {
+		p.handOver(s, s.outdated)
+	}
+}
+
+// moveTurn returns the turn that a holder needs when its replacement is cleared.
+func (s *slot) moveTurn() rollout.Want {
+	if s.Order != replace.RenameThenDrain {
+		return rollout.Want{Kind: rollout.Replace, Reason: s.outdated}
+	}
+	return rollout.Want{Kind: rollout.HandOver, Reason: s.outdated}
+}
+
+// beginMove starts the turn of a holder that awaits a replacement.
+func (p *planner) beginMove(s *slot, step rollout.Step) {
+	if step.Kind == rollout.HandOver {
+		a := handOver(s, step.Reason)
+		a.InTurn = true
+		p.add(a)
+		return
+	}
+	set := SetPhase(s.holder, draining, "replaced: "+step.Reason, time.Time{})
+	set.InTurn = true
+	p.add(Action{Op: Move, Machine: step.Machine, Phase: set})
+}
+
+// makeMovers plans replacements for slots that move, in the order of their turns, while the pool has fewer than its surge. A holder that is out
+// of service would block the others' turns, so its replacement counts as a repair instead.
+func (b *budget) makeMovers(p *planner, slots []*slot, surge int) {
+	r := b.rollout
+	r.Health = p.Health[b.name]
+	serves := func(s *slot) bool { return s.holder.GetStatus().GetPhase() == ready }
+	repairs := 0
+	for _, s := range b.considered {
+		if s.awaitsReplacement(s.holder) && s.replacement != nil && !serves(s) {
+			repairs++
+		}
+	}
+	for _, last := range []bool{false, true} {
+		for _, s := range slots {
+			wanted := state.Wanted(b.pool, s.holder)
+			drains := s.holder.GetStatus().GetPhase() == draining
+			braked := r.Paused != "" || r.Halted != "" && r.Failed != s.holder.GetSpec().GetSlot()
+			switch {
+			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
+			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
+				if !braked && drains { // The waves wait for a machine that leaves.
+					p.add(Action{Op: Release, Pool: b.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
+				}
+			case braked && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
+			case !serves(s) && !drains && repairs >= max(1, b.safety.maxUnavailable): // Repairs wait for one that drains.
+			case !b.hasRoom(p, s, wanted):
+				b.crowded = cmp.Or(b.crowded, s)
+			case serves(s):
+				surge++
+				b.makeReplacement(p, s.index)
+			default:
+				repairs++
+				b.makeReplacement(p, s.index)
+			}
+		}
+	}
+}
+
+// describeMove adds a slot's move to the input for package rollout.
+func (b *budget) describeMove(p *planner, s *slot, out *rollout.Slot) {
+	for _, m := range s.machines {
+		if s.holder != nil && LiveRecord(m) && state.PlaceOf(m) != state.PlaceOf(s.holder) {
+			out.Remains = fmt.Sprintf("machine %s at %s is %s", m.GetMetadata().GetName(), state.PlaceOf(m), state.PhaseName(m.GetStatus().GetPhase()))
+		}
+	}
+	if s.Recovers {
+		out.Failure = nil // What fails in a place that the generation has left says nothing about it.
+	}
+	if !s.awaitsReplacement(s.holder) {
+		return
+	}
+	// It is at rest only to end a turn that it has for something else, such as a workflow's step.
+	out.Wanted, out.AtRest, out.Behind = state.Wanted(b.pool, s.holder), out.AtRest && out.Turn != nil, time.Time{}
+	if out.Proven == out.Wanted {
+		out.Proven = 0 // It has recovered the slot's data with that generation.
+	}
+	out.Move = &rollout.Move{Heir: s.replacement != nil, Doing: s.doing}
+	if s.replacement == nil || s.replacement.GetStatus().GetPhase() == terminating {
+		return
+	}
+	id, status, move := s.replacement.GetMetadata().GetName(), s.replacement.GetStatus(), out.Move
+	move.To, move.Failure, move.Failed = state.PlaceOf(s.replacement).String(), status.GetFailure(), s.failures(s.replacement.GetSpec().GetPoolGeneration())
+	if f, diagnosed := p.failures[id]; diagnosed {
+		move.Failure = f
+	}
+	if !s.prepared {
+		move.Behind, move.Doing = p.replacementBehind(s, move.Failure), "its replacement is "+state.PhaseName(status.GetPhase())
+	}
+}
+
+// replacementBehind returns since when a slot's replacements have not been fit to take over, or zero if its replacement only catches up with a change.
+func (p *planner) replacementBehind(s *slot, f *provisionrv1.Failure) time.Time {
+	replacement := s.replacement
+	if phase := replacement.GetStatus().GetPhase(); phase == converging || phase == unreachable {
+		since := p.recall(replacement.GetMetadata().GetName()).BehindSince
+		if f != nil {
+			since = times.Earliest(since, f.GetSince().AsTime())
+		}
+		return since
+	}
+	since := replacement.GetMetadata().GetCreated().AsTime()
+	for _, m := range s.machines {
+		if m.GetStatus().GetEvidence() != nil && m.GetSpec().GetPoolGeneration() == replacement.GetSpec().GetPoolGeneration() {
+			since = times.Earliest(since, m.GetMetadata().GetCreated().AsTime())
+		}
+	}
+	return since
+}
+
+// blameRoom makes the first slot that can get no replacement for lack of room fail its move. That is not kept with the slot, which is not
+// planned again when there is room.
+func (b *budget) blameRoom(p *planner, slots []rollout.Slot) {
+	if b.crowded == nil {
+		return
+	}
+	pool := state.At(b.poolFor(p, b.crowded.holder), b.crowded.To.GetProvider())
+	if i := slices.IndexFunc(slots, func(s rollout.Slot) bool { return s.Index == b.crowded.index }); i >= 0 {
+		slots[i].Move = &rollout.Move{To: poolview.Places(p.Snapshot.NamedPlaces(pool)), Behind: b.rollout.Since, Doing: state.Sentence(p.Snapshot.Room(pool))}
+	}
+}
+
+// successorGeneration returns the generation that a machine which has not come up would be made again with.
+func (b *budget) successorGeneration(p *planner, m *provisionrv1.Machine) uint64 {
+	switch s := b.slots[m.GetSpec().GetIndex()]; {
+	case m == s.replacement && s.Moves:
+		return state.Wanted(b.pool, s.holder)
+	case p.decided(b, m).Recovers:
+		return m.GetSpec().GetPoolGeneration()
+	}
+	return b.generationOf(p, m.GetSpec().GetIndex())
+}

@@ -1,0 +1,69 @@
+package planner
+
+import (
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// recordNotice plans to record or clear the provider's notice for a machine.
+func (p *planner) recordNotice(m *provisionrv1.Machine) {
+	listing := p.Listings[m.GetSpec().GetProvider()]
+	instance, listed := listing.Instances[m.GetMetadata().GetName()]
+	switch recorded := m.GetStatus().GetNotice(); {
+	case !listing.Known, !listed, !live(instance), sameNotice(instance.Notice, recorded):
+	case recorded.GetFromAgent(): // The list may never show it.
+	case m.GetStatus().GetPhase() == draining && !provider.Reclaims(instance.Notice): // No other changes anything for it.
+	default:
+		p.add(Action{Op: Notice, Machine: m.GetMetadata().GetName(), Notice: instance.Notice})
+	}
+}
+
+// sameNotice compares kind and time only, since the recorded text may have been clipped.
+func sameNotice(listed, recorded *provisionrv1.Notice) bool {
+	if listed == nil || recorded == nil {
+		return listed == recorded
+	}
+	return listed.GetKind() == recorded.GetKind() && proto.Equal(listed.GetAt(), recorded.GetAt())
+}
+
+// noticeWarning describes the notice of a machine that stays in service, and what comes of it.
+func (p *planner) noticeWarning(b *budget, m *provisionrv1.Machine) *provisionrv1.Failure {
+	notice, from := m.GetStatus().GetNotice(), "now"
+	if at := notice.GetAt(); at != nil {
+		from = "at " + state.Moment(at.AsTime().Add(-replace.NoticeAhead))
+	}
+	switch {
+	case !provider.TakesAway(notice):
+		return noticeFailure(m, "the machine keeps its disks, and is not replaced for this")
+	case !b.safety.repair:
+		return noticeFailure(m, "the provider takes the machine away, and safety.repairDisabled prevents its replacement")
+	case p.reclaimed(m):
+		return noticeFailure(m, "its pool has no other machine, so it serves until one is ready or it is time to drain; its data is lost")
+	case p.decided(b, m).Exclusive:
+		return noticeFailure(m, "it is replaced once the provider has taken it away; its data is lost"+p.decided(b, m).Exceptions())
+	}
+	return noticeFailure(m, fmt.Sprintf("its replacement starts %s; its data is lost", from))
+}
+
+// noticeFailure describes a machine's notice. next says what comes of it.
+func noticeFailure(m *provisionrv1.Machine, next string) *provisionrv1.Failure {
+	notice := m.GetStatus().GetNotice()
+	cause := "announces " + notice.GetKind()
+	if provider.Reclaims(notice) {
+		cause = "takes its spot capacity back"
+	}
+	if at := notice.GetAt(); at != nil {
+		cause += " at " + state.Moment(at.AsTime())
+	}
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_NOTICE, Subject: "provider/" + m.GetSpec().GetProvider(),
+		Cause: strings.TrimSuffix(cause+": "+notice.GetMessage(), ": "), Next: next,
+	}
+}

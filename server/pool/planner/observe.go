@@ -1,0 +1,240 @@
+package planner
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// sessions are the machines whose agents have a session. complete is false if a member has not told of its own.
+type sessions struct {
+	connected map[string]bool
+	complete  bool
+}
+
+// observe brings the memory up to date before a plan, for the machines of stale slots. Those include all that are silent, except
+// ready ones whose agents are known to back off.
+func (mem *Memory) observe(v View, pools []*budget, agents sessions, now time.Time) {
+	var silent []*provisionrv1.Machine
+	for _, b := range pools {
+		for _, s := range b.stale {
+			for _, m := range s.machines {
+				if b.pool != nil && LiveRecord(m) {
+					mem.trackProgress(v, b.pool, m, now)
+				}
+				if mem.trackPresence(m, agents, now) {
+					silent = append(silent, m)
+				}
+			}
+		}
+	}
+	mem.trackMassSilence(v.Snapshot, silent)
+	for _, m := range silent {
+		mem.trackOutage(v.Snapshot, m, now)
+	}
+	mem.observed = now
+	mem.forgetDeleted(v.Snapshot)
+}
+
+// trackDown notes since when a complete list shows a machine as not running, and reports whether that is news.
+func (known *MachineMemory) trackDown(m *provisionrv1.Machine, l Listing) bool {
+	before, id, status := known.DownSince, m.GetMetadata().GetName(), m.GetStatus()
+	_, listed := l.Instances[id]
+	// If lists are rare, one that began before a machine's launch may still be the latest when the machine is ready.
+	early := !listed && (status.GetPhase() < booting || status.GetPhase() <= converging && l.Started.Before(status.GetSince().AsTime()))
+	if l.running(id) {
+		known.DownSince = time.Time{}
+	} else if before.IsZero() && !early {
+		known.DownSince = l.Started
+	}
+	return !known.DownSince.Equal(before)
+}
+
+// trackOrphans notes since when the complete lists of a provider have shown instances without a record.
+func (mem *Memory) trackOrphans(s *state.Snapshot, providerName string, l Listing) {
+	for id := range l.Instances {
+		if LiveRecord(s.Machine(id)) || s.Baking(id) {
+			continue
+		}
+		if key := instanceKey(providerName, id); mem.Unexplained[key].IsZero() {
+			mem.Unexplained[key] = l.Started
+		}
+	}
+	deleteIf(mem.Unexplained, func(key string) bool {
+		name, id, _ := strings.Cut(key, "/")
+		_, listed := l.Instances[id]
+		return name == providerName && !listed
+	})
+}
+
+// trackProgress starts and stops the clocks of a machine that differs from its desired state.
+func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv1.Machine, now time.Time) {
+	s, desiredHash := v.Snapshot, v.DesiredHash
+	status, known := m.GetStatus(), mem.Machine(m.GetMetadata().GetName())
+	// A replacement cannot be proven before it has the slot, so converging is enough.
+	arrived := status.GetAgent().GetConverged() && (status.GetProvenGeneration() == state.Wanted(pool, m) ||
+		s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName())
+	// The wait for an upgrade of the agent, which is long in a large wave, does not count towards the change's deadline.
+	withheld := status.GetAgent() != nil && status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
+	if arrived || withheld {
+		known.BehindSince = time.Time{}
+	} else if known.BehindSince.IsZero() {
+		known.BehindSince = now
+	}
+	known.trackMaintenance(s.InMaintenance(m), now)
+	mem.trackServices(pool, m, desiredHash, now)
+	known.MayInterrupt = mayInterrupt(m, desiredHash, known.MayInterrupt || mem.observed.IsZero())
+	if status.GetReboot() == nil {
+		known.RebootAsked = time.Time{}
+	}
+	if upToDate(s, status.GetAgent()) {
+		known.Upgraded = time.Time{} // A restore can bring back the old agent's status, and that is no failed upgrade.
+	}
+}
+
+// trackServices updates what the watch of a first wave depends on.
+func (mem *Memory) trackServices(pool *provisionrv1.Pool, m *provisionrv1.Machine, desiredHash func(machineID string) string, now time.Time) {
+	id, status, agent, wanted := m.GetMetadata().GetName(), m.GetStatus(), m.GetStatus().GetAgent(), state.Wanted(pool, m)
+	known := mem.Machine(id)
+	if status.GetPhase() != unreachable {
+		known.Knocking, known.Knocked = nil, time.Time{}
+	}
+	restarts := status.GetTurn() != nil && status.GetProvenGeneration() != wanted || agent.GetPoolGeneration() == wanted && agent.GetStartedServices()
+	if restarts && state.Served(m) && m.GetSpec().GetPoolGeneration() != wanted {
+		known.RestartedFor = wanted
+	}
+	watched := known.RestartedFor > status.GetProvenGeneration() && applied(m, wanted, desiredHash)
+	// An agent withdraws its proven hash when a service starts or crashes. A change of membership only moves it on.
+	switch up := watched && status.GetPhase() == ready && agent.GetProvenHash() != "" && !agent.GetFailed(); {
+	case !up:
+		known.SteadySince = time.Time{}
+	case known.SteadySince.IsZero() && agent.GetConverged() && agent.GetProvenHash() == agent.GetDesiredHash():
+		known.SteadySince = now
+	}
+}
+
+// applied reports whether a machine's agent has run a generation. It reports nothing for one that leaves its desired state as it is.
+func applied(m *provisionrv1.Machine, generation uint64, desiredHash func(machineID string) string) bool {
+	agent := m.GetStatus().GetAgent()
+	return agent.GetPoolGeneration() == generation || agent.GetDesiredHash() == desiredHash(m.GetMetadata().GetName())
+}
+
+// mayInterrupt returns the next value of [MachineMemory.MayInterrupt].
+func mayInterrupt(m *provisionrv1.Machine, desiredHash func(machineID string) string, before bool) bool {
+	status := m.GetStatus()
+	switch {
+	case status.GetTurn() != nil:
+		return true
+	case status.GetPhase() != ready:
+		return !state.Served(m)
+	}
+	// An agent that cannot run a state reports its failure under the previous hash.
+	return before && !status.GetAgent().GetFailed() && status.GetAgent().GetDesiredHash() != desiredHash(m.GetMetadata().GetName())
+}
+
+// trackPresence records whether a machine's agent is connected, or since when it has been silent. It reports whether it is silent.
+func (mem *Memory) trackPresence(m *provisionrv1.Machine, agents sessions, now time.Time) bool {
+	id, phase := m.GetMetadata().GetName(), m.GetStatus().GetPhase()
+	before, known := mem.Presence[id]
+	if !m.GetStatus().GetSessionSeen() || phase == gone {
+		if known {
+			delete(mem.Presence, id)
+			mem.around = nil
+		}
+		return false
+	}
+	seen := before
+	switch {
+	case agents.connected[id]:
+		if seen.BacksOff {
+			mem.LastReturn = now
+		}
+		if !seen.SilentSince.IsZero() || phase == unreachable {
+			seen.Back = now
+		}
+		seen = Presence{Connected: true, Back: seen.Back, Returned: seen.Returned}
+		if phase == unreachable {
+			seen.Returned = now
+		}
+	case seen.SilentSince.IsZero():
+		seen = Presence{SilentSince: now, Unsure: !agents.complete, BacksOff: mem.observed.IsZero(), Returned: seen.Returned}
+	default:
+		seen.Unsure = !agents.complete
+	}
+	if !known || seen.Connected != before.Connected || !seen.Returned.Equal(before.Returned) {
+		mem.around = nil
+	}
+	mem.Presence[id] = seen
+	return !seen.Connected
+}
+
+// trackMassSilence notes that the servers may be what the agents miss: a leader that was frozen or cut off keeps its term, and finds
+// most agents gone.
+func (mem *Memory) trackMassSilence(s *state.Snapshot, silent []*provisionrv1.Machine) {
+	undecided := func(m *provisionrv1.Machine) bool {
+		return m.GetStatus().GetPhase() <= degraded && !mem.Presence[m.GetMetadata().GetName()].BacksOff
+	}
+	if !slices.ContainsFunc(silent, undecided) {
+		return
+	}
+	var missed []string
+	for id, seen := range mem.Presence {
+		if !seen.Connected && s.Machine(id).GetStatus().GetPhase() <= degraded {
+			missed = append(missed, id)
+		}
+	}
+	if len(missed) > 1 && 2*len(missed) > len(mem.Presence) {
+		for _, id := range missed {
+			seen := mem.Presence[id]
+			seen.BacksOff = true
+			mem.Presence[id] = seen
+		}
+	}
+}
+
+// forgetMachine drops what is remembered of a machine unless it has a live record.
+func (mem *Memory) forgetMachine(id string, m *provisionrv1.Machine) {
+	if !LiveRecord(m) {
+		delete(mem.Machines, id)
+		delete(mem.Presence, id)
+	}
+}
+
+// forgetMachines is forgetMachine for all.
+func (mem *Memory) forgetMachines(s *state.Snapshot) {
+	for id := range mem.Machines {
+		mem.forgetMachine(id, s.Machine(id))
+	}
+	for id := range mem.Presence {
+		mem.forgetMachine(id, s.Machine(id))
+	}
+}
+
+// forgetDeleted drops what the smaller tables remember of machines, pools, networks and providers that no longer exist.
+func (mem *Memory) forgetDeleted(s *state.Snapshot) {
+	noMachine := func(id string) bool { return !LiveRecord(s.Machine(id)) }
+	noPool := func(name string) bool { return s.Pool(name) == nil }
+	noNetwork := func(name string) bool { return s.Network(name) == nil }
+	deleteIf(mem.Health, noPool)
+	deleteIf(mem.Published, noPool)
+	deleteIf(mem.Surveys, noPool)
+	deleteIf(mem.Sizings, func(name string) bool { return s.Pool(name).GetSpec().GetScaling() == nil })
+	deleteIf(mem.Ensured, noNetwork)
+	deleteIf(mem.Unexplained, func(key string) bool {
+		name, id, _ := strings.Cut(key, "/")
+		return !noMachine(id) || s.Provider(name) == nil
+	})
+	deleteIf(mem.Blocked, func(key string) bool {
+		kind, name, _ := strings.Cut(key, "/")
+		_, pool, _ := strings.Cut(name, "/")
+		return kind == "machine" && noMachine(name) || kind == "network" && noNetwork(name) || kind == "firewall" && noPool(pool)
+	})
+}
+
+func deleteIf[V any](m map[string]V, drop func(string) bool) {
+	maps.DeleteFunc(m, func(key string, _ V) bool { return drop(key) })
+}

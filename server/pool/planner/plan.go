@@ -1,0 +1,210 @@
+package planner
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/times"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Plan returns the actions to take now, and the time at which the plan changes even if the view does not (zero for never). It has
+// no side effects: the same view yields the same actions, and the caller skips those that are already in flight. It looks at every
+// machine, and so defines what a [Tracker] must yield.
+func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
+	return newPlanner(v, now, map[string][]*compiledFirewall{}).plan(readAll(v.Snapshot))
+}
+
+// readAll returns all pools by name, each set up to be planned without any shortcut.
+func readAll(s *state.Snapshot) (pools []*budget) {
+	for _, name := range slices.Sorted(maps.Keys(poolNames(s))) {
+		b := newBudget(s, name)
+		b.needsAll = true
+		b.read(s)
+		pools = append(pools, b)
+	}
+	return pools
+}
+
+// poolNames returns those of all pools, and of the deleted ones that still have machines on record.
+func poolNames(s *state.Snapshot) map[string]bool {
+	names := map[string]bool{}
+	for pool := range s.Pools() {
+		names[pool.GetMetadata().GetName()] = true
+	}
+	for m := range s.Machines() {
+		names[m.GetSpec().GetPool()] = true
+	}
+	return names
+}
+
+func newPlanner(v View, now time.Time, firewalls map[string][]*compiledFirewall) *planner {
+	level := v.Snapshot.FeatureLevel()
+	return &planner{
+		View: v, now: now, hasTurns: level >= state.LevelProven, storesFailures: level >= state.LevelFailures,
+		busy: map[string]bool{}, failures: map[string]*provisionrv1.Failure{}, compiled: firewalls,
+	}
+}
+
+// plan plans some pools, and all that belongs to none.
+func (p *planner) plan(pools []*budget) (actions []Action, wake time.Time) {
+	p.planNetworks()
+	p.planFirewalls()
+	if len(pools) > 0 {
+		p.works = p.Snapshot.Works()
+	}
+	for _, b := range pools {
+		p.planPool(b)
+	}
+	p.planOrphans()
+	return p.actions, p.wake
+}
+
+// planner collects the actions of one plan.
+type planner struct {
+	View
+	now     time.Time
+	actions []Action
+	wake    time.Time
+	// hasTurns is set once the cluster's feature level supports proven generations and turns, and storesFailures once it
+	// supports failures as values.
+	hasTurns, storesFailures bool
+	// failures holds what this plan has found wrong with machines, by id. It is ahead of what their status says.
+	failures map[string]*provisionrv1.Failure
+	// holders and replacements index the machines of the pool being planned by id. peers counts its live holders.
+	holders      map[string]*provisionrv1.Machine
+	replacements map[string]bool
+	peers        int
+	// opinions is a buffer that judge reuses.
+	opinions []opinion
+	// required remembers the last result of requiredProofs.
+	required struct {
+		of     *provisionrv1.PoolSpec
+		proofs []string
+	}
+	// compiled caches the firewall groups, by pool.
+	compiled map[string][]*compiledFirewall
+	// works holds the workflow step in progress on each machine, by machine id.
+	works map[string]state.Work
+	// busy marks the machines for which this plan already has an action.
+	busy map[string]bool
+	// slots counts those that were planned.
+	slots int
+}
+
+func (p *planner) add(a Action) {
+	p.actions = append(p.actions, a)
+	if a.Machine != "" {
+		p.busy[a.Machine] = true
+	}
+	if a.Phase != nil {
+		p.failures[a.Machine] = a.Phase.GetFailure()
+	}
+}
+
+// due reports whether t has passed. If not, it schedules the next plan for t at the latest.
+func (p *planner) due(t time.Time) bool {
+	if !t.After(p.now) {
+		return true
+	}
+	p.wake = times.Earliest(p.wake, t)
+	return false
+}
+
+// passed is due for a timestamp that may be unset.
+func (p *planner) passed(t *timestamppb.Timestamp) bool { return t != nil && p.due(t.AsTime()) }
+
+// move plans a change of phase. A zero deadline means none.
+func (p *planner) move(m *provisionrv1.Machine, to provisionrv1.Phase, reason string, deadline time.Time) {
+	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: SetPhase(m, to, reason, deadline)})
+}
+
+// fail plans to mark a machine as failed, keeping its console output.
+func (p *planner) fail(m *provisionrv1.Machine, reason string) {
+	p.add(Action{
+		Op: Fail, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), ProviderID: m.GetStatus().GetProviderId(),
+		Phase: FailedPhase(m, reason, p.now),
+	})
+}
+
+// SetPhase returns the change of a machine from its present phase to another. A zero deadline sets none.
+func SetPhase(m *provisionrv1.Machine, to provisionrv1.Phase, reason string, deadline time.Time) *raftlogv1.SetPhase {
+	return &raftlogv1.SetPhase{
+		Id: m.GetMetadata().GetName(), From: []provisionrv1.Phase{m.GetStatus().GetPhase()}, To: to, Reason: reason, Deadline: timestamp(deadline),
+	}
+}
+
+// timestamp returns nil for the zero time.
+func timestamp(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return timestamppb.New(t)
+}
+
+func (p *planner) warn(reason, pool string, m *provisionrv1.Machine, message string) {
+	p.add(Action{Op: Say, Event: &provisionrv1.Event{
+		Reason: reason, Message: message, Warning: true, Pool: pool, Machine: m.GetMetadata().GetName(), Slot: m.GetSpec().GetSlot(),
+	}})
+}
+
+// planNetworks plans to set up every network that is not usable yet, if its provider answers.
+func (p *planner) planNetworks() {
+	for n := range p.Snapshot.Networks() {
+		name, generation := n.GetMetadata().GetName(), n.GetMetadata().GetGeneration()
+		if p.Listings[n.GetSpec().GetProvider()].Known && !p.usable(n) {
+			p.add(Action{Op: Ensure, Network: name, Provider: n.GetSpec().GetProvider(), Generation: generation})
+		}
+	}
+}
+
+// usable reports whether the provider has set up the network's current generation. A nil network is usable.
+func (p *planner) usable(n *provisionrv1.Network) bool {
+	if n.GetSpec().GetProvider() == "" {
+		return true
+	}
+	done, ok := p.Ensured[n.GetMetadata().GetName()]
+	return ok && done == n.GetMetadata().GetGeneration()
+}
+
+// hasRoom reports whether the pool can have another machine, and plans a warning if it cannot.
+func (p *planner) hasRoom(pool *provisionrv1.Pool) bool {
+	err := p.Snapshot.Room(pool)
+	if err != nil {
+		p.warn("NoRoom", pool.GetMetadata().GetName(), nil, "machines are missing: "+state.Sentence(err))
+	}
+	return err == nil
+}
+
+// planOrphans plans to terminate instances that carry this cluster's tags but have no machine record.
+func (p *planner) planOrphans() {
+	grace := cmp.Or(p.OrphanGrace, DefaultOrphanGrace)
+	whose := "that is not on record"
+	if p.Snapshot.Cluster().GetIncarnation() > 1 {
+		grace, whose = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
+	}
+	for _, key := range slices.Sorted(maps.Keys(p.Unexplained)) {
+		name, id, _ := strings.Cut(key, "/")
+		instance, listed := p.Listings[name].Instances[id]
+		if !p.Listings[name].Known || !listed || LiveRecord(p.Snapshot.Machine(id)) {
+			continue
+		}
+		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
+		// A machine that was declared lost gets no grace period: its replacement may already be running.
+		if !p.Snapshot.Machine(id).GetStatus().GetLost() && !p.due(p.Unexplained[key].Add(grace)) {
+			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
+			continue
+		}
+		p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: instance.ProviderID})
+	}
+}
+
+// LiveRecord reports whether the record exists and is not gone, so that its instance is no orphan.
+func LiveRecord(m *provisionrv1.Machine) bool { return m != nil && m.GetStatus().GetPhase() != gone }

@@ -1,0 +1,241 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/machine/roster"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// verdict summarizes the proofs about a machine.
+type verdict int
+
+const (
+	// waiting: evidence is missing.
+	waiting verdict = iota
+	// proven: every assumption holds, for the machine itself and for at least one live peer if there is one.
+	proven
+	// refuted: an assumption does not hold.
+	refuted
+	// unmet: a check that a newer generation adds fails, or the space that it adds to a disk is not usable. The machine stays in service.
+	unmet
+)
+
+// opinion is a peer's objection to a machine. bad is nil if it has none.
+type opinion struct {
+	observer string
+	bad      *provisionrv1.Failure
+}
+
+// judge weighs the newest proofs about a machine, and returns the objection unless it is proven. Agents report changes only, so a proof
+// stands until its observer reports another outcome, whatever desired state it was made under.
+func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure) {
+	v, objection, peers := p.judgeOwn(pool, m)
+	if v != proven {
+		return v, objection
+	}
+	id := m.GetMetadata().GetName()
+	slices.SortFunc(peers, func(a, b opinion) int { return cmp.Compare(a.observer, b.observer) })
+	for _, o := range peers {
+		peer := p.holders[o.observer]
+		switch {
+		case !p.live(peer):
+		case o.bad == nil:
+			return proven, nil
+		case m.GetStatus().GetPhase() == ready && p.mayBeOverloaded(o):
+		case objection == nil && !p.missedAgent(id, o.bad) && !p.predatesRules(m, o.bad):
+			objection = o.bad
+			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.bad.GetCause())
+		}
+	}
+	live := p.peers
+	if p.live(p.holders[id]) {
+		live--
+	}
+	switch {
+	case live == 0:
+		return proven, nil
+	case objection != nil:
+		return refuted, objection
+	}
+	return waiting, notYet("no peer has proven it yet")
+}
+
+// peerDoubt is how long a peer's objection must last to take a machine out of service. The peer tries several times meanwhile.
+const peerDoubt = 10 * time.Second
+
+// mayBeOverloaded reports whether an objection may only mean that the peer is too busy to hear answers in time. Under a short load, its
+// next attempts succeed. Under a lasting one, it also misses the answers for its own names.
+func (p *planner) mayBeOverloaded(o opinion) bool {
+	since, ok := p.resolvesItself(o.observer)
+	return !ok || !p.due(later(since, o.bad.GetSince().AsTime()).Add(peerDoubt))
+}
+
+// resolvesItself reports whether no proof of a machine's own names fails, and since when.
+func (p *planner) resolvesItself(id string) (since time.Time, ok bool) {
+	for _, name := range []string{"dns.forward", "dns.reverse"} {
+		proof := p.Snapshot.Proof(id, name, id)
+		if proof.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED {
+			return time.Time{}, false
+		}
+		since = later(since, proof.GetAt().AsTime())
+	}
+	return since, true
+}
+
+// missedAgent reports whether a peer's objection may only mean that the machine's agent, which answers peers, was not running. After
+// the agent's return, the peer gets the time that it may take to try again.
+func (p *planner) missedAgent(id string, objection *provisionrv1.Failure) bool {
+	seen, known := p.Presence[id]
+	return known && (!seen.Connected || objection.GetSince().AsTime().Before(seen.Back) && !p.due(seen.Back.Add(peerRetry)))
+}
+
+// expectsOtherRules reports whether a peer's proof holds a machine to a firewall or VPN that only one of the two has so far. That is
+// how every first wave of such a change looks from outside.
+func (p *planner) expectsOtherRules(proof *provisionrv1.Proof, m *provisionrv1.Machine) bool {
+	observer := p.Snapshot.Machine(proof.GetObserver())
+	return proof.GetAssumption() != "peer.dns" && observer != nil && p.otherRules(m, observer.GetStatus().GetAgent().GetPoolGeneration())
+}
+
+// predatesRules reports whether a peer's objection may be to the rules that a machine has just replaced. The peer gets the time that it
+// may take to try again.
+func (p *planner) predatesRules(m *provisionrv1.Machine, objection *provisionrv1.Failure) bool {
+	changed := m.GetStatus().GetAgent().GetReported().AsTime()
+	return p.otherRules(m, m.GetStatus().GetProvenGeneration()) && objection.GetSince().AsTime().Before(changed) && !p.due(changed.Add(peerRetry))
+}
+
+// otherRules reports whether a generation of a machine's pool has another firewall or VPN than the machine has now.
+func (p *planner) otherRules(m *provisionrv1.Machine, generation uint64) bool {
+	pool := p.Snapshot.Pool(m.GetSpec().GetPool())
+	has, other := p.Snapshot.PoolAt(pool, m.GetStatus().GetAgent().GetPoolGeneration()).GetSpec(), p.Snapshot.PoolAt(pool, generation).GetSpec()
+	return !firewall.Same(has, other) || has.GetVpn().GetName() != other.GetVpn().GetName()
+}
+
+// peerRetry exceeds the longest interval at which an agent repeats a proof that fails.
+const peerRetry = 70 * time.Second
+
+// notYet is the objection to a machine of which a proof is missing.
+func notYet(what string) *provisionrv1.Failure {
+	return &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_PROOF, Cause: what}
+}
+
+// judgeOwn is judge for a machine's own proofs. It also returns its peers' opinions, which are valid until the next call.
+func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure, []opinion) {
+	id := m.GetMetadata().GetName()
+	allowed := pool.GetSpec().GetVerify().GetUnprovable()
+	own := 0
+	var wrong, lacks *provisionrv1.Failure
+	// A machine has few observers, and there are many machines: a short list is quicker than a map.
+	peers := p.opinions[:0]
+	for proof := range p.Snapshot.Proofs(id) {
+		bad := poolview.Objection(proof, allowed)
+		switch {
+		case proof.GetObserver() != id:
+			if bad != nil && p.expectsOtherRules(proof, m) {
+				bad = nil
+			}
+			at := slices.IndexFunc(peers, func(o opinion) bool { return o.observer == proof.GetObserver() })
+			if at < 0 {
+				peers = append(peers, opinion{proof.GetObserver(), bad})
+			} else if peers[at].bad == nil {
+				peers[at].bad = bad
+			}
+		case bad != nil && (p.isNewCheck(pool, m, proof) || proof.GetAssumption() == "disks"):
+			lacks = cmp.Or(lacks, bad)
+		case bad != nil:
+			wrong = poolview.Root(wrong, bad)
+		default:
+			own++
+		}
+	}
+	p.opinions = peers
+	switch {
+	case wrong != nil:
+		return refuted, wrong, peers
+	case own == 0:
+		return waiting, notYet("nothing is proven yet"), peers
+	}
+	for _, name := range p.requiredProofs(pool.GetSpec()) {
+		if p.Snapshot.Proof(id, name, id) == nil {
+			return waiting, notYet(name + " is not proven yet"), peers
+		}
+	}
+	// The check may depend on a change that is waiting for the machine's turn.
+	if lacks != nil && len(m.GetStatus().GetAgent().GetInterrupts()) == 0 {
+		return unmet, lacks, peers
+	}
+	return proven, nil, peers
+}
+
+// isNewCheck reports whether a proof is for a check that was added or changed after the machine's last proven generation.
+func (p *planner) isNewCheck(pool *provisionrv1.Pool, m *provisionrv1.Machine, proof *provisionrv1.Proof) bool {
+	if !state.IsCheck(proof.GetAssumption()) || m.GetStatus().GetProvenGeneration() == pool.GetMetadata().GetGeneration() {
+		return false
+	}
+	return !slices.ContainsFunc(p.Snapshot.ChecksOf(pool, m), func(had *provisionrv1.Check) bool {
+		return state.CheckAssumption(had) == proof.GetAssumption() &&
+			slices.ContainsFunc(pool.GetSpec().GetChecks(), func(c *provisionrv1.Check) bool { return proto.Equal(c, had) })
+	})
+}
+
+// requiredProofs returns the proofs that a pool asks for. An older agent omits those it does not support, and must not count as ready.
+func (p *planner) requiredProofs(pool *provisionrv1.PoolSpec) []string {
+	if p.required.of != pool {
+		p.required.of, p.required.proofs = pool, spec.RequiredProofs(pool)
+		for _, c := range pool.GetChecks() {
+			p.required.proofs = append(p.required.proofs, state.CheckAssumption(c))
+		}
+	}
+	return p.required.proofs
+}
+
+// live reports whether a holder in the current pool is expected to check its peers. Replacements check them too, but are not waited for.
+func (p *planner) live(m *provisionrv1.Machine) bool {
+	if m == nil || m.GetMetadata().GetDeleted() != nil || !m.GetStatus().GetSessionSeen() || m.GetStatus().GetQuarantined() != "" {
+		return false
+	}
+	switch m.GetStatus().GetPhase() {
+	case converging, ready, degraded:
+		seen, known := p.Presence[m.GetMetadata().GetName()]
+		return !known || seen.Connected || seen.Unsure
+	}
+	return false
+}
+
+// provableFirst puts those lost machines last whose replacements no live peer would probe. Such a one would never be proven, and would
+// take the budget that the repair of its peers needs.
+func (b *budget) provableFirst(lost []candidate) []candidate {
+	var first, last []candidate
+	for _, c := range lost {
+		if b.isProbed(b.slots[c.machine.GetSpec().GetIndex()]) {
+			first = append(first, c)
+		} else {
+			last = append(last, c)
+		}
+	}
+	return append(first, last...)
+}
+
+// isProbed reports whether a slot has a live machine close enough before it in the ring: see [roster.AppendPeers].
+func (b *budget) isProbed(s *slot) bool {
+	size := len(b.ordered)
+	if size <= roster.AllPeers {
+		return true
+	}
+	at, _ := slices.BinarySearchFunc(b.ordered, s, byIndex)
+	for back := 1; back <= roster.RingPeers; back++ {
+		if b.ordered[(at+size-back)%size].witness.id != "" {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,108 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// unansweredFor is how long listing may fail before the machines' status shows it.
+	unansweredFor = 2 * time.Minute
+	// maxWhy limits a provider's error within a reason, in bytes.
+	maxWhy = 512
+)
+
+// Unanswered holds the beginning and the cause of a series of failed lists.
+type Unanswered struct {
+	Since time.Time
+	Why   string
+}
+
+// Note records a failed list. The first may only have found a provider that was still starting, so the cause is the latest until it is
+// shown. It then stays, because errors differ in ports and IDs, and each new text would be written to every machine.
+func (u *Unanswered) Note(why string, now time.Time) {
+	if u.Since.IsZero() {
+		u.Since = now
+	}
+	if now.Sub(u.Since) < unansweredFor {
+		u.Why = why
+	}
+}
+
+// providerOutage describes a lasting outage of a provider, or returns "".
+func (p *planner) providerOutage(name string) string {
+	if p.Listings[name].Known {
+		return ""
+	}
+	if owner := spec.Owner(p.Snapshot.Provider(name)); owner != "" && p.Snapshot.Member(owner) == nil {
+		return fmt.Sprintf("only server %s could reach it, which is no longer a member", owner)
+	}
+	if why := cmp.Or(state.AccountFault(p.Snapshot.Provider(name)), p.Unauthorized[name]); why != "" {
+		return why
+	}
+	u, failing := p.Unanswered[name]
+	if !failing || !p.due(u.Since.Add(unansweredFor)) {
+		return ""
+	}
+	why := strings.ToValidUTF8(u.Why[:min(len(u.Why), maxWhy)], "")
+	return fmt.Sprintf("no answer since %s: %s", u.Since.UTC().Format(time.RFC3339), why)
+}
+
+// outageMark separates a machine's own reason from the part that showProviderOutage adds.
+const outageMark = "; waiting: "
+
+// baseReason returns a machine's reason without that part.
+func baseReason(m *provisionrv1.Machine) string {
+	why, _, _ := strings.Cut(m.GetStatus().GetReason(), outageMark+outagePrefix(m))
+	return why
+}
+
+func outagePrefix(m *provisionrv1.Machine) string {
+	return "provider " + m.GetSpec().GetProvider() + " cannot be reached: "
+}
+
+// showProviderOutage shows in a machine's status why its provider does not answer, and reports whether the status changes.
+func (p *planner) showProviderOutage(m *provisionrv1.Machine) bool {
+	name, set := m.GetSpec().GetProvider(), stay(m)
+	set.Reason = baseReason(m)
+	var f *provisionrv1.Failure
+	if why := p.providerOutage(name); why != "" {
+		f = Obstacle(m, outagePrefix(m)+why+fmt.Sprintf("; if it is gone for good, `provisionr provider lost %s` gives its machines up", name), p.now)
+		set.Reason += outageMark + f.GetCause()
+	}
+	if m.GetStatus().GetPhase() == terminating && p.storesFailures {
+		set.Failure = f // That of an unreachable machine is its silence.
+	}
+	if set.Reason == m.GetStatus().GetReason() && proto.Equal(set.Failure, m.GetStatus().GetFailure()) {
+		return false
+	}
+	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
+	return true
+}
+
+// showLaunchOutage shows a provider's outage in the status of a machine that is waiting to be launched.
+func (p *planner) showLaunchOutage(m *provisionrv1.Machine) {
+	name := m.GetSpec().GetProvider()
+	why := p.providerOutage(name)
+	if owner := spec.Owner(p.Snapshot.Provider(name)); owner != "" && p.Snapshot.Member(owner) == nil {
+		why = fmt.Sprintf("provider %s runs on server %s, which is no longer a member: apply it with another owner, or move the pool to another provider", name, owner)
+	}
+	if why != "" {
+		p.showWaiting(m, why)
+	}
+}
+
+// mayStillExist reports whether a machine that was declared lost may still exist. Its record is kept until the provider confirms its absence.
+func (p *planner) mayStillExist(m *provisionrv1.Machine) bool {
+	name := m.GetSpec().GetProvider()
+	_, listed := p.Listings[name].Instances[m.GetMetadata().GetName()]
+	return m.GetStatus().GetLost() && p.Snapshot.Provider(name) != nil && (!p.Listings[name].Known || listed)
+}

@@ -1,0 +1,162 @@
+package planner
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// repair is the next thing that happens to a silent machine if nobody acts. Screens and actions both come from it. With the default
+// safety settings, and an agent that falls silent at 3:00:
+//
+//	the machine is not running   3:02 replaced
+//	it runs                      3:20 restarted, 3:30 replaced
+//	the restart fails            3:20 asked, 3:30 asked again, and so on
+//
+// The zero value means that the machine is never repaired.
+type repair struct {
+	// restarts is set if the step is a restart, and otherwise it is a replacement.
+	restarts bool
+	at       time.Time
+	// held is why the step is not taken, or "".
+	held string
+}
+
+// deadline returns when the step is taken, or zero if that is unknown.
+func (r repair) deadline() time.Time {
+	if r.held != "" {
+		return time.Time{}
+	}
+	return r.at
+}
+
+// repairOf returns the next step for a silent machine. serves is set if it seems to serve.
+func (p *planner) repairOf(b *budget, m *provisionrv1.Machine, serves bool) repair {
+	if !b.safety.repair || p.Listings[m.GetSpec().GetProvider()].Capabilities.Adopted {
+		return repair{}
+	}
+	r := repair{at: p.patienceEnds(b, m)}
+	if hold := p.holdAgainstRepair(m); hold != nil {
+		r.restarts, r.held = true, findings.HoldLine(m.GetSpec().GetSlot(), hold)
+		return r
+	}
+	if p.stopped(m) {
+		return r
+	}
+	r.restarts, r.held = p.needsRestart(m), p.repairHold(b, m, serves)
+	switch status := m.GetStatus(); {
+	case status.GetPhase() != unreachable, r.held != "":
+	case status.GetDeadline() != nil:
+		r.at = later(r.at, status.GetDeadline().AsTime()) // Nothing happens earlier than it was announced.
+	case p.storesFailures:
+		r.at = later(r.at, p.now.Add(p.cacheTime(m))) // A hold has just ended, and the machine has yet to leave its names.
+	}
+	return r
+}
+
+// patienceEnds returns until when a silent machine may come back by itself.
+func (p *planner) patienceEnds(b *budget, m *provisionrv1.Machine) time.Time {
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	seen, notice := p.Presence[id], status.GetNotice()
+	wait := hardSilence * b.safety.silentAfter
+	switch {
+	case notice != nil && !provider.TakesAway(notice) && p.due(notice.GetAt().AsTime()):
+		wait = max(wait, b.safety.bootDeadline) // Some clouds list a machine as stopped while they reboot it.
+	case p.stopped(m), p.replacements[id]:
+		wait = b.safety.silentAfter
+	}
+	end := later(seen.SilentSince, p.recall(id).Released).Add(wait)
+	if restart := status.GetRestart(); restart != nil {
+		end = later(end, restart.GetSince().AsTime().Add(b.safety.bootDeadline))
+	}
+	if reboot := status.GetReboot(); reboot != nil && !silentBeforeReboot(m, seen) {
+		end = later(end, reboot.GetDeadline().AsTime())
+	}
+	return end
+}
+
+// needsRestart reports whether a running machine must be restarted before it may be replaced. A restart that failed, or whose outcome
+// no leader has recorded, does not count, unless it failed for a machine that shows no sign of life.
+func (p *planner) needsRestart(m *provisionrv1.Machine) bool {
+	restart := m.GetStatus().GetRestart()
+	lifeless := p.recall(m.GetMetadata().GetName()).Knocking.unanswered() && !m.GetStatus().GetStillServes()
+	switch {
+	case !p.storesFailures, !state.Served(m), restart.GetAccepted():
+		return false
+	case restart.GetError() != "":
+		return !lifeless
+	}
+	return true
+}
+
+// repairHold returns why a silent machine that seems to run is left alone, or "".
+func (p *planner) repairHold(b *budget, m *provisionrv1.Machine, serves bool) string {
+	others := b.view.Budget
+	others.Remove(b.view.Slot(m.GetSpec().GetIndex()))
+	switch outage := p.outageHold(b, m); {
+	case p.Snapshot.Cluster().GetPaused() != "":
+		return "all rollouts are paused until `provisionr rollout resume --all`"
+	case p.Snapshot.Paused(b.pool):
+		return fmt.Sprintf("the pool is paused until `provisionr rollout resume %s`", m.GetSpec().GetPool())
+	case p.providerOutage(m.GetSpec().GetProvider()) != "":
+		return "the provider cannot be reached"
+	case p.Presence[m.GetMetadata().GetName()].Unsure:
+		return "the agent may be connected to a server that does not answer"
+	case outage != "":
+		return outage
+	case serves && !others.MayInterrupt():
+		return fmt.Sprintf("it still serves, and other machines use up safety.maxUnavailable (%d)", others.Max)
+	}
+	return ""
+}
+
+// planRepair plans the restart of a silent machine, or queues it for replacement, if that is due.
+func (p *planner) planRepair(b *budget, m *provisionrv1.Machine, r repair) {
+	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
+	seen, known := p.Presence[id]
+	switch {
+	// A provider that is down could not confirm a termination, and the machine may return with it.
+	case !known, !listing.Known, p.holdAgainstRepair(m) != nil, r.at.IsZero(), !p.due(r.at):
+	case r.held != "":
+		p.warn("RepairHeld", m.GetSpec().GetPool(), nil, r.held)
+	case r.restarts:
+		p.add(Action{Op: Restart, Machine: id, Provider: m.GetSpec().GetProvider(), Since: m.GetStatus().GetRestart().GetSince()})
+	case m.GetStatus().GetRestart().GetAccepted():
+		b.lost = append(b.lost, candidate{m, "the agent is still silent after a restart", seen.SilentSince})
+	case !p.stopped(m):
+		b.lost = append(b.lost, candidate{m, "the agent has been silent for too long", seen.SilentSince})
+	case listing.Started.After(m.GetStatus().GetSince().AsTime()) && p.confirmed(listing, r.at):
+		b.lost = append(b.lost, candidate{m, "the agent is silent and the instance is not running", seen.SilentSince})
+	}
+}
+
+// describeRepair says when what happens to a silent machine, what is lost, and how to prevent it.
+func (p *planner) describeRepair(b *budget, m *provisionrv1.Machine, r repair) string {
+	loss := "everything on its disks is lost" + p.decided(b, m).Exceptions()
+	restart, at := m.GetStatus().GetRestart(), state.Moment(r.at)
+	step, hold := "it is restarted at ", fmt.Sprintf("`provisionr rollout pause %s` holds that", m.GetSpec().GetPool())
+	if restart != nil {
+		step = "the provider has not confirmed a restart, so it is kept, and that is tried again at "
+	}
+	switch {
+	case r.at.IsZero():
+		return "it stays as it is until its agent is back"
+	case r.held != "" && r.restarts:
+		return fmt.Sprintf("it is neither restarted nor replaced for now: %s", r.held)
+	case r.held != "":
+		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.held, loss)
+	case r.restarts:
+		return fmt.Sprintf("%s%s; if that does not bring its agent back, it is replaced at %s and %s; %s",
+			step, at, state.Moment(r.at.Add(b.safety.bootDeadline)), loss, hold)
+	case p.stopped(m):
+		return fmt.Sprintf("it is replaced at %s, within safety.maxUnavailable, and %s; safety.repairDisabled in its pool prevents that", at, loss)
+	case restart.GetAccepted():
+		return fmt.Sprintf("it was restarted at %s; unless its agent is back, it is replaced at %s and %s; %s",
+			state.Moment(restart.GetSince().AsTime()), at, loss, hold)
+	}
+	return fmt.Sprintf("it is replaced at %s and %s; %s", at, loss, hold)
+}

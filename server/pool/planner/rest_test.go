@@ -1,0 +1,55 @@
+package planner_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestAgentsThatBackOffAreNotPlannedAgain(t *testing.T) {
+	view, _ := crowd(t, 1, 50, func(*provisionrv1.Machine) {})
+	tracker := planner.NewTracker(func(_, _ *state.Snapshot) (map[string]bool, bool) { return nil, false })
+	tracker.Ensured, tracker.Audit = view.Ensured, func(difference string) { t.Error(difference) }
+	now := epoch
+	plan := func(agents int, complete bool) planner.Outcome {
+		connected := map[string]bool{}
+		for i := range agents {
+			connected[fmt.Sprintf("m-p0-%d", i+1)] = true
+		}
+		tracker.ObserveSessions(connected, complete)
+		now = now.Add(time.Second)
+		return tracker.Plan(view, now)
+	}
+	plan(0, false)
+	plan(3, true)
+	if got := plan(4, true).Slots; got != 5 {
+		t.Errorf("one return planned %d slots, want its own and the 4 that it proves", got)
+	}
+	if plan(3, true); !tracker.Presence["m-p0-4"].BacksOff {
+		t.Error("an agent that leaves while most are away gets no time to back off")
+	}
+	now = now.Add(time.Hour)
+	if got := len(plan(3, true).Actions); got < 47 {
+		t.Errorf("%d actions, want one for each of the 47 that stayed away", got)
+	}
+}
+
+func TestRepairBeginsWhereAPeerCanProveIt(t *testing.T) {
+	s := newScene(24, func(p *provisionrv1.Pool) { p.Spec.Safety.MaxUnavailable = new(uint32(1)) })
+	for index := uint32(2); index <= 20; index++ {
+		s.machine(index, provisionrv1.Phase_PHASE_READY, nil)
+	}
+	for _, index := range []uint32{1, 21, 22, 23, 24} {
+		s.machine(index, provisionrv1.Phase_PHASE_UNREACHABLE, nil).silent(index, epoch).down(index)
+	}
+	now := epoch.Add(2 * time.Hour)
+	got := strings.Join(s.local(func(l *planner.Listing) { l.Started = now }).plan(t, now), "\n")
+	if !strings.Contains(got, "m-web-21 to terminating") || strings.Contains(got, "m-web-1 to terminating") {
+		t.Errorf("want web-21 replaced before web-1, which only the dead probe:\n%s", got)
+	}
+}

@@ -1,0 +1,135 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// slot describes the machines at one index of a pool, and what their last plan found.
+type slot struct {
+	index  uint32
+	member bool
+	// row may be nil, and machines includes those that are gone. If readFrom is set, the pool's view has just read them there.
+	row      *provisionrv1.Slot
+	machines []*provisionrv1.Machine
+	readFrom *state.Snapshot
+	// holder has a member slot's name and replacement will take it over. Either may be nil.
+	holder, replacement *provisionrv1.Machine
+	// leaving counts a member slot's earlier machines that still exist.
+	leaving int
+	// Decision is what was decided for the holder. outdated is its reason, if the holder is in a state to wait for a replacement.
+	replace.Decision
+	outdated string
+	// reclaimed is set if the holder is [replace.Reclaimed], and returns if it [planner.mayReturn].
+	reclaimed, returns bool
+	// prepared is set if the replacement has nothing left to prove but the name.
+	prepared bool
+	relocation
+
+	// stale is set if the slot is among [budget.stale], and restless if it stays there after this plan.
+	stale, restless bool
+	// unsettled is set if it is among [budget.unsettled].
+	unsettled bool
+	// witness is what the plans of its peers read of it.
+	witness witness
+	// hash is the holder's desired hash, if it has an agent.
+	hash    string
+	rollout rollout.Slot
+	// wake is when its plan changes by itself.
+	wake time.Time
+}
+
+// witness is a live holder, whose proofs about its peers count. The zero value is none.
+type witness struct {
+	id string
+	// generation is the one that its agent runs.
+	generation uint64
+	// resolves is the time of [planner.resolvesItself].
+	resolves time.Time
+}
+
+func byIndex(a, b *slot) int { return cmp.Compare(a.index, b.index) }
+
+// copying reports whether the slot has a replacement that is of no use without the holder's data.
+func (s *slot) copying() bool { return s.replacement != nil && s.Copies }
+
+// blocked reports whether the holder should be replaced, but its data could not follow.
+func (s *slot) blocked() bool {
+	return (s.Cause != replace.None || s.outdated != "") && s.Block.Ambiguous()
+}
+
+// failures counts the slot's machines that failed to come up with a generation.
+func (s *slot) failures(generation uint64) (n int) {
+	for _, m := range s.machines {
+		if m.GetStatus().GetEvidence() != nil && m.GetSpec().GetPoolGeneration() == generation {
+			n++
+		}
+	}
+	return n
+}
+
+// tried reports whether a machine of a member slot received a generation in an early wave.
+func (s *slot) tried(generation uint64) bool {
+	received := func(m *provisionrv1.Machine) bool { return m.GetStatus().GetRelease() == generation }
+	return s.member && slices.ContainsFunc(s.machines, received)
+}
+
+// mark makes a slot stale.
+func (b *budget) mark(s *slot) {
+	if !s.stale {
+		s.stale, b.stale = true, append(b.stale, s)
+	}
+}
+
+// read brings the records of the stale slots up to date.
+func (b *budget) read(snapshot *state.Snapshot) {
+	b.view.Advance(snapshot)
+	for _, s := range b.stale {
+		delete(b.holders, s.row.GetHolder())
+		delete(b.replacements, s.row.GetHeir())
+	}
+	for _, s := range b.stale {
+		if s.readFrom != snapshot {
+			s.machines = slices.AppendSeq(s.machines[:0], snapshot.MachinesAt(b.name, s.index))
+			if s.row != nil {
+				s.row = snapshot.Slot(s.row.GetMetadata().GetName())
+				b.view.Set(poolview.SlotOf(snapshot, b.pool, s.row))
+			}
+		}
+		s.readFrom = nil
+		b.assignRoles(s)
+	}
+}
+
+// assignRoles finds the holder and the replacement among a slot's machines.
+func (b *budget) assignRoles(s *slot) {
+	if id := s.row.GetHolder(); id != "" {
+		b.holders[id] = nil
+	}
+	if id := s.row.GetHeir(); id != "" {
+		b.replacements[id] = true
+	}
+	s.holder, s.replacement, s.leaving = nil, nil, 0
+	for _, m := range s.machines {
+		id := m.GetMetadata().GetName()
+		if id == s.row.GetHolder() {
+			b.holders[id] = m
+		}
+		switch {
+		case !s.member, m.GetStatus().GetPhase() == gone:
+		case id == s.row.GetHolder():
+			s.holder = m
+		case id == s.row.GetHeir():
+			s.replacement = m
+		default:
+			s.leaving++
+		}
+	}
+}

@@ -1,0 +1,88 @@
+package planner
+
+import (
+	"encoding/hex"
+	"fmt"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/feature"
+)
+
+// UpgradeGrace is how long an agent may take to upgrade and reconnect.
+const UpgradeGrace = 3 * time.Minute
+
+// upgradeOldAgents upgrades agents that predate turns or the spec that they are to apply, one machine of a pool at a time. If an upgrade
+// does not take effect, it warns and upgrades no others.
+func (b *budget) upgradeOldAgents(p *planner) {
+	if !p.hasTurns || p.AgentProgram == nil {
+		return
+	}
+	var next *provisionrv1.Machine
+	for _, s := range b.stale { // A slot with such an agent is restless.
+		m := s.holder
+		harm := b.harmOfOldAgent(p, m)
+		if harm == "" {
+			continue
+		}
+		id, pool := m.GetMetadata().GetName(), b.pool.GetMetadata().GetName()
+		if asked := p.recall(id).Upgraded; !asked.IsZero() {
+			if b.upgrading = !p.due(asked.Add(UpgradeGrace)); !b.upgrading {
+				p.warn("AgentOutdated", pool, m, fmt.Sprintf("the agent of %s is of an earlier release and could not be upgraded: %s; run `%s`",
+					m.GetSpec().GetSlot(), harm, feature.UpgradeCommand(pool)))
+			}
+			return
+		}
+		program := p.AgentProgram(state.Architecture(m))
+		if next == nil && p.Presence[id].Connected && program != nil && hex.EncodeToString(program) != m.GetStatus().GetAgent().GetProgram() {
+			next = m
+		}
+	}
+	if b.upgrading = next != nil; b.upgrading {
+		p.add(Action{Op: UpgradeAgent, Pool: b.pool.GetMetadata().GetName(), Machine: next.GetMetadata().GetName()})
+	}
+}
+
+// harmOfOldAgent says why a machine's agent must be upgraded, or returns "". m may be nil.
+func (b *budget) harmOfOldAgent(p *planner, m *provisionrv1.Machine) string {
+	switch agent, phase := m.GetStatus().GetAgent(), m.GetStatus().GetPhase(); {
+	case phase >= converging && phase <= degraded && b.agentTooOld(p, m):
+		return "it gets no changes, because it does not understand the pool's spec"
+	case phase == ready && agent != nil && !agent.GetTakesTurns():
+		return "it restarts services without waiting for a turn"
+	case b.upgradesFirst(p, m):
+		return "it starts the services again that a run stops"
+	}
+	return ""
+}
+
+// agentTooOld reports whether the servers withhold a machine's target generation, because its agent would not understand it.
+func (b *budget) agentTooOld(p *planner, m *provisionrv1.Machine) bool {
+	agent, wanted := m.GetStatus().GetAgent(), state.Wanted(b.pool, m)
+	if agent == nil || agent.GetLevel() >= p.Snapshot.FeatureLevel() {
+		return false
+	}
+	if agent.GetLevel() < state.LevelGrowth && len(p.decided(b, m).Growths) > 0 {
+		return true
+	}
+	if _, known := b.agentLevels[wanted]; !known {
+		b.agentLevels[wanted] = feature.AgentLevel(b.poolAt(p, wanted).GetSpec())
+	}
+	return agent.GetLevel() < b.agentLevels[wanted]
+}
+
+// oldAgentFailure is the failure of a machine whose agent is too old.
+func oldAgentFailure(pool *provisionrv1.Pool, m *provisionrv1.Machine) *provisionrv1.Failure {
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: "agent",
+		Cause:   fmt.Sprintf("the agent is too old for generation %d, so the machine keeps its last state", state.Wanted(pool, m)),
+		Next:    "the servers upgrade such agents one at a time, and stop if that fails",
+		Command: feature.UpgradeCommand(pool.GetMetadata().GetName()),
+	}
+}
+
+// upToDate reports whether an agent is as new as the cluster can tell.
+func upToDate(s *state.Snapshot, agent *provisionrv1.AgentStatus) bool {
+	return agent.GetTakesTurns() && (s.FeatureLevel() < state.LevelAgents || agent.GetLevel() >= s.FeatureLevel())
+}

@@ -1,0 +1,250 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Minimum time between two lists, per page. With 10,000 unchanged machines the API gets less than one request a second.
+const (
+	steadyPage   = 3 * time.Second
+	changingPage = 500 * time.Millisecond
+	// listRest is the minimum time between two lists, even if they are requested early.
+	listRest = 250 * time.Millisecond
+	// unpagedList is how many machines count as a page of a provider that has no pages: a long list costs the server too.
+	unpagedList = 2000
+)
+
+// account is a term's state for one provider: concurrency limits and the latest lists. Rate limiting is left to the provider.
+type account struct {
+	name string
+	// begins, launches and changes limit the calls in flight. They are separate so that a slow launch does not delay a deletion.
+	begins, launches, changes chan struct{}
+	// pausedUntil is when mutating calls may resume after the provider throttled or rejected one.
+	pausedUntil time.Time
+	// refused holds the authorization error of each operation that the provider rejects.
+	refused map[planner.Op]string
+	// owner is the member that the provider runs on.
+	owner   string
+	listing planner.Listing
+	// failing is set while listing fails, and failedAgain from the second failure on. If lists are rare, one alone is no outage.
+	failing     planner.Unanswered
+	failedAgain bool
+	groups      planner.Groups
+	// pacing sets the lister's pace, kick requests an early list, and regroup a list of firewall groups. Each buffers one value.
+	pacing        chan pace
+	kick, regroup chan struct{}
+	pace          pace
+	stop          context.CancelFunc
+}
+
+const listOp planner.Op = "list"
+
+// pace is the normal interval between lists, the minimum rest before a list that was requested early, and the time limit of one.
+type pace struct{ interval, rest, timeout time.Duration }
+
+// listed is the outcome of one list.
+type listed struct {
+	provider string
+	listing  planner.Listing
+}
+
+// paceOf is how often a provider with that population is listed.
+func (t *term) paceOf(p population, c provider.Capabilities) pace {
+	pages := time.Duration(p.machines / unpagedList)
+	if c.ListPage > 0 {
+		pages = time.Duration((p.machines + c.ListPage - 1) / c.ListPage)
+	}
+	out := pace{interval: max(t.ListInterval, pages*steadyPage), rest: max(listRest, pages*changingPage), timeout: t.ListTimeout}
+	changing := p.changing > 0 || len(t.Unexplained) > 0
+	if changing {
+		out.interval = max(t.ChangingInterval, pages*changingPage)
+	}
+	return out.within(c, pages, changing)
+}
+
+// syncAccounts opens and closes accounts to match the Provider objects, and adjusts how often each is listed.
+func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
+	all := t.census.at(s)
+	for p := range s.Providers() {
+		name := p.GetMetadata().GetName()
+		a := t.accounts[name]
+		if a == nil {
+			a = t.openAccount(ctx, name)
+			a.owner = spec.Owner(p)
+		}
+		if owner := spec.Owner(p); owner != a.owner {
+			t.resetAccount(s, a, owner)
+		}
+		if wanted := t.paceOf(all[name], a.listing.Capabilities); wanted != a.pace {
+			a.pace = wanted
+			select {
+			case <-a.pacing:
+			default:
+			}
+			a.pacing <- wanted
+		}
+	}
+	for name, a := range t.accounts {
+		if s.Provider(name) == nil {
+			a.stop()
+			delete(t.accounts, name)
+		}
+	}
+	t.retryRefusals(s, all)
+	t.forgetLeftGroups(s)
+}
+
+// resetAccount drops what was known about a provider that has moved to another server.
+func (t *term) resetAccount(s *state.Snapshot, a *account, owner string) {
+	a.owner, a.listing = owner, planner.Listing{}
+	maps.DeleteFunc(t.Ensured, func(name string, _ uint64) bool { return s.Network(name).GetSpec().GetProvider() == a.name })
+	maps.DeleteFunc(t.Firewalls, func(g planner.GroupKey, _ planner.EnsuredFirewall) bool { return g.Provider == a.name })
+	nudge(a.kick)
+}
+
+// openAccount creates a provider's account and starts its listers.
+func (t *term) openAccount(ctx context.Context, name string) *account {
+	ctx, stop := context.WithCancel(ctx)
+	a := &account{
+		name: name, stop: stop, refused: map[planner.Op]string{}, pace: pace{t.ListInterval, listRest, t.ListTimeout},
+		begins: make(chan struct{}, maxBegins), launches: make(chan struct{}, t.Concurrency), changes: make(chan struct{}, t.Concurrency),
+		pacing: make(chan pace, 1), kick: make(chan struct{}, 1), regroup: make(chan struct{}, 1),
+	}
+	t.accounts[name] = a
+	t.workers.Go(func() { t.list(ctx, name, a.pacing, a.kick) })
+	t.workers.Go(func() { t.watchImages(ctx, name) })
+	t.workers.Go(func() { t.listGroups(ctx, name, a.regroup) })
+	return a
+}
+
+// nudge signals a channel unless a signal is already pending.
+func nudge(kick chan<- struct{}) {
+	select {
+	case kick <- struct{}{}:
+	default:
+	}
+}
+
+// list lists a provider immediately, then at each interval and on request, until ctx ends.
+func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <-chan struct{}) {
+	now := pace{t.ListInterval, listRest, t.ListTimeout}
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	var last time.Time
+	kicked, expected := false, 0
+	outages := outageRecorder{caller: caller{Loop: t.Loop}, name: name}
+	for {
+		wait := now.interval
+		select {
+		case <-ctx.Done():
+			return
+		case now = <-pacing:
+			wait = now.interval
+		case <-kick:
+			kicked = true
+		case <-timer.C:
+			wait = 0
+		}
+		if kicked {
+			wait = min(wait, now.rest)
+		}
+		if left := time.Until(last.Add(wait)); left > 0 {
+			timer.Reset(left)
+			continue
+		}
+		last, kicked = time.Now(), false
+		l, err := t.listOnce(ctx, name, last, now.timeout, expected)
+		expected = len(l.Instances)
+		select {
+		case t.results <- result{listing: &listed{name, l}, at: last, err: err}:
+		case <-ctx.Done():
+			return
+		}
+		outages.note(ctx, err, time.Now())
+		timer.Reset(max(now.rest, time.Until(last.Add(now.interval))))
+	}
+}
+
+// listOnce returns a listing that is known only if it is complete, and of the account that holds the machines.
+func (t *term) listOnce(ctx context.Context, name string, started time.Time, timeout time.Duration, expected int) (planner.Listing, error) {
+	p, err := t.Providers.Provider(name)
+	if err != nil {
+		return planner.Listing{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_, isGrouped := p.(provider.FirewallGroups)
+	l := planner.Listing{Started: started, Capabilities: p.Capabilities(), Grouped: isGrouped}
+	l.Instances = make(map[string]provider.Instance, expected)
+	unknown := planner.Listing{Capabilities: l.Capabilities, Grouped: isGrouped}
+	account, unidentified := provider.AccountOf(ctx, p)
+	for instance, err := range p.List(ctx) {
+		if err != nil {
+			return unknown, err
+		}
+		if instance.MachineID != "" && instance.State != provider.Gone {
+			l.Add(instance)
+		}
+	}
+	// A provider may stop at a cancelled context without returning an error.
+	if err := ctx.Err(); err != nil {
+		return unknown, err
+	}
+	if again, err := provider.AccountOf(ctx, p); unidentified == nil && again != account {
+		unidentified = cmp.Or(err, errors.New("the credentials changed during the list"))
+	}
+	if err := (caller{Loop: t.Loop}).checkListing(ctx, name, l, account, unidentified); err != nil {
+		return unknown, err
+	}
+	l.Known = true
+	return l, nil
+}
+
+// recordListing stores a provider's latest list.
+func (t *term) recordListing(l *listed, err error) {
+	a := t.accounts[l.provider]
+	if a == nil {
+		return
+	}
+	if a.listing.Known && err != nil {
+		t.Logger.Warn("cannot list the provider's machines: their state is unknown", "provider", l.provider, "error", err)
+	}
+	t.trackAuthorization(a, listOp, err)
+	t.ObserveListing(t.Store.Read(), l.provider, a.listing, l.listing)
+	a.listing = l.listing
+	t.sessionsChanged = nil // Lists are the loop's pulse, and the answer of a member expires without a signal.
+	a.failedAgain = !l.listing.Known && !a.failing.Since.IsZero()
+	if !l.listing.Known {
+		if err != nil {
+			a.failing.Note(err.Error(), time.Now())
+		}
+		return
+	}
+	a.failing = planner.Unanswered{}
+}
+
+// trackAuthorization tracks which operations the provider rejects as unauthorized, and records one event for each.
+func (t *term) trackAuthorization(a *account, op planner.Op, err error) {
+	if provider.KindOf(err) != provider.Unauthorized {
+		if err == nil {
+			delete(a.refused, op)
+		}
+		return
+	}
+	if _, recorded := a.refused[op]; !recorded {
+		t.queueEvent(&provisionrv1.Event{
+			Reason: "ProviderUnauthorized", Warning: true, Message: "provider " + a.name + " refuses the credentials: " + err.Error(),
+		})
+	}
+	a.refused[op] = err.Error()
+}

@@ -1,0 +1,138 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/runstate"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// askTimeout limits one request.
+	askTimeout = 15 * time.Second
+	// maxLeaveOutput bounds the output of a failed command in its event, in bytes.
+	maxLeaveOutput = 255
+	// maxKnocks bounds the machines whose ports are tried at a time.
+	maxKnocks = 32
+)
+
+// Agents sends requests to agents through the member that has their session.
+type Agents interface {
+	// Ask fails with kind Canceled if the session ends before the answer, which a reboot can cause.
+	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
+}
+
+// reboot commits a reboot if necessary, and then sends the request to the agent.
+func (c caller) reboot(ctx context.Context, a planner.Action) result {
+	if c.Agents == nil {
+		return result{err: errs.New(errs.Unsupported, "cannot reboot %s: this server cannot ask agents", a.Machine)}
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout+askTimeout)
+	defer cancel()
+	if err := c.Leadership.VerifyLeader(ctx); err != nil {
+		return result{err: err}
+	}
+	m := c.Store.Read().Machine(a.Machine)
+	present := m.GetStatus().GetReboot()
+	switch {
+	case present == nil && !a.Deadline.IsZero():
+		c.Hook("reboot.before")
+		err := c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginReboot{BeginReboot: &raftlogv1.BeginReboot{
+			Id: a.Machine, BootId: a.BootID, Reason: a.Reason, Deadline: timestamppb.New(a.Deadline),
+		}}})
+		if err != nil {
+			return result{err: err}
+		}
+		c.Hook("reboot.committed")
+		if a.Later {
+			return result{}
+		}
+	case present.GetBootId() != a.BootID || m.GetStatus().GetAgent().GetBootId() != a.BootID:
+		return result{err: errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)}
+	}
+	askCtx, cancelAsk := context.WithTimeout(ctx, askTimeout)
+	defer cancelAsk()
+	_, err := c.Agents.Ask(askCtx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{Reason: a.Reason, BootId: a.BootID}}})
+	c.Hook("reboot.called")
+	if err != nil && !errs.Is(err, errs.Canceled) {
+		return result{err: err, event: &provisionrv1.Event{
+			Reason: "RebootDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: a.Machine, Slot: m.GetSpec().GetSlot(),
+			Message: "the agent has not accepted the reboot, and is asked again: " + err.Error(),
+		}}
+	}
+	return result{}
+}
+
+// leave runs the beforeLeaving command and records the outcome as an event. A failure does not keep the machine.
+func (c caller) leave(ctx context.Context, a planner.Action) result {
+	s := c.Store.Read()
+	policy, slot := s.Pool(a.Pool).GetSpec().GetRollout(), s.Machine(a.Machine).GetSpec().GetSlot()
+	if c.Agents == nil || len(policy.GetBeforeLeaving()) == 0 {
+		return result{}
+	}
+	event := &provisionrv1.Event{Reason: "MachineLeft", Pool: a.Pool, Machine: a.Machine, Slot: slot, Message: "beforeLeaving succeeded on " + slot}
+	if failure := c.runBeforeLeaving(ctx, a, policy.GetBeforeLeaving()); failure != "" {
+		event.Reason, event.Warning, event.Message = "LeaveFailed", true, "beforeLeaving failed on "+slot+", which leaves anyway: "+failure
+	}
+	if ctx.Err() != nil { // The next leader collects the result.
+		return result{err: ctx.Err()}
+	}
+	return result{err: c.propose(ctx, eventCommand(event))}
+}
+
+// runBeforeLeaving returns why the command failed, or "". It runs as a task of the agent, so a broken session or a new leader neither
+// kills nor repeats it.
+func (c caller) runBeforeLeaving(ctx context.Context, a planner.Action, command []string) (failure string) {
+	ctx, cancel := context.WithDeadline(ctx, a.Deadline)
+	defer cancel()
+	for {
+		remaining := durationpb.New(time.Until(a.Deadline))
+		task := &agentv1.Task{Id: state.LeavingKey(a.Machine, a.Since.AsTime()), Command: command, Timeout: remaining, Wait: remaining}
+		answer, err := c.Agents.Ask(ctx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Task{Task: task}})
+		switch r := answer.GetTask(); {
+		case err != nil, r.GetState() == runstate.Running:
+		case r.GetError() == "" && r.GetExit() != 0:
+			return fmt.Sprintf("exit %d: %s", r.GetExit(), text.Clip(text.LastLine(string(r.GetOutput())), maxLeaveOutput))
+		default:
+			return r.GetError()
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return fmt.Sprintf("no result within rollout.leaveWithin: %v", cmp.Or(err, ctx.Err()))
+		}
+	}
+}
+
+// upgradeAgent asks an agent to upgrade to the servers' agent binary.
+func (c caller) upgradeAgent(ctx context.Context, a planner.Action) result {
+	ctx, cancel := context.WithTimeout(ctx, planner.UpgradeGrace)
+	defer cancel()
+	m := c.Store.Read().Machine(a.Machine)
+	_, err := c.Agents.Ask(ctx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Upgrade{Upgrade: &agentv1.Upgrade{
+		Sha256: c.AgentProgram(state.Architecture(m)), Version: c.AgentVersion,
+	}}})
+	if err != nil {
+		c.Logger.Warn("an agent cannot be upgraded", "machine", a.Machine, "error", err)
+	}
+	return result{}
+}
+
+// knock tries the ports of a silent machine.
+func (c caller) knock(ctx context.Context, a planner.Action) result {
+	k := &planner.Knocking{}
+	k.Open, k.Refused, k.ByPeer = c.Knock(ctx, a.Machine, a.Ports)
+	return result{knocking: k, err: ctx.Err()}
+}

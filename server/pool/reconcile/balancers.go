@@ -1,0 +1,157 @@
+package reconcile
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+const (
+	// A pool's groups are read so often while a machine joins or leaves, while something is wrong, and otherwise.
+	balanceChanging, balanceFailing, balanceResting = time.Second, 10 * time.Second, 30 * time.Second
+	// balanceBudgeted is added to those at a provider with a budget of calls.
+	balanceBudgeted = 5 * time.Second
+	// maxBalancerText bounds a provider's words in a record.
+	maxBalancerText = 512
+)
+
+// balance runs [caller.balancePool] for each pool that has to do with load balancers, until ctx ends. The planner only reads what they
+// record, so a balancer that hangs delays nothing else.
+func (t *term) balance(ctx context.Context) {
+	running, ended := map[string]bool{}, make(chan string)
+	start := func(pool string) {
+		if running[pool] {
+			return
+		}
+		running[pool] = true
+		t.workers.Go(func() {
+			caller{Loop: t.Loop}.balancePool(ctx, pool)
+			select {
+			case ended <- pool:
+			case <-ctx.Done():
+			}
+		})
+	}
+	for m := range t.Store.Read().Machines() {
+		if len(m.GetStatus().GetLoadBalancers()) > 0 {
+			start(m.GetSpec().GetPool())
+		}
+	}
+	for ctx.Err() == nil {
+		changed := t.Store.Watch(state.TablePools)
+		for p := range t.Store.Read().Pools() {
+			if spec.Balanced(p.GetSpec()) {
+				start(p.GetMetadata().GetName())
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case pool := <-ended:
+			delete(running, pool)
+		}
+	}
+}
+
+// balancePool keeps a pool's memberships true, until it names no group and has left all.
+func (c caller) balancePool(ctx context.Context, pool string) {
+	var last time.Time
+	for provider.Sleep(ctx, balanceChanging) == nil {
+		changed := c.Store.Watch(state.TablePools, state.TableMachines, state.TableSlots)
+		s := c.Store.Read()
+		seats := poolview.Seats(s, pool, time.Now())
+		if len(seats) == 0 && !spec.Balanced(s.Pool(pool).GetSpec()) {
+			return
+		}
+		rest := balanceResting
+		for _, seat := range seats {
+			rest = min(rest, c.balancePace(seat)-time.Since(last))
+		}
+		if rest <= 0 {
+			c.balanceGroups(ctx, seats)
+			c.recordSeats(ctx, seats)
+			last = time.Now()
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-time.After(rest):
+		}
+	}
+}
+
+// balancePace returns how soon a seat needs the next look.
+func (c caller) balancePace(seat poolview.Seat) (pace time.Duration) {
+	if p, err := c.Providers.Provider(seat.Machine.GetSpec().GetProvider()); err == nil && p.Capabilities().CallsPerHour > 0 {
+		pace = balanceBudgeted
+	}
+	switch is := seat.State; {
+	case seat.Error != "", seat.Wanted && is == provisionrv1.Membership_STATE_UNHEALTHY:
+		return pace + balanceFailing
+	case is == provisionrv1.Membership_STATE_NO_GROUP, seat.Wanted && is == provisionrv1.Membership_STATE_HEALTHY,
+		!seat.Wanted && is == provisionrv1.Membership_STATE_OUT:
+		return pace + balanceResting
+	}
+	return pace + balanceChanging
+}
+
+// balanceGroups takes each group one step further, and brings the seats' memberships up to date.
+func (c caller) balanceGroups(ctx context.Context, seats []poolview.Seat) {
+	type key struct{ provider, group string }
+	groups := map[key][]driver.Member{}
+	for _, seat := range seats {
+		m, status, choice := seat.Machine, seat.Machine.GetStatus(), seat.Machine.GetStatus().GetLaunch().GetChoice()
+		k := key{m.GetSpec().GetProvider(), spec.GroupName(seat.Group)}
+		groups[k] = append(groups[k], driver.Member{Wanted: seat.Wanted, Membership: seat.Membership, Target: &provisionrv1.BalancerTarget{
+			MachineId: m.GetMetadata().GetName(), ProviderId: status.GetProviderId(), Address: status.GetAddress(),
+			Zone: choice.GetZone(), Subnet: choice.GetSubnet(),
+		}})
+	}
+	ctx, cancel := context.WithTimeout(ctx, poolview.BalanceTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	for k, members := range groups {
+		calls.Go(func() {
+			p, err := c.prepare(ctx, planner.Action{Provider: k.provider})
+			if err != nil {
+				p = provider.Broken(err, provider.Capabilities{})
+			}
+			driver.Balance(ctx, provider.BalancerOf(p), members[0].Group, members)
+		})
+	}
+	calls.Wait()
+	c.Hook("balance.called")
+}
+
+// recordSeats commits the memberships that have changed. The seats of a machine are adjacent.
+func (c caller) recordSeats(ctx context.Context, seats []poolview.Seat) {
+	for len(seats) > 0 {
+		m := seats[0].Machine
+		record := &raftlogv1.RecordMemberships{Id: m.GetMetadata().GetName()}
+		for ; len(seats) > 0 && seats[0].Machine == m; seats = seats[1:] {
+			if seat := seats[0]; seat.Recorded() {
+				seat.Detail, seat.Error = text.Clip(seat.Detail, maxBalancerText), text.Clip(seat.Error, maxBalancerText)
+				record.Memberships = append(record.Memberships, seat.Membership)
+			}
+		}
+		if proto.Equal(record, &raftlogv1.RecordMemberships{Id: record.Id, Memberships: m.GetStatus().GetLoadBalancers()}) {
+			continue
+		}
+		if err := c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordMemberships{RecordMemberships: record}}); err != nil {
+			c.Logger.Debug("cannot record memberships", "machine", record.Id, "err", err) // The next round finds them again.
+		}
+	}
+}

@@ -1,0 +1,213 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// resolveTimeout bounds the wait for an offer.
+const resolveTimeout = time.Minute
+
+// begin resolves the machine's requirements at the provider and commits the launch request for its next attempt, with the first
+// choice that is not known to be sold out. It changes nothing at the provider.
+func (c caller) begin(ctx context.Context, a planner.Action) result {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	p, err := c.provider(ctx, a.Provider)
+	if err != nil {
+		return result{err: err}
+	}
+	s := c.Store.Read()
+	m := s.Machine(a.Machine)
+	pool := s.Pool(m.GetSpec().GetPool())
+	if pool == nil || m.GetStatus().GetAttempt()+1 != a.Attempt || planner.HasContacted(m) {
+		return result{err: errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)}
+	}
+	c.Hook("begin.before")
+	offer, err := c.pinnedOffer(ctx, p, s, pool, m)
+	var bakedFrom string
+	if err == nil {
+		offer, bakedFrom = c.bakedOffer(ctx, p, m, offer)
+		offer, err = forKeptDisks(ctx, p, m, replace.By(s, m).Set, offer)
+	}
+	var choice *provisionrv1.Choice
+	if err == nil {
+		choices := offer.GetChoices()
+		if state.Spreads(m.GetSpec().GetPlacement()) {
+			choices = state.InTurn(choices, state.NumberAtProvider(s.PoolOf(m), m.GetSpec().GetIndex()))
+		}
+		choice, err = c.market.chooseFor(a, choices)
+	}
+	if a.SpotOnly && soldOut(err) {
+		return c.giveUpReturn(ctx, m, err)
+	}
+	if err != nil {
+		return c.beginFailed(ctx, m, err)
+	}
+	seed, err := c.Seed(s, s.Network(m.GetSpec().GetNetwork()))
+	if err != nil {
+		return result{err: err}
+	}
+	if stranded := state.Stranded(m.GetSpec().GetNetwork(), seed); stranded != nil && !c.capabilities.HostBound {
+		c.waitFor(context.WithoutCancel(ctx), m, state.Sentence(stranded))
+		return result{err: stranded}
+	}
+	request, err := launchRequest(s, m, seed, choice)
+	if err != nil {
+		return result{err: err}
+	}
+	request.BakedFrom = bakedFrom
+	c.Hook("begin.resolved")
+	err = c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
+		Launch: request, Deadline: timestamppb.New(a.Deadline),
+	}}})
+	if err == nil {
+		c.Hook("begin.committed")
+	}
+	return result{err: err}
+}
+
+// wishOf returns a machine's requirements, without a count.
+func wishOf(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Wish {
+	spec := m.GetSpec()
+	return &provisionrv1.Wish{
+		ClusterId: s.Cluster().GetId(), Pool: spec.GetPool(), Os: spec.GetOs(), Hardware: spec.GetHardware(), Image: spec.GetImage(),
+		Placement: spec.GetPlacement(), Spot: spec.GetSpot(), Network: s.Network(spec.GetNetwork()),
+	}
+}
+
+// soldOut reports whether a provider has definitely refused for lack of capacity or quota.
+func soldOut(err error) bool {
+	kind := provider.KindOf(err)
+	return kind == provider.NoCapacity || kind == provider.QuotaExceeded
+}
+
+// resolve asks a provider for an offer for all machines of the wish's pool that are still to be launched there. They are counted only here,
+// because most launches share a cached offer. A pool that falls back asks for one, so that it uses what is left of a quota.
+func resolve(ctx context.Context, p provider.Provider, s *state.Snapshot, name string, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+	wish = proto.CloneOf(wish)
+	for m := range s.MachinesIn(wish.GetPool(), state.Place{Provider: name, Network: wish.GetNetwork().GetMetadata().GetName()}) {
+		if phase := m.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_PENDING || phase == provisionrv1.Phase_PHASE_LAUNCHING {
+			wish.Count++
+		}
+	}
+	if state.FallsBack(s.Pool(wish.GetPool())) {
+		wish.Count = 1
+	}
+	return p.Resolve(ctx, wish)
+}
+
+// beginFailed fails the machine if its requirements can never be met. Otherwise the machine waits and shows the reason.
+func (c caller) beginFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
+	ctx = context.WithoutCancel(ctx)
+	switch provider.KindOf(err) {
+	case provider.Invalid:
+		set := planner.FailedPhase(m, "the provider cannot supply it: "+err.Error(), time.Now())
+		return result{err: c.propose(ctx, phaseCommand(set))}
+	case provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
+		c.waitFor(ctx, m, describeError(err))
+		return result{err: err, event: launchDelayed(m, describeError(err))}
+	}
+	return result{err: err}
+}
+
+func launchDelayed(m *provisionrv1.Machine, why string) *provisionrv1.Event {
+	return &provisionrv1.Event{
+		Reason: "LaunchDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: m.GetMetadata().GetName(),
+		Slot: m.GetSpec().GetSlot(), Message: why,
+	}
+}
+
+func kindName(err error) string { return strings.ReplaceAll(string(provider.KindOf(err)), "_", " ") }
+
+func describeError(err error) string { return kindName(err) + ": " + err.Error() }
+
+// waitFor shows in the machine's status why it is waiting. This is best effort.
+func (c caller) waitFor(ctx context.Context, m *provisionrv1.Machine, what string) {
+	now := c.Store.Read().Machine(m.GetMetadata().GetName())
+	if now.GetStatus().GetPhase() != m.GetStatus().GetPhase() || now.GetStatus().GetAttempt() != m.GetStatus().GetAttempt() {
+		return
+	}
+	set := planner.BlockedPhase(now, what, time.Now(), c.storesFailures())
+	if set == nil {
+		return
+	}
+	if err := c.propose(ctx, phaseCommand(set)); err != nil {
+		c.Logger.Debug("cannot record why a machine waits", "machine", m.GetMetadata().GetName(), "error", err)
+	}
+}
+
+// forKeptDisks narrows an offer to the choices that can attach the machine's kept disks: those in their zone, and of a suitable type.
+func forKeptDisks(ctx context.Context, p provider.Provider, m *provisionrv1.Machine, set uint32,
+	offer *provisionrv1.Offer,
+) (*provisionrv1.Offer, error) {
+	kept, slot := state.KeptDisks(m.GetSpec().GetHardware()), m.GetSpec().GetSlot()
+	if len(kept) == 0 {
+		return offer, nil
+	}
+	disks, err := provider.KeptDisks(ctx, p, slot)
+	if err != nil {
+		return nil, err
+	}
+	choices, seen := offer.GetChoices(), map[uint32]bool{}
+	for _, d := range disks {
+		if d.GetSet() != set || !slices.Contains(kept, d.GetNumber()) {
+			continue
+		}
+		if seen[d.GetNumber()] {
+			continue // The launch refuses twins, and says what to do.
+		}
+		seen[d.GetNumber()] = true
+		near := inZoneOf(d, choices)
+		if len(near) == 0 {
+			return nil, provider.Errorf(provider.NoCapacity, "disk %d of %s (%s) is in zone %s, and machines are offered in %s: add the disk's zone to the pool's placement",
+				d.GetNumber(), slot, d.GetId(), d.GetZone(), valuesOf(choices, (*provisionrv1.Choice).GetZone))
+		}
+		choices = slices.DeleteFunc(slices.Clone(near), func(c *provisionrv1.Choice) bool {
+			return slices.ContainsFunc(offer.GetMisfits(), func(x *provisionrv1.Misfit) bool {
+				return x.GetType() == c.GetType() && x.GetDiskType() == d.GetType()
+			})
+		})
+		if len(choices) == 0 {
+			return nil, provider.Errorf(provider.NoCapacity, "disk %d of %s (%s) has the type %s, which machines of type %s cannot attach: "+
+				"add a type that can to hardware.types", d.GetNumber(), slot, d.GetId(), d.GetType(), valuesOf(near, (*provisionrv1.Choice).GetType))
+		}
+	}
+	// A disk that was left behind may be kept again, and no machine can have disks of two zones.
+	for _, d := range disks {
+		if near := inZoneOf(d, choices); d.GetSet() == set && d.GetNumber() > 0 && len(near) > 0 {
+			choices = near
+		}
+	}
+	return &provisionrv1.Offer{Choices: choices}, nil
+}
+
+func inZoneOf(d *provisionrv1.KeptDisk, choices []*provisionrv1.Choice) []*provisionrv1.Choice {
+	return slices.DeleteFunc(slices.Clone(choices), func(c *provisionrv1.Choice) bool {
+		return d.GetZone() != "" && c.GetZone() != "" && c.GetZone() != d.GetZone()
+	})
+}
+
+// valuesOf joins the different values that choices have.
+func valuesOf(choices []*provisionrv1.Choice, value func(*provisionrv1.Choice) string) string {
+	var all []string
+	for _, c := range choices {
+		if !slices.Contains(all, value(c)) {
+			all = append(all, value(c))
+		}
+	}
+	return strings.Join(all, ", ")
+}

@@ -1,0 +1,137 @@
+package reconcile
+
+import (
+	"context"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
+	"github.com/provisionr/provisionr/server/pool/planner"
+)
+
+// dispatch starts every action that is not in flight, backing off or over a concurrency limit. Of the last kind it queues those that
+// may wait; the rest are planned again later. It returns wake, or the time of the next retry if that is earlier.
+func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time.Time) time.Time {
+	now := time.Now()
+	for _, a := range actions {
+		if a.Op == planner.Launch || a.Op == planner.Begin && t.inFlight[a.Key()].action.Op == planner.Begin {
+			t.queue.countAhead(a)
+		}
+	}
+	planned, queued := make(map[string]bool, len(actions)), map[string]bool{}
+	for _, a := range actions {
+		key := a.Key()
+		planned[retryKey(a)] = true
+		admitted := t.admit(a) // One that backs off keeps its place, so that few machines try what is sold out.
+		if queued[key] {
+			continue
+		}
+		if w, busy := t.inFlight[key]; busy {
+			if w.action.Op == planner.Launch && a.Op != planner.Launch {
+				// The machine is no longer wanted. Cancel the launch, since the next action has to wait for it.
+				w.cancel()
+			}
+			if w.action.Op == planner.Leave && a.EndsLeave {
+				w.cancel()
+			}
+			continue
+		}
+		if at := t.retries[retryKey(a)].at; at.After(now) {
+			wake = times.Earliest(wake, at)
+			continue
+		}
+		if !mayWait(a) && t.unqueued >= maxInFlight {
+			t.queue.needsPlan = true
+			continue
+		}
+		if a.Op == planner.Say {
+			if at, ok := t.recorded[key]; ok && now.Before(at.Add(repeatEventAfter)) {
+				continue
+			}
+			if len(t.recorded) >= maxSuppressed {
+				clear(t.recorded)
+			}
+			t.recorded[key] = now
+		}
+		bound, pausedUntil := t.boundOf(a)
+		if pausedUntil.After(now) {
+			wake = times.Earliest(wake, pausedUntil)
+			continue
+		}
+		switch {
+		case admitted && t.start(ctx, a, bound):
+		case mayWait(a):
+			t.queue.add(a)
+			queued[key] = true
+		default:
+			t.queue.needsPlan = true
+		}
+	}
+	for key, r := range t.retries {
+		if !planned[key] && !r.at.After(now) {
+			delete(t.retries, key)
+		}
+	}
+	return wake
+}
+
+// boundOf returns the semaphore that limits this kind of action, if any, and until when such calls to the provider are paused.
+func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
+	if a.Op == planner.Knock || a.Op == planner.Cross {
+		return t.knocks, time.Time{}
+	}
+	account := t.accounts[a.Provider]
+	if account == nil && mayWait(a) {
+		return t.commits, time.Time{}
+	}
+	if account == nil {
+		return nil, time.Time{}
+	}
+	switch a.Op {
+	case planner.Begin:
+		return account.begins, account.pausedUntil
+	case planner.Launch:
+		return account.launches, account.pausedUntil
+	case planner.Ensure, planner.Restart, planner.Terminate, planner.Reap, planner.Prune, planner.Grow,
+		planner.EnsureFirewall, planner.DeleteFirewall:
+		return account.changes, account.pausedUntil
+	}
+	return nil, time.Time{}
+}
+
+// start runs an action in a worker. It reports false if bound, which may be nil, has no room.
+func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{}) bool {
+	account := t.accounts[a.Provider]
+	if account != nil && !account.affords(bound) {
+		return false
+	}
+	if bound != nil {
+		select {
+		case bound <- struct{}{}:
+		default:
+			return false
+		}
+	}
+	if !mayWait(a) {
+		t.unqueued++
+	}
+	termCtx := ctx
+	ctx, cancel := context.WithCancel(ctx)
+	t.inFlight[a.Key()] = work{action: a, cancel: cancel}
+	call := caller{Loop: t.Loop, market: t.market}
+	if account != nil {
+		call.capabilities = account.listing.Capabilities
+	}
+	t.workers.Go(func() {
+		defer cancel()
+		r := call.execute(ctx, a)
+		if bound != nil {
+			<-bound
+		}
+		r.action, r.at = a, time.Now()
+		select {
+		case t.results <- r:
+		case <-termCtx.Done():
+		}
+	})
+	return true
+}

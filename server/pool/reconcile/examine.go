@@ -1,0 +1,93 @@
+package reconcile
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxExamined limits how many machines are queried concurrently.
+const maxExamined = 64
+
+// examine runs a pool's checks on its ready machines. A machine that does not answer fails them all.
+func (c caller) examine(ctx context.Context, a planner.Action) result {
+	if c.Agents == nil {
+		return result{err: errs.New(errs.Unsupported, "cannot ask the checks of pool %s: this server cannot ask agents", a.Pool)}
+	}
+	s := c.Store.Read()
+	pool := s.Pool(a.Pool)
+	health := &rollout.Health{At: time.Now(), Last: map[string]bool{}}
+	var answers []*rollout.Answer
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	slots := make(chan struct{}, maxExamined)
+	for slot := range s.SlotsOf(a.Pool) {
+		m := s.Machine(slot.GetHolder())
+		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
+			continue
+		}
+		id, answer := m.GetMetadata().GetName(), &rollout.Answer{Machine: slot.GetMetadata().GetName(), Asked: state.Questions(s.ChecksOf(pool, m))}
+		answers = append(answers, answer)
+		slots <- struct{}{}
+		all.Go(func() {
+			defer func() { <-slots }()
+			ctx, cancel := context.WithTimeout(ctx, state.Patience(answer.Asked))
+			defer cancel()
+			reply, err := c.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{
+				Checks: answer.Asked, Last: pool.GetSpec().GetRollout().GetLast(),
+			}}})
+			if err != nil {
+				c.Logger.Debug("a machine does not answer its pool's checks", "machine", id, "error", err)
+				return
+			}
+			answer.Result = reply.GetExamination()
+			mu.Lock()
+			defer mu.Unlock()
+			health.Last[id] = answer.Result.GetLast()
+		})
+	}
+	all.Wait()
+	if ctx.Err() != nil {
+		return result{err: ctx.Err()}
+	}
+	health.Took = time.Since(health.At)
+	health.Why = rollout.Judge(s.PoolAt(pool, state.Wanted(pool, nil)).GetSpec().GetChecks(), answers)
+	return result{health: health}
+}
+
+// undo reverts a pool to its [state.Snapshot.RollbackTarget], as [state.Reverted] defines.
+func (c caller) undo(ctx context.Context, a planner.Action) error {
+	s := c.Store.Read()
+	pool := s.Pool(a.Pool)
+	proven := s.RollbackTarget(pool)
+	if pool.GetMetadata().GetGeneration() != a.Generation || proven == nil {
+		return errs.New(errs.Conflict, "pool %s has changed meanwhile", a.Pool)
+	}
+	spec := state.Reverted(pool.GetSpec(), proven.GetSpec())
+	back := &provisionrv1.Pool{ApiVersion: pool.GetApiVersion(), Kind: pool.GetKind(), Spec: spec, Metadata: &provisionrv1.Metadata{
+		Name: a.Pool, Labels: pool.GetMetadata().GetLabels(), Annotations: pool.GetMetadata().GetAnnotations(), Version: pool.GetMetadata().GetVersion(),
+	}}
+	why := state.ShallowCopy(a.Undo)
+	why.To = proven.GetGeneration()
+	err := c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{
+		Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: back}}}, Undo: why,
+	}}})
+	if err != nil {
+		return err
+	}
+	message := "the pool was reverted to its last proven generation: " + why.GetReason()
+	for _, note := range c.NotUndone(s, pool, proven) {
+		message += "; " + note
+	}
+	return c.propose(ctx, eventCommand(&provisionrv1.Event{
+		Reason: "RolloutUndone", Warning: true, Pool: a.Pool, Failure: why.GetFailure(), Message: message,
+	}))
+}

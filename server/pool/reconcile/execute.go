@@ -1,0 +1,354 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/base32"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Limits of a single call.
+const (
+	proposeTimeout   = 15 * time.Second
+	terminateTimeout = 2 * time.Minute
+	ensureTimeout    = 2 * time.Minute
+	consoleTimeout   = 10 * time.Second
+	// maxConsole is how much of a console is kept as evidence, in bytes.
+	maxConsole = 16 << 10
+)
+
+// caller executes one action in a goroutine of its own.
+type caller struct {
+	*Loop
+	market       *market
+	capabilities provider.Capabilities
+}
+
+func (c caller) execute(ctx context.Context, a planner.Action) result {
+	switch a.Op {
+	case planner.Begin:
+		return c.begin(ctx, a)
+	case planner.Launch:
+		return c.launch(ctx, a)
+	case planner.Ensure:
+		return c.ensure(ctx, a)
+	case planner.Reboot:
+		return c.reboot(ctx, a)
+	case planner.Terminate, planner.Reap:
+		return result{err: c.terminate(ctx, a)}
+	case planner.Restart:
+		return result{err: c.restart(ctx, a)}
+	case planner.Grow:
+		return result{err: c.grow(ctx, a)}
+	case planner.Prune:
+		return result{err: c.prune(ctx, a)}
+	case planner.EnsureFirewall:
+		return c.ensureFirewall(ctx, a)
+	case planner.DeleteFirewall:
+		return result{err: c.deleteFirewall(ctx, a)}
+	case planner.Examine:
+		return c.examine(ctx, a)
+	case planner.Survey:
+		return c.survey(ctx, a)
+	case planner.Autoscale:
+		return c.autoscale(ctx, a)
+	case planner.Undo:
+		return result{err: c.undo(ctx, a)}
+	case planner.Cross:
+		return c.cross(ctx, a)
+	case planner.Knock:
+		return c.knock(ctx, a)
+	case planner.Leave:
+		return c.leave(ctx, a)
+	case planner.UpgradeAgent:
+		return c.upgradeAgent(ctx, a)
+	case planner.Fail:
+		a.Phase.Evidence = &provisionrv1.BootEvidence{Console: c.console(ctx, a), Taken: timestamppb.New(time.Now())}
+	}
+	command, err := c.command(a)
+	if err != nil {
+		return result{err: err}
+	}
+	c.Hook(string(a.Op) + ".before")
+	err = c.propose(ctx, command)
+	if err == nil {
+		c.Hook(string(a.Op) + ".committed")
+	}
+	return result{err: err}
+}
+
+// command returns the log command for an action that calls no provider or agent.
+func (c caller) command(a planner.Action) (*raftlogv1.Command, error) {
+	switch a.Op {
+	case planner.Create:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
+			Id: newMachineID(), Pool: a.Pool, Index: a.Index, PoolGeneration: a.Generation, Heir: a.AsReplacement,
+		}}}, nil
+	case planner.HandOver:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{
+			Slot: fmt.Sprintf("%s-%d", a.Pool, a.Index), Holder: a.Machine, Heir: a.Heir, Reason: a.Reason, InTurn: a.InTurn,
+		}}}, nil
+	case planner.AbortCopy:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_AbortCopy{AbortCopy: &raftlogv1.AbortCopy{Id: a.Machine, Reason: a.Reason}}}, nil
+	case planner.Notice:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordNotice{RecordNotice: &raftlogv1.RecordNotice{Id: a.Machine, Notice: a.Notice}}}, nil
+	case planner.Move, planner.Fail, planner.Identify:
+		return phaseCommand(a.Phase), nil
+	case planner.RecordProven:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordProven{RecordProven: &raftlogv1.RecordProven{
+			Pool: a.Pool, Generation: a.Generation, Machines: a.Machines, Reason: a.Reason,
+		}}}, nil
+	case planner.Release:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{
+			Pool: a.Pool, Generation: a.Generation, Machines: a.Machines,
+		}}}, nil
+	case planner.BeginTurn:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
+			Id: a.Machine, Reason: a.Reason, Deadline: timestamppb.New(a.Deadline),
+		}}}, nil
+	case planner.StageTurn:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_StageTurn{StageTurn: &raftlogv1.StageTurn{Id: a.Machine, Since: a.Since, Stage: a.Stage}}}, nil
+	case planner.EndTurn:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: a.Machine, Since: a.Since}}}, nil
+	case planner.EndHold:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: &raftlogv1.HoldMachine{Id: a.Machine, Expired: true}}}, nil
+	case planner.Steer, planner.Publish:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: a.Steer}}, nil
+	case planner.Expire:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_ExpirePool{ExpirePool: &raftlogv1.ExpirePool{Pool: a.Pool}}}, nil
+	case planner.Forget:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: a.Machine}}}, nil
+	case planner.Say:
+		return eventCommand(a.Event), nil
+	}
+	return nil, errs.New(errs.Internal, "cannot execute action %q", a.Op)
+}
+
+// storesFailures reports whether all servers support failures as values.
+func (c caller) storesFailures() bool { return c.Store.Read().FeatureLevel() >= state.LevelFailures }
+
+// propose commits a command with a new request id. While older servers remain, it leaves out the failures.
+func (c caller) propose(ctx context.Context, command *raftlogv1.Command) error {
+	if !c.storesFailures() {
+		state.Lower(command, state.LevelFailures-1)
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	_, err := c.Leadership.Do(ctx, c.Loop.caller, rand.Text(), command)
+	return err
+}
+
+// prepare finds the provider and waits for a quorum to confirm the leadership.
+func (c caller) prepare(ctx context.Context, a planner.Action) (provider.Provider, error) {
+	p, err := c.provider(ctx, a.Provider)
+	if err != nil {
+		return nil, err
+	}
+	return p, c.Leadership.VerifyLeader(ctx)
+}
+
+// launch calls the provider with the committed request and commits its answer. The deadline begins before leadership is
+// verified: see MachineMemory.LaunchEnded and planner.lastLaunch, which rely on it.
+func (c caller) launch(ctx context.Context, a planner.Action) result {
+	ctx, cancel := context.WithTimeout(ctx, planner.LaunchTimeout)
+	defer cancel()
+	p, err := c.prepare(ctx, a)
+	if err != nil {
+		return result{err: err}
+	}
+	// Reading after the verification ensures that all decisions of earlier leaders are visible.
+	m := c.Store.Read().Machine(a.Machine)
+	deadline := m.GetStatus().GetDeadline()
+	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_LAUNCHING || m.GetStatus().GetAttempt() != a.Attempt || deadline == nil || !time.Now().Before(deadline.AsTime()) {
+		return result{}
+	}
+	ctx, cancel = context.WithDeadline(ctx, deadline.AsTime())
+	defer cancel()
+	var instance provider.Instance
+	data, err := userData(m.GetStatus().GetLaunch(), c.Tokens, c.capabilities.UserDataLimit)
+	if err == nil {
+		c.Hook("launch.before")
+		end := c.TraceLaunch(ctx, m)
+		instance, err = p.Launch(ctx, provider.LaunchRequest{Request: proto.CloneOf(m.GetStatus().GetLaunch()), UserData: data})
+		end(err)
+		c.Hook("launch.called")
+	}
+	if err != nil {
+		return c.launchFailed(ctx, m, err)
+	}
+	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", deadline.AsTime())
+	if c.capabilities.Adopted {
+		set.Failure = planner.Obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
+		set.Reason, set.Deadline, set.Failure.Next = findings.Line(set.Failure), nil, "nothing until a machine is adopted"
+	}
+	assigned := c.Store.Read().Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged()
+	switch address := instance.Address.Unmap(); {
+	case !address.IsValid():
+	case assigned && address.String() != m.GetStatus().GetAddress():
+		set = planner.FailedPhase(m, fmt.Sprintf("the provider gave it the address %s instead of %s", address, m.GetStatus().GetAddress()), time.Now())
+	case !assigned:
+		set.Address = address.String()
+		set.Address6 = planner.Address6(instance)
+	}
+	// A provider id marks the launch as answered, so it must not be empty.
+	set.ProviderId = cmp.Or(instance.ProviderID, a.Machine)
+	if err := c.propose(context.WithoutCancel(ctx), phaseCommand(set)); err != nil {
+		return c.notRecorded(context.WithoutCancel(ctx), m, err)
+	}
+	c.Hook("launch.committed")
+	return result{}
+}
+
+// launchFailed fails the machine if the request is invalid. Other errors are retried until the deadline.
+func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
+	r := result{err: err, event: launchDelayed(m, describeError(err))}
+	switch provider.KindOf(err) {
+	case provider.Invalid:
+		set := planner.FailedPhase(m, "the provider rejected the launch: "+err.Error(), time.Now())
+		// The cached offer may name something that no longer exists, such as a deleted group.
+		return result{err: c.propose(context.WithoutCancel(ctx), phaseCommand(set)), refused: true, stale: m.GetSpec().GetPool()}
+	case provider.NoCapacity, provider.QuotaExceeded:
+		// There is no instance, so the next choice can be tried. Users are warned only when no choice is left.
+		c.market.cool(m.GetSpec().GetProvider(), m.GetStatus().GetLaunch().GetChoice(), err)
+		return result{err: err, refused: true}
+	case provider.Unauthorized, provider.Held:
+		c.waitFor(context.WithoutCancel(ctx), m, describeError(err))
+	}
+	return r
+}
+
+// notRecorded shows in the machine's status why the state machine rejected the provider's answer.
+func (c caller) notRecorded(ctx context.Context, m *provisionrv1.Machine, err error) result {
+	switch errs.KindOf(err) {
+	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
+		why := "the instance was created but cannot be recorded: " + err.Error()
+		c.waitFor(ctx, m, why)
+		return result{err: err, event: launchDelayed(m, why)}
+	}
+	return result{err: err}
+}
+
+func eventCommand(e *provisionrv1.Event) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}}
+}
+
+func phaseCommand(set *raftlogv1.SetPhase) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: set}}
+}
+
+// terminate deletes a machine or an orphan at the provider, after checking that the current state still calls for it.
+func (c caller) terminate(ctx context.Context, a planner.Action) error {
+	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
+	defer cancel()
+	p, err := c.prepare(ctx, a)
+	if err != nil {
+		return err
+	}
+	m := c.Store.Read().Machine(a.Machine)
+	if a.Op == planner.Terminate && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_TERMINATING || a.Op == planner.Reap && planner.LiveRecord(m) {
+		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
+	}
+	c.Hook(string(a.Op) + ".before")
+	err = p.Terminate(ctx, a.Machine, a.ProviderID)
+	c.Hook(string(a.Op) + ".called")
+	if provider.KindOf(err) == provider.NotFound {
+		return nil
+	}
+	if err == nil && a.Op == planner.Reap {
+		return c.propose(ctx, eventCommand(&provisionrv1.Event{Reason: "OrphanReaped", Machine: a.Machine, Warning: true,
+			Message: "terminated at provider " + a.Provider + " an instance that had no machine record"}))
+	}
+	return err
+}
+
+// prune deletes the duplicates of a machine that has been launched.
+func (c caller) prune(ctx context.Context, a planner.Action) error {
+	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
+	defer cancel()
+	p, err := c.prepare(ctx, a)
+	if err != nil {
+		return err
+	}
+	m := c.Store.Read().Machine(a.Machine)
+	if phase := m.GetStatus().GetPhase(); m == nil || phase == provisionrv1.Phase_PHASE_LAUNCHING || phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE {
+		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
+	}
+	c.Hook("prune.before")
+	err = p.Prune(ctx, a.Machine, a.ProviderID)
+	c.Hook("prune.called")
+	if err != nil {
+		return err
+	}
+	return c.propose(ctx, eventCommand(&provisionrv1.Event{Reason: "DuplicatePruned", Machine: a.Machine, Pool: m.GetSpec().GetPool(), Slot: m.GetSpec().GetSlot(), Warning: true,
+		Message: "the provider created duplicate instances: only " + a.ProviderID + " is left"}))
+}
+
+// console returns the end of the machine's console; an error becomes part of the evidence.
+func (c caller) console(ctx context.Context, a planner.Action) string {
+	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
+	defer cancel()
+	p, err := c.Providers.Provider(a.Provider)
+	if err != nil {
+		return "no console: " + err.Error()
+	}
+	text, err := p.Console(ctx, a.Machine, a.ProviderID)
+	if err != nil {
+		return "no console: " + err.Error()
+	}
+	return provider.ConsoleTail(text, maxConsole)
+}
+
+// newMachineID returns m- and 80 random bits in lower-case base32.
+func newMachineID() string {
+	var b [10]byte
+	rand.Read(b[:])
+	return "m-" + strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(b[:]))
+}
+
+// restartTimeout bounds one call of Restart.
+const restartTimeout = 2 * time.Minute
+
+// restart commits the intent to restart a machine, calls the provider, and commits its answer. Whatever the answer is, the machine
+// then has safety.bootDeadline to come back, so a new leader does not restart it while it boots.
+func (c caller) restart(ctx context.Context, a planner.Action) error {
+	call, cancel := context.WithTimeout(ctx, restartTimeout)
+	defer cancel()
+	p, err := c.prepare(call, a)
+	if err != nil {
+		return err
+	}
+	status := c.Store.Read().Machine(a.Machine).GetStatus()
+	if !status.GetRestart().GetSince().AsTime().Equal(a.Since.AsTime()) {
+		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
+	}
+	if err := c.propose(call, restartCommand(&raftlogv1.RecordRestart{Id: a.Machine})); err != nil {
+		return err
+	}
+	c.Hook("restart.before")
+	err = p.Restart(call, a.Machine, status.GetProviderId())
+	c.Hook("restart.called")
+	answer := &raftlogv1.RecordRestart{Id: a.Machine, Accepted: err == nil}
+	if err != nil {
+		answer.Error = err.Error()
+	}
+	return errors.Join(err, c.propose(context.WithoutCancel(ctx), restartCommand(answer)))
+}
+
+func restartCommand(r *raftlogv1.RecordRestart) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordRestart{RecordRestart: r}}
+}

@@ -1,0 +1,66 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// growTimeout bounds one attempt to enlarge a disk. The next one goes on waiting for what it began.
+const growTimeout = 2 * time.Minute
+
+// grow enlarges a machine's kept disk and commits its size. It needs no record of the intent, because the pool has that, and a new leader
+// can repeat the call.
+func (c caller) grow(ctx context.Context, a planner.Action) error {
+	call, cancel := context.WithTimeout(ctx, growTimeout)
+	defer cancel()
+	p, err := c.prepare(call, a)
+	if err != nil {
+		return err
+	}
+	s := c.Store.Read()
+	m := s.Machine(a.Machine)
+	if m == nil || !slices.Contains(replace.Of(s, m, time.Now()).Growths, a.Growth) {
+		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
+	}
+	disks, err := provider.KeptDisks(call, p, m.GetSpec().GetSlot())
+	if err != nil {
+		return err
+	}
+	n := slices.IndexFunc(disks, func(d *provisionrv1.KeptDisk) bool {
+		return d.GetMachine() == a.Machine && d.GetNumber() == a.Growth.Disk
+	})
+	keeper, ok := p.(provider.DiskKeeper)
+	if n < 0 || !ok {
+		return provider.Errorf(provider.Unknown, "the provider shows no such disk on machine %s: see `provisionr audit cloud`", a.Machine)
+	}
+	c.Hook("grow.before")
+	err = keeper.GrowKeptDisk(call, disks[n].GetId(), a.Growth.Gib)
+	c.Hook("grow.called")
+	if err != nil {
+		return err
+	}
+	return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordGrowth{RecordGrowth: &raftlogv1.RecordGrowth{
+		Id: a.Machine, Disk: a.Growth.Disk, SizeGib: a.Growth.Gib,
+	}}})
+}
+
+// recordGrowth remembers why a disk does not grow. As in recordObstacle, a transient error does not replace an earlier one.
+func (t *term) recordGrowth(a planner.Action, err error) {
+	known := t.Machine(a.Machine)
+	switch {
+	case err == nil:
+		known.NotGrown = planner.GrowthError{}
+	case errors.Is(err, context.Canceled):
+	case lasting(err), known.NotGrown.Growth != a.Growth && t.retries[retryKey(a)].failures >= showAfterFailures:
+		known.NotGrown = planner.GrowthError{Growth: a.Growth, Why: err.Error()}
+	}
+}

@@ -1,0 +1,381 @@
+package reconcile_test
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/plan/why"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// mover is a world with the providers a, b, c and broken, where no service runs, and a pool web of three machines that are ready at a.
+type mover struct {
+	*world
+	t      *testing.T
+	clouds map[string]*providertest.Cloud
+	base   specChange
+	// least is how many slots must have a ready machine at any time, and most how many instances may exist.
+	least, most int
+}
+
+type specChange = func(*provisionrv1.PoolSpec)
+
+func plain(*provisionrv1.PoolSpec)    {}
+func quorum(s *provisionrv1.PoolSpec) { s.Rollout.MembersAtOnce = 1 }
+func withData(s *provisionrv1.PoolSpec) {
+	s.Hardware = &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1, Keep: true}}}
+	s.Filesystems = []*provisionrv1.Filesystem{{Path: "/data", Disk: 1}}
+}
+
+func moving(t *testing.T, base specChange, hook reconciletest.Hook, f func(*mover)) {
+	t.Helper()
+	m := &mover{world: &world{}, t: t, clouds: map[string]*providertest.Cloud{}, base: base, most: 4}
+	config := reconciletest.Config{Providers: map[string]provider.Provider{}, Check: func(*reconciletest.World) { m.check() }}
+	for _, name := range []string{"a", "b", "broken", "c"} {
+		m.clouds[name] = &providertest.Cloud{
+			Latency: 20 * time.Millisecond, Capabilities: provider.Capabilities{SettleWindow: 3 * time.Second, ManagedAddresses: true},
+		}
+		config.Providers[name] = m.clouds[name].Provider(reconciletest.ClusterID)
+	}
+	config.Patience, config.FailsAt = 20*time.Minute, "broken"
+	config.Instances = func() (all []reconciletest.Instance) {
+		for _, cloud := range m.clouds {
+			all = append(all, (&world{cloud: cloud}).instances()...)
+		}
+		return all
+	}
+	reconciletest.Run(t, config, func(ctx context.Context, w *reconciletest.World) {
+		m.World = w
+		w.Keep(ctx, hook)
+		m.to("a")
+		m.arrives("a")
+		m.least = 2
+		f(m)
+	})
+}
+
+func (m *mover) to(name string, changes ...specChange) {
+	m.Pool("web", 3, slices.Concat([]specChange{func(s *provisionrv1.PoolSpec) {
+		s.Provider, s.Rollout = name, &provisionrv1.RolloutPolicy{Deadline: durationpb.New(2 * time.Minute)}
+	}, m.base}, changes)...)
+}
+
+func (m *mover) check() {
+	m.t.Helper()
+	s, ready := m.Read(), 0
+	for slot := range s.SlotsOf("web") {
+		if s.Machine(slot.GetHolder()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
+			ready++
+		}
+	}
+	if n := len(m.Instances()); ready < m.least || n > m.most {
+		m.t.Fatalf("%d slots are ready and %d instances exist, want at least %d and at most %d:\n%s", ready, n, m.least, m.most, m.Describe())
+	}
+}
+
+// arrives waits until the rollout is done, and requires that by then all machines are at one provider.
+func (m *mover) arrives(name string) {
+	m.t.Helper()
+	m.Until("the rollout is done", func(s *state.Snapshot) bool { return s.CurrentRevision(s.Pool("web")).GetProven() })
+	if n := len(m.clouds[name].Instances()); n != len(m.Instances()) || n != int(m.Read().Pool("web").GetSpec().GetSize()) {
+		m.t.Fatalf("provider %s has %d machines when the rollout is done:\n%s", name, n, m.Describe())
+	}
+}
+
+func (m *mover) status() *provisionrv1.RolloutStatus {
+	return why.Rollout(m.Read(), m.Read().Pool("web"), time.Now())
+}
+
+func (m *mover) steer(c *raftlogv1.SteerRollout) {
+	m.t.Helper()
+	c.Pool = "web"
+	if err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: c}}); err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+func (m *mover) after(event string, n int) {
+	m.t.Helper()
+	m.Until(event, func(*state.Snapshot) bool { return m.events(event) >= n })
+}
+
+// movedTwice requires two moves, each without a halt and with one new machine for each slot.
+func (m *mover) movedTwice() {
+	m.t.Helper()
+	if made, halts := m.events("MachineCreated"), m.events("RolloutHalted"); made != 9 || halts != 0 || m.events("PoolMoving") != 2 {
+		m.t.Errorf("%d machines were made, with %d halts; want 9 and none", made, halts)
+	}
+}
+
+func TestPoolMovesThereAndBack(t *testing.T) {
+	for name, base := range map[string]specChange{"plain": plain, "quorum": quorum} {
+		t.Run(name, func(t *testing.T) {
+			moving(t, base, nil, func(m *mover) {
+				for _, at := range []string{"b", "a"} {
+					m.to(at)
+					m.arrives(at)
+				}
+				m.movedTwice()
+			})
+		})
+	}
+}
+
+func TestMoveSurvivesEveryLeader(t *testing.T) {
+	var passed sync.Map
+	moving(t, quorum, func(s *reconciletest.Server, point string) {
+		if _, again := passed.LoadOrStore(point, true); !again || strings.HasSuffix(point, ".committed") {
+			s.Kill()
+		}
+	}, func(m *mover) {
+		passed.Clear()
+		m.to("b")
+		m.arrives("b")
+	})
+}
+
+func TestOneMachineOfAQuorumSlotServes(t *testing.T) {
+	moving(t, quorum, nil, func(m *mover) {
+		drainedByName := map[string]bool{}
+		m.to("b")
+		m.Until("the rollout is done", func(s *state.Snapshot) bool {
+			serving := map[string]int{}
+			for _, machine := range m.Machines("web") {
+				slot, status := machine.GetSpec().GetSlot(), machine.GetStatus()
+				if status.GetStandby() == nil {
+					serving[slot]++
+				}
+				if serving[slot] > 1 {
+					t.Fatalf("two machines of %s may run its services:\n%s", slot, m.Describe())
+				}
+				if status.GetPhase() == provisionrv1.Phase_PHASE_DRAINING && s.MachineNamed(slot) == machine && status.GetStandby() == nil {
+					drainedByName[slot] = true
+				}
+			}
+			return s.CurrentRevision(s.Pool("web")).GetProven()
+		})
+		if len(drainedByName) != 3 {
+			t.Errorf("%v drained under their names, want all three", drainedByName)
+		}
+	})
+}
+
+func TestBrokenPlaceCostsNoMachine(t *testing.T) {
+	fail := func(op string, kind provider.ErrorKind) func(*mover) {
+		return func(m *mover) {
+			m.clouds["b"].SetFault(func(called, _ string) error {
+				if called == op {
+					return provider.Errorf(kind, "as the test says")
+				}
+				return nil
+			})
+		}
+	}
+	for name, c := range map[string]struct {
+		spoil func(*mover)
+		cause string
+	}{
+		"no quota":      {fail("launch", provider.QuotaExceeded), "as the test says"},
+		"no such image": {fail("resolve", provider.Invalid), "web-1 cannot move to provider b: the provider cannot supply it: as the test says"},
+		"no boot":       {func(m *mover) { m.SetBoot(time.Hour) }, "web-1 has not moved to provider b within 2m0s: its replacement is booting"},
+		"no address": {func(m *mover) {
+			m.Apply(reconciletest.NetworkObject("b", "b", "10.89.0.0/32", true))
+		}, "has no free address"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			moving(t, plain, nil, func(m *mover) {
+				m.least = 3
+				c.spoil(m)
+				m.to("b")
+				m.after("RolloutHalted", 1)
+				if got := m.status().GetReason(); !strings.Contains(got, c.cause) {
+					t.Errorf("halted with %q, want %q", got, c.cause)
+				}
+				until := time.Now().Add(10 * time.Minute)
+				m.Until("time has passed", func(*state.Snapshot) bool { return time.Now().After(until) })
+				if n := m.events("MachineCreated"); n > 12 {
+					t.Errorf("%d machines were made while the move was halted", n)
+				}
+				m.to("a")
+				m.arrives("a")
+			})
+		})
+	}
+}
+
+func TestFailedMoveIsUndoneOrCorrected(t *testing.T) {
+	t.Run("undone", func(t *testing.T) {
+		moving(t, quorum, nil, func(m *mover) {
+			m.least = 3
+			m.clouds["b"].SetCapacity("", "", 0)
+			m.to("b", func(s *provisionrv1.PoolSpec) { s.Rollout.OnFailure = "undo" })
+			m.after("RolloutUndone", 1)
+			m.arrives("a")
+		})
+	})
+	t.Run("corrected", func(t *testing.T) {
+		moving(t, plain, nil, func(m *mover) {
+			m.clouds["b"].SetCapacity("", "", 0)
+			m.to("b")
+			m.after("RolloutHalted", 1)
+			m.to("c")
+			m.arrives("c")
+		})
+	})
+}
+
+func TestMoveChangesItsMindAtAnyStep(t *testing.T) {
+	for _, event := range []string{"MachineLaunching", "MachineDraining", "SlotHandedOver", "GenerationSettled"} {
+		for _, next := range []string{"a", "c"} {
+			t.Run(event+" then "+next, func(t *testing.T) {
+				moving(t, withData, nil, func(m *mover) {
+					before := m.events(event)
+					m.to("b")
+					m.after(event, before+1)
+					m.most = 5
+					m.to(next)
+					m.arrives(next)
+				})
+			})
+		}
+	}
+}
+
+func TestMoveWaitsAfterItsCanary(t *testing.T) {
+	moving(t, plain, nil, func(m *mover) {
+		approved := func(s *provisionrv1.PoolSpec) { s.Rollout.Pause = true }
+		m.to("b", approved)
+		time.Sleep(10 * time.Minute)
+		if got, want := m.status(), "moving to provider b: 1 of 3 slots are there, and provider a still has 2 machines"; got.GetMove() != want || !got.GetAsks() {
+			t.Errorf("the status is %v, want %q and a question", got, want)
+		}
+		err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_DeleteObject{DeleteObject: &raftlogv1.DeleteObject{Kind: "networks", Name: "a"}}})
+		if err == nil {
+			t.Error("the old network was deleted")
+		}
+		m.most = 5
+		m.to("b", approved, func(s *provisionrv1.PoolSpec) { s.Size = 4 })
+		m.Until("the pool has grown", m.Ready("web", 4))
+		if at := m.Read().MachineNamed("web-4").GetSpec().GetProvider(); at != "a" {
+			t.Errorf("a new machine is at %s before the move is approved", at)
+		}
+		m.steer(&raftlogv1.SteerRollout{Approved: true})
+		m.arrives("b")
+		m.Remove("networks", "a")
+		m.Remove("providers", "a")
+	})
+}
+
+func TestMoveWaitsForPauseAndWindow(t *testing.T) {
+	moving(t, plain, nil, func(m *mover) {
+		// Virtual time begins at midnight. The replacement waits for longer than safety.convergeDeadline.
+		m.to("b", func(s *provisionrv1.PoolSpec) {
+			s.Rollout.Windows = []*provisionrv1.Window{{From: "00:45", To: "05:00"}}
+		})
+		time.Sleep(40 * time.Minute)
+		if got := m.status().GetReason(); !strings.Contains(got, "maintenance window") {
+			t.Errorf("the rollout says %q", got)
+		}
+		m.steer(&raftlogv1.SteerRollout{Paused: new("by a user")})
+		time.Sleep(10 * time.Minute)
+		if n := m.events("SlotHandedOver"); n != 0 {
+			t.Errorf("%d slots were handed over", n)
+		}
+		m.steer(&raftlogv1.SteerRollout{Paused: new("")})
+		m.arrives("b")
+		if made := m.events("MachineCreated"); made != 6 {
+			t.Errorf("%d machines were made, want 6", made)
+		}
+	})
+}
+
+func TestMoveWithoutSurgeDeletesFirst(t *testing.T) {
+	moving(t, func(s *provisionrv1.PoolSpec) { s.Safety.MaxSurge = new(uint32(0)) }, nil, func(m *mover) {
+		m.most = 3
+		m.to("b")
+		m.arrives("b")
+	})
+}
+
+func TestPoolMovesBetweenNetworks(t *testing.T) {
+	moving(t, plain, nil, func(m *mover) {
+		m.Apply(reconciletest.NetworkObject("other", "a", "10.99.0.0/24", true))
+		for _, named := range []string{"other", ""} {
+			want := cmp.Or(named, "a")
+			m.to("a", func(s *provisionrv1.PoolSpec) { s.Network = named })
+			m.arrives("a")
+			if got := m.Read().OccupiedPlaces("web"); !slices.Equal(got, []state.Place{{Provider: "a", Network: want}}) {
+				t.Errorf("the machines are in %v, want network %s", got, want)
+			}
+		}
+	})
+}
+
+func TestLostHolderRecoversWhereItsDataIs(t *testing.T) {
+	moving(t, withData, nil, func(m *mover) {
+		m.to("b", func(s *provisionrv1.PoolSpec) { s.Rollout.Waves, s.Rollout.Deadline = []string{"100%"}, nil })
+		m.after("MachineLaunching", 4)
+		m.steer(&raftlogv1.SteerRollout{Paused: new("by a user")})
+		old := m.Read().MachineNamed("web-1").GetMetadata().GetName()
+		m.clouds["a"].Remove(reconciletest.ClusterID, old)
+		m.Until("web-1 is repaired", func(s *state.Snapshot) bool {
+			now := s.MachineNamed("web-1")
+			return now.GetMetadata().GetName() != old && now.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
+		})
+		if at := m.Read().MachineNamed("web-1").GetSpec().GetProvider(); at != "a" {
+			t.Errorf("web-1 serves from %s, without its data", at)
+		}
+		m.steer(&raftlogv1.SteerRollout{Paused: new("")})
+		m.arrives("b")
+	})
+}
+
+func TestMoveTakesTheLeaderLast(t *testing.T) {
+	moving(t, quorum, nil, func(m *mover) {
+		leader := m.Read().MachineNamed("web-1").GetMetadata().GetName()
+		m.Lead(leader)
+		m.to("b", func(s *provisionrv1.PoolSpec) { s.Rollout.Last = []string{"leads"} })
+		m.after("SlotHandedOver", 2)
+		if m.Read().Slot("web-1").GetHolder() != leader {
+			t.Errorf("the leader was not the last to move:\n%s", m.Describe())
+		}
+		m.arrives("b")
+	})
+}
+
+func TestAnotherTurnEndsDuringAMove(t *testing.T) {
+	moving(t, plain, nil, func(m *mover) {
+		m.to("b")
+		m.after("MachineCreated", 4)
+		turn := &raftlogv1.BeginTurn{Id: m.Read().Slot("web-1").GetHolder(), Reason: "a step", Deadline: timestamppb.New(time.Now().Add(time.Minute))}
+		if err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: turn}}); err != nil {
+			t.Fatal(err)
+		}
+		m.arrives("b")
+	})
+}
+
+func TestMoveThatHasArrivedIsNotUndoneWithTheNextChange(t *testing.T) {
+	moving(t, plain, nil, func(m *mover) {
+		m.to("b")
+		m.Until("all slots are there", func(s *state.Snapshot) bool { return poolview.Of(s, s.Pool("web")).UpToDate == 3 })
+		m.to("b", func(s *provisionrv1.PoolSpec) { s.Timezone = "Europe/Paris" })
+		if s := m.Read(); s.RollbackTarget(s.Pool("web")).GetGeneration() != 2 {
+			t.Errorf("an undo goes to generation %d, want 2", s.RollbackTarget(s.Pool("web")).GetGeneration())
+		}
+	})
+}

@@ -1,0 +1,68 @@
+package reconcile_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// TestChangeBringsItsCheck: a check that comes with what it asks for reaches all machines. One that never holds stops the change.
+// Neither takes more machines out of service than the pool allows.
+func TestChangeBringsItsCheck(t *testing.T) {
+	for name, tt := range map[string]struct {
+		files int
+		ready uint32
+		why   string
+	}{
+		"holds":       {2, 4, ""},
+		"never holds": {9, 0, "web-1 was not proven within 10m0s: check.9: expected "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cloud := &providertest.Cloud{}
+			made := false
+			reconciletest.Run(t, reconciletest.Config{
+				Providers: map[string]provider.Provider{"local": cloud.Provider(reconciletest.ClusterID)}, Restart: 20 * time.Second,
+				Check: func(w *reconciletest.World) {
+					away := 0
+					for m := range w.Read().MachinesOf("web") {
+						if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
+							away++
+						}
+					}
+					if made && away > 1 {
+						t.Fatalf("%d machines do not serve\n%s", away, w.Describe())
+					}
+				},
+			}, func(ctx context.Context, w *reconciletest.World) {
+				apply := func(files, check int) {
+					w.Pool("web", 4, func(s *provisionrv1.PoolSpec) {
+						s.Files = make([]*provisionrv1.File, files)
+						for i := range s.Files {
+							s.Files[i] = &provisionrv1.File{Path: fmt.Sprintf("/etc/%d", i)}
+						}
+						s.Checks = []*provisionrv1.Check{{Name: fmt.Sprint(check), On: "all"}}
+					})
+				}
+				apply(1, 1)
+				w.Start(ctx, nil)
+				w.Until("the pool is ready", w.Ready("web", 4))
+				made = true
+				apply(2, tt.files)
+				w.Until("the change has come to its end", func(now *state.Snapshot) bool {
+					pool := now.Pool("web")
+					halted := pool.GetRollout().GetHalted()
+					return strings.HasPrefix(halted, tt.why) && (halted == "") == (tt.why == "") && poolview.Of(now, pool).Status().GetReady() == tt.ready
+				})
+			})
+		})
+	}
+}

@@ -1,0 +1,154 @@
+package reconcile
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// drainFor is how long the next plan is put off while the queue advances.
+	drainFor = time.Second
+	// maxPlanAge is how long after the end of a plan its queued actions may start. Its own duration does not count: an overloaded
+	// server would drop its queue after each slow plan, and never catch up.
+	maxPlanAge = 5 * time.Second
+	// aheadPerCall is how many machines may wait for each of a provider's concurrent launch calls. It is large enough to keep the
+	// calls busy, and small enough that machines launch well before their deadline and few commit to a sold-out choice.
+	aheadPerCall = 4
+)
+
+// queue holds the actions of the last plan that were over a concurrency limit, and start as others end. The next plan replaces it,
+// so it holds at most one action for each machine or slot.
+type queue struct {
+	// snapshot is the state that the plan read, and planned is when it ended.
+	snapshot *state.Snapshot
+	planned  time.Time
+	lanes    map[lane][]planner.Action
+	// ahead holds the machines whose launch request is committed or about to be, and has no answer yet, by provider.
+	ahead map[string]map[string]bool
+	// needsPlan is set if an action that may not wait was over a limit.
+	needsPlan bool
+}
+
+// lane names actions that wait for the same limit. The zero lane is for those that only commit a command.
+type lane struct {
+	provider string
+	op       planner.Op
+}
+
+func laneOf(a planner.Action) lane {
+	if a.Provider == "" {
+		return lane{}
+	}
+	return lane{a.Provider, a.Op}
+}
+
+// mayWait reports whether an action may start from a plan that has aged: it only brings a machine closer to service, and the state
+// machine or the action itself checks the record again. Whatever deletes, interrupts, takes out of DNS or spends from a budget
+// rests on the whole pool and on what is known of agents, and so needs a fresh plan.
+func mayWait(a planner.Action) bool {
+	switch a.Op {
+	case planner.Begin, planner.Launch, planner.EndTurn:
+		return true
+	case planner.Create:
+		return !a.AsReplacement
+	case planner.Move:
+		to := a.Phase.GetTo()
+		return to == provisionrv1.Phase_PHASE_JOINING || to == provisionrv1.Phase_PHASE_CONVERGING || to == provisionrv1.Phase_PHASE_READY
+	}
+	return false
+}
+
+func newQueue(s *state.Snapshot, planned time.Time) *queue {
+	return &queue{snapshot: s, planned: planned, lanes: map[lane][]planner.Action{}, ahead: map[string]map[string]bool{}}
+}
+
+func (q *queue) add(a planner.Action) { q.lanes[laneOf(a)] = append(q.lanes[laneOf(a)], a) }
+
+// countAhead notes that a machine waits for its launch call.
+func (q *queue) countAhead(a planner.Action) {
+	if q.ahead[a.Provider] == nil {
+		q.ahead[a.Provider] = map[string]bool{}
+	}
+	q.ahead[a.Provider][a.Machine] = true
+}
+
+// admit reports false for a Begin while too many machines of its provider wait for their launch call. Otherwise it counts it as one.
+func (t *term) admit(a planner.Action) bool {
+	if a.Op != planner.Begin {
+		return true
+	}
+	if ahead := t.queue.ahead[a.Provider]; !ahead[a.Machine] && len(ahead) >= t.maxAhead(a) {
+		return false
+	}
+	t.queue.countAhead(a)
+	return true
+}
+
+// record updates the queue with the outcome of an action or a list.
+func (q *queue) record(r result) {
+	a := r.action
+	switch {
+	case r.err != nil && r.listing != nil:
+		q.drop(r.listing.provider)
+	case !mayWait(a):
+	case r.err != nil, r.refused:
+		q.drop(a.Provider)
+	case a.Op == planner.Launch:
+		delete(q.ahead[a.Provider], a.Machine)
+	case a.Op == planner.Begin && q.ahead[a.Provider][a.Machine]: // Otherwise the last plan no longer wants the machine.
+		q.add(planner.Action{Op: planner.Launch, Machine: a.Machine, Provider: a.Provider, Attempt: a.Attempt})
+	}
+}
+
+// drop leaves a provider's actions to the next plan, after a failure that the last one did not know of.
+func (q *queue) drop(providerName string) {
+	maps.DeleteFunc(q.lanes, func(l lane, _ []planner.Action) bool { return l.provider == providerName })
+	delete(q.ahead, providerName)
+}
+
+// stands reports whether the records that an action was planned from are unchanged in s. Rows are immutable, so it compares pointers.
+func (q *queue) stands(a planner.Action, s *state.Snapshot) bool {
+	then, m := q.snapshot, s.Machine(a.Machine)
+	name, network := a.Pool, m.GetSpec().GetNetwork()
+	if a.Op != planner.Create {
+		name = m.GetSpec().GetPool()
+	}
+	pool := s.Pool(name)
+	switch {
+	case pool == nil, pool != then.Pool(name), s.Paused(pool) != then.Paused(pool), s.Network(network) != then.Network(network):
+		return false
+	case a.Op == planner.Launch: // Its Begin may have changed the record since.
+		return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_LAUNCHING && m.GetMetadata().GetDeleted() == nil
+	}
+	return m == then.Machine(a.Machine) && slices.Equal(slices.Collect(s.Proofs(a.Machine)), slices.Collect(then.Proofs(a.Machine)))
+}
+
+// drain starts the queued actions for which there is room now, and drops those that no longer stand.
+func (t *term) drain(ctx context.Context) {
+	q, s, now := t.queue, t.Store.Read(), time.Now()
+	if now.Sub(q.planned) > maxPlanAge {
+		clear(q.lanes)
+	}
+	for l, actions := range q.lanes {
+		bound, pausedUntil := t.boundOf(actions[0])
+		for ; len(actions) > 0 && !pausedUntil.After(now); actions = actions[1:] {
+			if a := actions[0]; q.stands(a, s) && !(t.admit(a) && t.start(ctx, a, bound)) {
+				break
+			}
+		}
+		if q.lanes[l] = actions; len(actions) == 0 {
+			delete(q.lanes, l)
+		}
+	}
+}
+
+// draining reports whether the queue has actions that the results of others will start, and nothing waits for a new plan.
+func (t *term) draining() bool {
+	return len(t.queue.lanes) > 0 && len(t.inFlight) > t.unqueued && !t.queue.needsPlan
+}

@@ -1,0 +1,102 @@
+package reconcile_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/reconcile"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// inNarrowWorld runs f in a world whose launches take so long, and of which so many run at a time. It returns the number of plans.
+func inNarrowWorld(t *testing.T, launch time.Duration, concurrency int, f func(ctx context.Context, w *world)) int64 {
+	t.Helper()
+	var plans atomic.Int64
+	w := &world{cloud: &providertest.Cloud{LaunchLatency: launch, Capabilities: provider.Capabilities{ManagedAddresses: true}}}
+	reconciletest.Run(t, reconciletest.Config{
+		Providers: map[string]provider.Provider{"local": w.cloud.Provider(reconciletest.ClusterID)}, Instances: w.instances,
+		Loop: func(c *reconcile.Config) { c.Concurrency, c.Planned = concurrency, func() { plans.Add(1) } },
+	}, func(ctx context.Context, inner *reconciletest.World) {
+		w.World = inner
+		f(ctx, w)
+	})
+	return plans.Load()
+}
+
+func TestPlansDoNotGrowWithThePool(t *testing.T) {
+	const goal = 45
+	sizes, concurrency := []int{100, 1000}, 16
+	if testing.Short() {
+		sizes, concurrency = []int{100}, 2
+	}
+	for _, size := range sizes {
+		plans := inNarrowWorld(t, 5*time.Millisecond, concurrency, func(ctx context.Context, w *world) {
+			w.Start(ctx, nil)
+			w.Pool("web", uint32(size))
+			w.Until("the pool is full", w.Ready("web", size))
+			w.Pool("web", uint32(size+1))
+			w.Until("all have proven the new size", func(s *state.Snapshot) bool { return s.LastProven("web", 0).GetGeneration() == 2 })
+		})
+		verdict := "ok"
+		if plans > goal {
+			verdict = "short"
+			t.Fail()
+		}
+		t.Logf("RESULT plans-to-fill-and-grow-%d %d plans goal %d %s", size, plans, goal, verdict)
+	}
+}
+
+func TestFewMachinesWaitForTheirLaunch(t *testing.T) {
+	inNarrowWorld(t, 300*time.Millisecond, 1, func(ctx context.Context, w *world) {
+		w.Start(ctx, func(_ *reconciletest.Server, point string) {
+			waiting := 0
+			for _, m := range w.Machines("web") {
+				if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_LAUNCHING {
+					waiting++
+				}
+			}
+			if waiting > 4 {
+				t.Errorf("%d machines are launching at %s, want 4 at most", waiting, point)
+			}
+		})
+		w.Pool("web", 12)
+		w.Until("the pool is full", w.Ready("web", 12))
+	})
+}
+
+func TestQueuedLaunchesEndWithTheirReason(t *testing.T) {
+	for name, cancel := range map[string]func(*world){
+		"pool deleted": func(w *world) { w.Remove("pools", "web") },
+		"pool shrunk":  func(w *world) { w.Pool("web", 0) },
+		"machines deleted": func(w *world) {
+			for n := range 8 {
+				w.Remove("machines", fmt.Sprint("web-", n+1))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inNarrowWorld(t, 100*time.Millisecond, 1, func(ctx context.Context, w *world) {
+				w.Start(ctx, nil)
+				w.Pool("web", 8)
+				time.Sleep(80 * time.Millisecond) // The first launch is under way, and the others are queued.
+				machines := w.Machines("web")
+				cancel(w)
+				time.Sleep(2 * time.Second)
+				launched := 0
+				for _, m := range machines {
+					launched += w.cloud.Launched(m.GetMetadata().GetName())
+				}
+				if len(machines) != 8 || launched != 1 {
+					t.Errorf("%d of %d machines were launched, want 1 of 8", launched, len(machines))
+				}
+			})
+		})
+	}
+}

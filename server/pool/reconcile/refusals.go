@@ -1,0 +1,56 @@
+package reconcile
+
+import (
+	"fmt"
+	"maps"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// demand is the part of the state that can affect whether a provider has capacity.
+type demand struct {
+	// wishes lists the generations of the provider, its networks and its pools.
+	wishes   string
+	machines int
+}
+
+// retryRefusals retries a provider's capacity refusals immediately if the requirements have changed or one of its machines is gone. Otherwise
+// they stand until they expire.
+func (t *term) retryRefusals(s *state.Snapshot, all map[string]population) {
+	demands := make(map[string]demand, len(t.accounts))
+	for name := range t.accounts {
+		demands[name] = demand{machines: all[name].machines}
+	}
+	add := func(providerName string, m *provisionrv1.Metadata) {
+		if d, ok := demands[providerName]; ok {
+			d.wishes += fmt.Sprintf("%s/%d ", m.GetUid(), m.GetGeneration())
+			demands[providerName] = d
+		}
+	}
+	for p := range s.Providers() {
+		add(p.GetMetadata().GetName(), p.GetMetadata())
+	}
+	for n := range s.Networks() {
+		add(n.GetSpec().GetProvider(), n.GetMetadata())
+	}
+	for p := range s.Pools() {
+		for _, name := range spec.Providers(p.GetSpec()) {
+			add(name, p.GetMetadata())
+		}
+	}
+	for name, now := range demands {
+		if before, ok := t.demands[name]; ok && (before.wishes != now.wishes || now.machines < before.machines) {
+			t.forgetRefusals(name)
+		}
+	}
+	t.demands = demands
+}
+
+// forgetRefusals drops a provider's capacity refusals and the back-off that they caused.
+func (t *term) forgetRefusals(providerName string) {
+	t.market.reopen(providerName)
+	maps.DeleteFunc(t.retries, func(_ string, r retry) bool { return r.action.Op == planner.Begin && r.action.Provider == providerName })
+}

@@ -1,0 +1,246 @@
+package reconcile_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/pool/reconcile"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// silence is a pool of two with a web server, in which the agent of web-1 has just been found silent. Its silentAfter is 20 s,
+// so the restart is due after 200 s.
+type silence struct {
+	*world
+	id string
+	// cut is set while that agent is silent, and ports is what its machine answers.
+	cut   atomic.Bool
+	ports atomic.Pointer[planner.Knocking]
+}
+
+func inSilence(t *testing.T, hook reconciletest.Hook, f func(*silence)) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		s := &silence{world: w}
+		s.ports.Store(&planner.Knocking{Open: []uint32{80}, ByPeer: true})
+		w.Loop = func(c *reconcile.Config) {
+			c.Knock = func(context.Context, string, []uint32) ([]uint32, []uint32, bool) {
+				k := s.ports.Load()
+				return k.Open, k.Refused, k.ByPeer
+			}
+		}
+		w.Keep(ctx, hook)
+		w.Pool("web", 2, func(s *provisionrv1.PoolSpec) {
+			s.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "web", Ports: []string{"80"}, From: []string{"any"}}}}
+		})
+		w.Until("the pool is ready", w.PoolReady("web", 2))
+		s.id = w.Read().Slot("web-1").GetHolder()
+		s.cut.Store(true)
+		w.Break(func(slot string) bool { return slot == "web-1" && s.cut.Load() && !s.replaced() })
+		w.Until("web-1 is silent", func(*state.Snapshot) bool { return s.status().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE })
+		f(s)
+	})
+}
+
+func (s *silence) status() *provisionrv1.MachineStatus { return s.Read().Machine(s.id).GetStatus() }
+
+func (s *silence) replaced() bool { return s.Read().Slot("web-1").GetHolder() != s.id }
+
+func (s *silence) restarts() (n int) {
+	s.cloud.Change(s.id, func(i *providertest.Instance) bool { n = i.Restarts; return false })
+	return n
+}
+
+func (s *silence) pause(t *testing.T, why string) {
+	if err := s.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "web", Paused: &why}}}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// says checks what the machine's failure says will happen.
+func (s *silence) says(t *testing.T, parts ...string) {
+	t.Helper()
+	for _, want := range parts {
+		if got := s.status().GetFailure().GetNext(); !strings.Contains(got, want) {
+			t.Errorf("got next %q, want %q in it", got, want)
+		}
+	}
+}
+
+func (s *silence) is(t *testing.T, when string, restarts int, replaced bool) {
+	t.Helper()
+	if s.replaced() != replaced || !replaced && s.restarts() != restarts {
+		t.Fatalf("%s: got %d restarts and replaced %v, want %d and %v\n%s", when, s.restarts(), s.replaced(), restarts, replaced, s.Describe())
+	}
+}
+
+func TestSilentMachineIsRestartedAndReplacedAsAnnounced(t *testing.T) {
+	inSilence(t, nil, func(s *silence) {
+		restart := s.status().GetFailure().GetSince().AsTime().Add(200 * time.Second)
+		replace := restart.Add(10 * time.Minute)
+		s.says(t, "restarted at "+state.Moment(restart), "replaced at "+state.Moment(replace), "disks is lost", "provisionr rollout pause web")
+		if got := poolview.Of(s.Read(), s.Read().Pool("web")).Status().GetMessage(); !strings.Contains(got, state.Moment(restart)) {
+			t.Errorf("the pool's status has no deadline: %q", got)
+		}
+		for _, step := range []struct {
+			at               time.Time
+			restarts         int
+			serves, replaced bool
+		}{
+			{restart.Add(-31 * time.Second), 0, true, false},
+			{restart.Add(-29 * time.Second), 0, false, false},
+			{restart.Add(5 * time.Second), 1, false, false},
+			{replace.Add(-31 * time.Second), 1, true, false},
+			{replace.Add(-time.Second), 1, false, false},
+			{replace.Add(time.Minute), 1, false, true},
+		} {
+			time.Sleep(time.Until(step.at))
+			when := step.at.Sub(restart).String() + " after the restart"
+			s.is(t, when, step.restarts, step.replaced)
+			if got := s.status().GetStillServes(); got != step.serves {
+				t.Errorf("%s: got in the shared names %v, want %v", when, got, step.serves)
+			}
+		}
+	})
+}
+
+func TestRestartThatHelpsKeepsTheMachine(t *testing.T) {
+	inSilence(t, nil, func(s *silence) {
+		time.Sleep(4 * time.Minute)
+		// Some providers list a machine as stopped while it restarts.
+		for _, is := range []provider.State{provider.Stopped, provider.Running} {
+			s.cloud.Change(s.id, func(i *providertest.Instance) bool { i.State = is; return false })
+			time.Sleep(3 * time.Minute)
+		}
+		s.cut.Store(false)
+		time.Sleep(15 * time.Minute)
+		s.is(t, "afterwards", 1, false)
+		if got := s.status(); got.GetPhase() != provisionrv1.Phase_PHASE_READY || got.GetRestart() != nil {
+			t.Errorf("got %s with restart %v, want it ready without one", got.GetPhase(), got.GetRestart())
+		}
+	})
+}
+
+func TestPauseHoldsASilentMachine(t *testing.T) {
+	inSilence(t, nil, func(s *silence) {
+		for restarts := range 2 {
+			s.pause(t, "looking into it")
+			time.Sleep(12 * time.Minute)
+			s.is(t, "paused", restarts, false)
+			s.says(t, "provisionr rollout resume web")
+			if got := s.status(); got.GetDeadline() != nil || !got.GetStillServes() {
+				t.Errorf("got deadline %v and in the shared names %v, want none and true", got.GetDeadline(), got.GetStillServes())
+			}
+			s.pause(t, "")
+			time.Sleep(20 * time.Second)
+			s.is(t, "while it leaves its names", restarts, false)
+			time.Sleep(time.Minute)
+			s.is(t, "resumed", 1, restarts == 1)
+		}
+	})
+}
+
+func TestRefusedRestartCostsNoLivingMachine(t *testing.T) {
+	inSilence(t, nil, func(s *silence) {
+		s.cloud.SetFault(func(op, _ string) error {
+			if op == "restart" {
+				return provider.Errorf(provider.Unauthorized, "ec2:RebootInstances is not allowed")
+			}
+			return nil
+		})
+		time.Sleep(25 * time.Minute)
+		s.is(t, "refused", 0, false)
+		s.says(t, "it is kept", "tried again at "+state.Moment(s.status().GetDeadline().AsTime()))
+		evidence := strings.Join(s.status().GetFailure().GetEvidence(), "")
+		if !strings.Contains(evidence, "ec2:RebootInstances") || s.events("RestartFailed") == 0 || !s.status().GetStillServes() {
+			t.Errorf("got %v, want it serving, with the refusal in its failure and an event", s.status())
+		}
+		s.ports.Store(&planner.Knocking{ByPeer: true})
+		time.Sleep(10 * time.Minute)
+		s.is(t, "without a sign of life", 0, true)
+	})
+}
+
+func TestNewLeaderNeitherRepeatsNorForgetsARestart(t *testing.T) {
+	for point, helps := range map[string]bool{"restart.before": false, "restart.called": true} {
+		t.Run(point, func(t *testing.T) {
+			var died atomic.Bool
+			inSilence(t, func(server *reconciletest.Server, at string) {
+				if at == point && !died.Swap(true) {
+					server.Kill()
+				}
+			}, func(s *silence) {
+				time.Sleep(8 * time.Minute)
+				s.cut.Store(!helps)
+				time.Sleep(12 * time.Minute)
+				s.is(t, "under the next leader", 1, false)
+			})
+		})
+	}
+}
+
+func TestSilenceEmptiesNoName(t *testing.T) {
+	for name, ports := range map[string]planner.Knocking{
+		"peers get no answer":       {ByPeer: true},
+		"an opened port is refused": {Refused: []uint32{80}, ByPeer: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSilence(t, nil, func(s *silence) {
+				s.ports.Store(&ports)
+				time.Sleep(time.Minute)
+				if s.status().GetStillServes() {
+					t.Error("web-1 is in the shared names although web-2 serves")
+				}
+				s.Break(func(string) bool { return true })
+				time.Sleep(3 * time.Minute)
+				for range 60 {
+					time.Sleep(time.Second)
+					if view := poolview.Of(s.Read(), s.Read().Pool("web")); !view.Slot(1).Serving && !view.Slot(2).Serving {
+						t.Fatalf("the shared names are empty:\n%s", s.Describe())
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyANoticeOfItsEndReplacesAMachine(t *testing.T) {
+	for kind, replaces := range map[string]bool{provider.NoticeReboot: false, provider.NoticeMigration: false, provider.NoticeMaintenance: true} {
+		t.Run(kind, func(t *testing.T) {
+			inWorld(t, func(ctx context.Context, w *world) {
+				w.Start(ctx, nil)
+				w.Pool("web", 1)
+				w.Until("it is ready", w.PoolReady("web", 1))
+				at := time.Now().Add(15 * time.Minute)
+				id := w.change("web-1", func(i *providertest.Instance) bool {
+					i.Notice = &provisionrv1.Notice{Kind: kind, At: timestamppb.New(at)}
+					return false
+				})
+				time.Sleep(3 * time.Minute)
+				want := "announces " + kind + " at " + state.Moment(at)
+				if got := poolview.Of(w.Read(), w.Read().Pool("web")).Status().GetMessage(); !strings.Contains(got, want) {
+					t.Errorf("got status %q, want %q in it", got, want)
+				}
+				time.Sleep(time.Until(at))
+				for _, is := range []provider.State{provider.Stopped, provider.Running} {
+					w.cloud.Change(id, func(i *providertest.Instance) bool { i.State = is; return false })
+					time.Sleep(5 * time.Minute)
+				}
+				if got := w.Read().Slot("web-1").GetHolder() != id; got != replaces {
+					t.Errorf("got replaced %v, want %v", got, replaces)
+				}
+			})
+		})
+	}
+}

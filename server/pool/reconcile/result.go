@@ -1,0 +1,248 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/pool/scaling"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// result is the outcome of an action or a list.
+type result struct {
+	action  planner.Action
+	listing *listed
+	groups  *grouped
+	at      time.Time
+	err     error
+	// refused is set if the provider definitely created no instance, so another choice may be tried.
+	refused bool
+	// stale names a pool whose cached offer and firewall group are no longer valid.
+	stale string
+	// generation of the network that was ensured, as committed.
+	generation uint64
+	// health is the result of Examine.
+	health *rollout.Health
+	// knocking is the result of Knock.
+	knocking *planner.Knocking
+	// barrier is the result of Cross: nil if the paths work.
+	barrier *provisionrv1.Failure
+	// survey and history are the results of Survey and Autoscale.
+	survey  *planner.JobSurvey
+	history scaling.History
+	// event to record.
+	event *provisionrv1.Event
+}
+
+// recordResult updates the term with the outcome of a list or an action.
+func (t *term) recordResult(r result) {
+	t.queue.record(r)
+	switch {
+	case r.listing != nil:
+		t.recordListing(r.listing, r.err)
+		return
+	case r.groups != nil:
+		t.recordGroups(r.groups, r.err)
+		return
+	}
+	delete(t.inFlight, r.action.Key())
+	t.ObserveResult(r.action)
+	if !mayWait(r.action) {
+		t.unqueued--
+	}
+	t.recordObstacle(r.action, r.err)
+	if r.action.Op == planner.Launch {
+		t.recordLaunch(r)
+	}
+	if r.action.Op == planner.Grow {
+		t.recordGrowth(r.action, r.err)
+	}
+	if r.action.Op == planner.Begin {
+		t.Machine(r.action.Machine).SoldOut = soldOut(r.err)
+	}
+	t.updateAccount(r)
+	if r.err != nil {
+		t.scheduleRetry(r)
+		return
+	}
+	delete(t.retries, retryKey(r.action))
+	t.recordSuccess(r)
+}
+
+// recordLaunch notes the end of a launch call, successful or not.
+func (t *term) recordLaunch(r result) {
+	known := t.Machine(r.action.Machine)
+	// Only a refusal of the first call proves that nothing was created: an earlier call that failed may have had an effect.
+	if firstCall := t.retries[retryKey(r.action)].failures == 0; !(r.refused && firstCall) {
+		known.LaunchEnded = r.at
+	}
+	if r.refused {
+		known.Refused = r.action.Attempt
+	}
+	if r.stale != "" {
+		t.market.forget(r.stale)
+		t.forgetGroups(r.stale, r.action.Provider)
+	}
+}
+
+// recordSuccess remembers the effects of an action that the replicated state does not show.
+func (t *term) recordSuccess(r result) {
+	switch a := r.action; a.Op {
+	case planner.Begin:
+		known := t.Machine(a.Machine)
+		known.Refused = 0
+		// Before a later attempt, another leader may have made a call that is still in flight.
+		if a.Attempt == 1 {
+			known.OwnLaunch, known.LaunchEnded = true, time.Time{}
+		}
+	case planner.Terminate:
+		t.Machine(a.Machine).Terminated = r.at
+	case planner.Prune:
+		t.Machine(a.Machine).Pruned = r.at
+	case planner.Reap:
+		// The orphan stays listed until the next list has begun and ended.
+		if account := t.accounts[a.Provider]; account != nil {
+			t.retries[retryKey(a)] = retry{action: a, at: r.at.Add(2 * account.pace.rest)}
+		}
+	case planner.Leave:
+		t.Machine(a.Machine).Left = r.at
+	case planner.UpgradeAgent:
+		t.Machine(a.Machine).Upgraded = r.at
+	case planner.Reboot:
+		if !a.Later {
+			t.Machine(a.Machine).RebootAsked = r.at
+		}
+	case planner.Ensure:
+		t.Ensured[a.Network] = r.generation
+	case planner.Cross:
+		known := t.Machine(a.Machine)
+		known.Crossed, known.Barrier = r.at, r.barrier
+	case planner.Knock:
+		known := t.Machine(a.Machine)
+		known.Knocking, known.Knocked = r.knocking, r.at
+	case planner.Publish:
+		t.Published[a.Pool] = r.at
+	case planner.Examine:
+		t.Health[a.Pool] = *r.health
+	case planner.Survey:
+		t.Surveys[a.Pool] = *r.survey
+	case planner.Autoscale:
+		t.Sizings[a.Pool] = planner.Sizing{At: r.at, History: r.history}
+	case planner.EnsureFirewall:
+		done := *a.Ensured
+		done.At = r.at
+		if t.Firewalls[a.Group()].UID != done.UID {
+			t.market.forget(a.Pool) // the offer may name an earlier group
+		}
+		t.Firewalls[a.Group()] = done
+	case planner.DeleteFirewall:
+		t.forgetGroups(a.Pool, a.Provider)
+	}
+}
+
+// updateAccount refreshes the lists that an action made stale, and pauses a provider that throttles or rejects the credentials.
+func (t *term) updateAccount(r result) {
+	account := t.accounts[r.action.Provider]
+	if account == nil {
+		return
+	}
+	t.trackAuthorization(account, r.action.Op, r.err)
+	switch r.action.Op {
+	case planner.Launch, planner.Terminate, planner.Reap, planner.Prune:
+		nudge(account.kick)
+	case planner.DeleteFirewall:
+		account.groups = planner.Groups{}
+		nudge(account.regroup)
+	}
+	if kind := provider.KindOf(r.err); kind == provider.RateLimited || kind == provider.Unauthorized {
+		account.pausedUntil = r.at.Add(max(provider.AfterOf(r.err), time.Second))
+	}
+}
+
+// scheduleRetry backs off a failed action. Only its first failure becomes an event.
+func (t *term) scheduleRetry(r result) {
+	a, key := r.action, retryKey(r.action)
+	failures := t.retries[key].failures + 1
+	base, limit := retryBounds(r.err)
+	wait := max(provider.AfterOf(r.err), planner.Backoff(failures, base, limit))
+	t.retries[key] = retry{failures: failures, at: r.at.Add(wait), action: a}
+	tellAt := 1
+	if a.Op == planner.Reboot {
+		// A machine that goes down loses a request or its answer. Only one that stays connected in the same boot is asked again.
+		tellAt = showAfterFailures
+	}
+	if r.event != nil && failures == tellAt {
+		t.queueEvent(r.event)
+	}
+	if errs.Is(r.err, errs.Conflict) || errs.Is(r.err, errs.NotFound) || errors.Is(r.err, context.Canceled) {
+		// The state changed after the plan was made; the next plan takes that into account.
+		t.Logger.Debug("action refused", "action", a.String(), "error", r.err)
+		return
+	}
+	t.Logger.Warn("action failed", "action", a.String(), "error", r.err, "failures", failures, "retry_in", wait)
+}
+
+// retryBounds are the first and the longest wait after an error.
+func retryBounds(err error) (base, limit time.Duration) {
+	switch provider.KindOf(err) {
+	case provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
+		return 15 * time.Second, 5 * time.Minute
+	case provider.RateLimited:
+		return 5 * time.Second, time.Minute
+	}
+	return 200 * time.Millisecond, 30 * time.Second
+}
+
+// showAfterFailures is how many Resolve or Reboot calls must fail in a row before users see the error. That takes a few seconds.
+const showAfterFailures = 5
+
+// recordObstacle stores why machines cannot be launched, for their status. A transient error does not replace an earlier one, because its text may
+// differ each time.
+func (t *term) recordObstacle(a planner.Action, err error) {
+	if a.Op != planner.Ensure && a.Op != planner.EnsureFirewall && a.Op != planner.Begin {
+		return
+	}
+	key := a.Key()
+	_, known := t.Blocked[key]
+	switch {
+	case err == nil, a.Op == planner.Begin && lasting(err): // beginFailed has already set the machine's reason.
+		delete(t.Blocked, key)
+	case errors.Is(err, context.Canceled), known && !lasting(err), a.Op == planner.Begin && t.retries[retryKey(a)].failures < showAfterFailures:
+	default:
+		t.Blocked[key] = err.Error()
+	}
+}
+
+// lasting reports whether an error has a definite cause, as opposed to a transient or unknown one.
+func lasting(err error) bool {
+	switch errs.KindOf(err) {
+	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
+		return true
+	}
+	kind := provider.KindOf(err)
+	return kind != provider.Unknown && kind != provider.RateLimited
+}
+
+// queueEvent adds an event to the next plan.
+func (t *term) queueEvent(e *provisionrv1.Event) {
+	if len(t.pendingEvents) < maxProposals {
+		t.pendingEvents = append(t.pendingEvents, e)
+	}
+}
+
+// retryKey is the same for actions that share a back-off.
+func retryKey(a planner.Action) string {
+	key := a.Key() + "/" + string(a.Op) + "/" + state.PhaseName(a.Phase.GetTo()) + a.Network
+	if a.Attempt != 0 {
+		// Each attempt has its own back-off.
+		key += fmt.Sprintf("/%d", a.Attempt)
+	}
+	return key
+}

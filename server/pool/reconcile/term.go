@@ -1,0 +1,229 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Bounds of one term's work.
+const (
+	// maxProposals bounds the commands in flight.
+	maxProposals = 64
+	// maxBegins limits the concurrent Begin actions for one provider.
+	maxBegins = 64
+	// maxInFlight bounds the actions in flight that need a fresh plan, and separately the commands of those that may wait.
+	maxInFlight = 256
+	// repeatEventAfter is how long a repeated event is suppressed.
+	repeatEventAfter = 10 * time.Minute
+	// maxSuppressed bounds the set of suppressed events. A full set is cleared, so its events are recorded once more.
+	maxSuppressed = 4096
+)
+
+// term is the loop's state for one period of leadership. Only the goroutine in run touches it; workers get copies.
+type term struct {
+	*Loop
+	*planner.Tracker
+	workers sync.WaitGroup
+	market  *market
+	// reclaimsNoted is the snapshot that noteReclaims read last.
+	reclaimsNoted *state.Snapshot
+	// results is read whenever the term does not plan; its senders give up when the term ends.
+	results chan result
+
+	// knocks limits the Knock and Cross actions in flight, and commits those that may wait and call no provider.
+	knocks, commits chan struct{}
+	accounts        map[string]*account
+	queue           *queue
+	inFlight        map[string]work
+	// unqueued counts the actions in flight that need a fresh plan. They have a limit of their own, so that the queue cannot starve them.
+	unqueued int
+	retries  map[string]retry
+	recorded map[string]time.Time
+	census   census
+	throttle throttle
+	// checks paces the comparisons with a whole plan, and checked is the state of the last one.
+	checks  times.Chore
+	checked state.Mark
+	// sessionsChanged is closed once the sessions may differ from those that were read last, and nil if they are to be read anyway.
+	sessionsChanged <-chan struct{}
+	// demands are those of the last plan, by provider.
+	demands map[string]demand
+	// pendingEvents are recorded with the next plan.
+	pendingEvents []*provisionrv1.Event
+}
+
+// work is an action in flight.
+type work struct {
+	action planner.Action
+	cancel context.CancelFunc
+}
+
+// retry is when a failed action may be tried again.
+type retry struct {
+	action   planner.Action
+	failures int
+	at       time.Time
+}
+
+func newTerm(l *Loop) *term {
+	tracker := planner.NewTracker(l.DesiredChanges)
+	tracker.Audit = l.Audit
+	return &term{
+		Loop: l, Tracker: tracker, market: newMarket(), results: make(chan result, 2*maxInFlight+16),
+		knocks: make(chan struct{}, maxKnocks), commits: make(chan struct{}, maxInFlight),
+		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
+	}
+}
+
+func (t *term) run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer t.workers.Wait()
+	defer cancel()
+	t.Logger.Info("reconcile begins", "member", t.Member)
+	t.workers.Go(func() { t.balance(ctx) })
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		// Watch before reading, so that no change is missed.
+		changed := t.Store.Watch(state.TableCluster, state.TablePools, state.TableMachines, state.TableSlots, state.TableNetworks, state.TableProviders,
+			state.TableProofs, state.TableRuns, state.TableWorkflows, state.TableDiskHomes)
+		start := time.Now()
+		snapshot := t.Store.Read()
+		t.syncAccounts(ctx, snapshot)
+		t.market.prune(func(pool string) bool { return snapshot.Pool(pool) == nil })
+		t.noteReclaims(snapshot)
+		actions, wake := t.plan(snapshot, start)
+		sessions := t.sessionsChanged
+		for _, e := range t.pendingEvents {
+			actions = append(actions, planner.Action{Op: planner.Say, Event: e})
+		}
+		t.pendingEvents = nil
+		t.queue = newQueue(snapshot, time.Now())
+		wake = t.dispatch(ctx, planner.Gather(snapshot, actions), wake)
+		settled, ok := t.pause(ctx, timer, t.throttle.restAfter(start, time.Now(), t.queue.needsPlan), wake)
+		if !ok {
+			return ctx.Err()
+		}
+		until := time.Hour
+		switch {
+		case settled:
+			// Results arrived after the last plan, so plan again immediately.
+			until = 0
+		case !wake.IsZero():
+			until = max(0, time.Until(wake))
+		}
+		timer.Reset(until)
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-changed:
+		case <-sessions:
+		case <-timer.C:
+		case r := <-t.results:
+			t.recordResult(r)
+		}
+		for len(t.results) > 0 {
+			t.recordResult(<-t.results)
+		}
+	}
+}
+
+// plan returns the actions to take now, and when to plan again at the latest.
+func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Time) {
+	fresh := t.sessionsChanged == nil || isClosed(t.sessionsChanged)
+	if fresh {
+		t.readSessions()
+	}
+	plan := t.planOrCheck(s, now)
+	// Not every change of the sessions is signalled at once, and reading them takes long in a large cluster.
+	risky := func(a planner.Action) bool { return !mayWait(a) && a.Op != planner.Say }
+	if !fresh && slices.ContainsFunc(plan.Actions, risky) && t.readSessions() {
+		t.Planned()
+		plan = t.Plan(t.view(s), now)
+	}
+	if plan.Pools > 0 || len(plan.Actions) > 0 {
+		t.Planned()
+	}
+	return plan.Actions, plan.Wake
+}
+
+// planOrCheck plans, and from time to time makes sure that no change was missed. A cluster at rest needs that only once.
+func (t *term) planOrCheck(s *state.Snapshot, now time.Time) (plan planner.Outcome) {
+	check := func() {
+		states := t.CheckDesired(s)
+		var differ []string
+		if plan, differ = t.PlanChecked(t.view(s), now); len(states)+len(differ) > 0 {
+			t.Differs(append(differ, states...))
+		}
+		t.checked = s.Mark()
+	}
+	if t.Differs == nil || t.checked == s.Mark() || !t.checks.Do(check) {
+		plan = t.Plan(t.view(s), now)
+	}
+	return plan
+}
+
+// readSessions reports whether they differ from those that were read last.
+func (t *term) readSessions() bool {
+	t.sessionsChanged = t.Sessions.Changed()
+	return t.ObserveSessions(t.Sessions.Connected())
+}
+
+func isClosed(signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+		return true
+	default:
+		return false
+	}
+}
+
+// pause records results and drains the queue for the time of rest, and then while the queue advances: until wake, if that is not
+// zero, and for drainFor at most. It reports whether any results arrived; ok is false if the term has ended.
+func (t *term) pause(ctx context.Context, timer *time.Timer, rest time.Duration, wake time.Time) (settled, ok bool) {
+	latest := t.queue.planned.Add(drainFor)
+	if !wake.IsZero() && wake.Before(latest) {
+		latest = wake
+	}
+	timer.Reset(rest)
+	for rested := false; !rested || t.draining() && time.Now().Before(latest); {
+		select {
+		case <-ctx.Done():
+			return settled, false
+		case <-timer.C:
+			rested = true
+			timer.Reset(time.Until(latest))
+		case r := <-t.results:
+			t.recordResult(r)
+			t.drain(ctx)
+			settled = true
+		}
+	}
+	return settled, true
+}
+
+func (t *term) view(s *state.Snapshot) planner.View {
+	listings, groups, unauthorized := make(map[string]planner.Listing, len(t.accounts)), map[string]planner.Groups{}, map[string]string{}
+	unanswered := map[string]planner.Unanswered{}
+	for name, a := range t.accounts {
+		listings[name], groups[name] = a.listing, a.groups
+		if why := a.refused[listOp]; why != "" {
+			unauthorized[name] = why
+		}
+		if a.failedAgain {
+			unanswered[name] = a.failing
+		}
+	}
+	return planner.View{
+		Snapshot: s, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
+		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil, MayProbe: t.Agents != nil, OrphanGrace: t.OrphanGrace,
+		DesiredHash: func(id string) string { return t.DesiredHash(s, id) },
+	}
+}

@@ -1,0 +1,197 @@
+package reconcile_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/pool/reconcile"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// withPool runs f once the pool web is ready with one file, and hands it the function that changes that number.
+func withPool(t *testing.T, c reconciletest.Config, size uint32, edit func(*provisionrv1.PoolSpec), f func(context.Context, *reconciletest.World, *reconciletest.Server, func(files int))) {
+	c.Providers = map[string]provider.Provider{"local": new(providertest.Cloud).Provider(reconciletest.ClusterID)}
+	reconciletest.Run(t, c, func(ctx context.Context, w *reconciletest.World) {
+		apply := func(files int) {
+			w.Pool("web", size, edit, func(s *provisionrv1.PoolSpec) { s.Files = slices.Repeat([]*provisionrv1.File{{Path: "/etc/x"}}, files) })
+		}
+		apply(1)
+		server := w.Start(ctx, nil)
+		w.Until("the pool is proven", func(s *state.Snapshot) bool { return s.Revision("web", 1).GetProven() })
+		f(ctx, w, server, apply)
+	})
+}
+
+func rollout(policy *provisionrv1.RolloutPolicy) func(*provisionrv1.PoolSpec) {
+	return func(s *provisionrv1.PoolSpec) { s.Rollout = policy }
+}
+
+// decided waits until generation 2 is no longer pending.
+func decided(w *reconciletest.World) (outcome *provisionrv1.GenerationOutcome, took time.Duration) {
+	took = w.Until("generation 2 has an outcome", func(s *state.Snapshot) bool {
+		outcome = poolview.Outcome(s, s.Pool("web"), 2)
+		return outcome.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PENDING
+	})
+	return outcome, took
+}
+
+func events(w *reconciletest.World, reason string) (n int) {
+	for e := range w.Read().Events(0) {
+		if e.GetReason() == reason {
+			n++
+		}
+	}
+	return n
+}
+
+func TestCrashLoopStopsTheRollout(t *testing.T) {
+	for name, tt := range map[string]struct {
+		size   uint32
+		after  time.Duration
+		policy *provisionrv1.RolloutPolicy
+		turns  int
+		want   string
+	}{
+		"while it is watched": {4, 8 * time.Second, nil, 1, "is halted: web-1 fails with it: service/web.service: crash loop"},
+		"in a pool of one":    {1, 8 * time.Second, nil, 1, "is halted: web-1 fails with it"},
+		"soon after its turn": {4, 15 * time.Second, nil, 2, "is halted: web-1 failed soon after it got it: service/web.service: crash loop"},
+		"without the watch":   {4, 8 * time.Second, &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(0)}, 2, "is halted: web-1 failed soon"},
+		"with a longer one":   {4, 50 * time.Second, &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(time.Minute)}, 1, "is halted: web-1 failed soon"},
+		"and is undone":       {4, 8 * time.Second, &provisionrv1.RolloutPolicy{OnFailure: "undo"}, 1, "was rolled back to generation 1: web-1 fails with it"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := reconciletest.Config{Restart: 20 * time.Second, Crashes: map[int]time.Duration{2: tt.after}}
+			withPool(t, c, tt.size, rollout(tt.policy), func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
+				apply(2)
+				got, took := decided(w)
+				if !strings.Contains(got.GetMessage(), tt.want) || took > c.Restart+tt.after+5*time.Second {
+					t.Errorf("got %q after %s, want %q at once", got.GetMessage(), took, tt.want)
+				}
+				if kind := got.GetFailure().GetFailure().GetKind(); kind != provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP {
+					t.Errorf("got a failure of kind %s, want a crash loop", kind)
+				}
+				if turns := events(w, "TurnBegun"); turns != tt.turns {
+					t.Errorf("got %d turns, want %d", turns, tt.turns)
+				}
+				apply(1)
+				w.Until("the pool has recovered", w.PoolReady("web", int(tt.size)))
+			})
+		})
+	}
+}
+
+// TestWatchOutlivesAChangeThatNoMachineSees: agents report nothing for a generation that leaves their desired state as it is.
+func TestWatchOutlivesAChangeThatNoMachineSees(t *testing.T) {
+	policy := &provisionrv1.RolloutPolicy{}
+	withPool(t, reconciletest.Config{}, 2, func(s *provisionrv1.PoolSpec) { s.Rollout = proto.CloneOf(policy) },
+		func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
+			apply(2)
+			w.Until("it watches the first machine", func(s *state.Snapshot) bool { return s.Pool("web").GetRollout().GetWait() != nil })
+			policy.OnFailure = "undo"
+			apply(2)
+			if got, _ := decided(w); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
+				t.Errorf("got %q, want it proven", got.GetMessage())
+			}
+		})
+}
+
+func TestSlowStartHasUntilTheDeadline(t *testing.T) {
+	edit := func(s *provisionrv1.PoolSpec) {
+		s.Checks = []*provisionrv1.Check{{Name: "1"}}
+		s.Rollout = &provisionrv1.RolloutPolicy{Deadline: durationpb.New(20 * time.Minute), OnFailure: "undo"}
+	}
+	withPool(t, reconciletest.Config{Restart: 15 * time.Minute}, 2, edit, func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
+		apply(2)
+		if got, _ := decided(w); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
+			t.Errorf("got %q, want it proven", got.GetMessage())
+		}
+	})
+}
+
+func TestLeaderPublishesWhyItWaits(t *testing.T) {
+	policy := rollout(&provisionrv1.RolloutPolicy{Pause: true})
+	withPool(t, reconciletest.Config{}, 2, policy, func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
+		waits := func(kind provisionrv1.WaitKind) func(*state.Snapshot) bool {
+			return func(s *state.Snapshot) bool { return s.Pool("web").GetRollout().GetWait().GetKind() == kind }
+		}
+		apply(2)
+		w.Until("it watches the first machine", waits(provisionrv1.WaitKind_WAIT_KIND_WATCH))
+		version := w.Read().Pool("web").GetMetadata().GetVersion()
+		w.Until("it asks for approval", waits(provisionrv1.WaitKind_WAIT_KIND_APPROVAL))
+		if got := w.Read().Pool("web").GetMetadata().GetVersion(); got.GetIndex() != version.GetIndex() {
+			t.Errorf("got version %v, want %v: conditional writes would fail", got, version)
+		}
+	})
+}
+
+// TestOutageOfTheServersMarksNoMachine has the agents return over a whole back-off, to a new leader or to one that only lost them.
+func TestOutageOfTheServersMarksNoMachine(t *testing.T) {
+	for name, restart := range map[string]bool{"restarted": true, "frozen": false} {
+		t.Run(name, func(t *testing.T) {
+			withPool(t, reconciletest.Config{}, 4, rollout(nil), func(ctx context.Context, w *reconciletest.World, server *reconciletest.Server, _ func(int)) {
+				began := time.Now()
+				if restart {
+					server.Kill()
+					began = began.Add(time.Hour)
+				}
+				back := map[string]time.Duration{"web-1": 5 * time.Second, "web-2": 40 * time.Second, "web-3": time.Minute, "web-4": 75 * time.Second}
+				w.Break(func(slot string) bool { return time.Since(began) < back[slot] })
+				if restart {
+					time.Sleep(time.Hour)
+					w.Start(ctx, nil)
+				}
+				time.Sleep(5 * time.Minute)
+				if n := events(w, "MachineUnreachable"); n != 0 {
+					t.Errorf("got %d machines marked unreachable, want none", n)
+				}
+			})
+		})
+	}
+}
+
+func TestNamesFollowTheServiceOfASilentMachine(t *testing.T) {
+	var answer atomic.Pointer[planner.Knocking]
+	c := reconciletest.Config{Loop: func(c *reconcile.Config) {
+		c.Knock = func(context.Context, string, []uint32) ([]uint32, []uint32, bool) {
+			k := answer.Load()
+			return k.Open, k.Refused, k.ByPeer
+		}
+	}}
+	edit := func(s *provisionrv1.PoolSpec) {
+		s.Safety = &provisionrv1.Safety{RepairDisabled: true}
+		s.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "web", Ports: []string{"80", "443"}, From: []string{"any"}}}}
+	}
+	withPool(t, c, 3, edit, func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, _ func(int)) {
+		w.Break(func(slot string) bool { return slot == "web-2" })
+		for _, step := range []struct {
+			name   string
+			answer planner.Knocking
+			serves bool
+		}{
+			{"the service answers", planner.Knocking{Open: []uint32{80}, Refused: []uint32{443, 7446}, ByPeer: true}, true},
+			{"it has stopped too", planner.Knocking{Open: []uint32{22}, Refused: []uint32{80, 443}, ByPeer: true}, false},
+			{"its ports are behind the firewall", planner.Knocking{Refused: []uint32{7446}, ByPeer: true}, true},
+			{"its peers get no answer", planner.Knocking{ByPeer: true}, false},
+			{"only the servers get none", planner.Knocking{}, true},
+		} {
+			answer.Store(&step.answer)
+			time.Sleep(45 * time.Second)
+			if got := poolview.Of(w.Read(), w.Read().Pool("web")).Slot(2); !got.Silent || got.Serving != step.serves {
+				t.Errorf("%s: got silent %v and serving %v, want it silent and serving %v", step.name, got.Silent, got.Serving, step.serves)
+			}
+		}
+	})
+}

@@ -1,0 +1,175 @@
+package rollout
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+const (
+	// defaultDeadline is how long a machine may take to be proven again.
+	defaultDeadline = 10 * time.Minute
+	// lastsFor is how long a failure that may be a hiccup must last before it halts a rollout.
+	lastsFor = 45 * time.Second
+	// defaultWatch is Nomad's default min_healthy_time.
+	defaultWatch = 10 * time.Second
+
+	silent = provisionrv1.FailureKind_FAILURE_KIND_SILENT
+)
+
+// Watch returns how long a machine of a first wave must stay proven after it has started a service, before its generation counts as
+// proven on it.
+func Watch(policy *provisionrv1.RolloutPolicy) time.Duration {
+	if d := policy.GetHealthyFor(); d != nil {
+		return min(d.AsDuration(), defaultWatch)
+	}
+	return defaultWatch
+}
+
+// Deadline returns how long a machine may take to be proven again.
+func Deadline(policy *provisionrv1.RolloutPolicy) time.Duration {
+	if d := policy.GetDeadline(); d != nil {
+		return d.AsDuration()
+	}
+	return defaultDeadline
+}
+
+// haltOnFailure halts or undoes a generation that fails on a machine, and reports whether it did. It resumes a halted rollout if that machine
+// has recovered.
+func (w *planner) haltOnFailure() bool {
+	if w.Halted != "" {
+		if w.recovered() {
+			w.step(Step{Op: Resume})
+		}
+		return false
+	}
+	othersToCome := slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Served && s.Proven != w.Generation })
+	for _, s := range w.Slots {
+		why, failure := "", s.Failure
+		switch {
+		case !s.Served || s.Wanted != w.Generation:
+		case w.inMaintenance(s), findings.Audits(s.Failure):
+		case s.Proven != w.Generation:
+			if why = w.failsToProve(s); why == "" && s.Move != nil {
+				why, failure = w.failsToMove(s), s.Move.Failure
+			}
+		case w.balancerRejects(s):
+			why, failure = fmt.Sprintf("%s was not healthy within %s: %s", s.Name, Deadline(w.Policy), findings.Line(s.Unbalanced)), s.Unbalanced
+		case othersToCome && w.failsSoonAfter(s):
+			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, findings.Line(s.Failure))
+		}
+		if why == "" {
+			continue
+		}
+		if len(w.Secrets) > 0 {
+			why = fmt.Sprintf("secret %s changed, and %s", strings.Join(w.Secrets, " and secret "), why)
+		}
+		if failure.GetKind() == silent && w.triedAgain(s) {
+			// Without the failure, the halt outlasts the machine. A generation that kills machines would otherwise go on for ever.
+			why, failure = why+"; that was a new machine, so the rollout does not try again by itself", nil
+		}
+		op := Halt
+		if w.Undo {
+			op = Undo
+		}
+		w.step(Step{Op: op, Reason: why, Slot: s.Name, Failure: failure})
+		return true
+	}
+	return false
+}
+
+// balancerRejects reports whether a machine has failed a load balancer's check for too long, and only since the rollout began.
+func (w *planner) balancerRejects(s Slot) bool {
+	if !w.Unproven[w.Generation] || s.Unbalanced.GetKind() != provisionrv1.FailureKind_FAILURE_KIND_CHECK {
+		return false
+	}
+	since := s.Unbalanced.GetSince().AsTime()
+	return since.After(w.Committed) && w.due(later(since, w.Since).Add(Deadline(w.Policy)))
+}
+
+// inMaintenance reports whether a machine's state may be the work of a person or a run, which says nothing about the generation.
+func (w *planner) inMaintenance(s Slot) bool {
+	cameLater := w.Since.After(s.Released) && s.Failure.GetSince().AsTime().After(w.Since)
+	return s.Hold != nil || !cameLater && !w.due(s.Released.Add(Deadline(w.Policy)))
+}
+
+// recovered reports whether the reason for the halt is gone: its slot has proven the generation, or is no longer silent.
+func (w *planner) recovered() bool {
+	i := slices.IndexFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed })
+	if i < 0 {
+		return w.FellSilent
+	}
+	s := w.Slots[i]
+	return s.AtRest && s.Proven == w.Generation && s.Unbalanced == nil || w.FellSilent && s.Ready && s.Turn == nil
+}
+
+// triedAgain reports whether the rollout has been resumed, and a slot has got a new machine since it began.
+func (w *planner) triedAgain(s Slot) bool {
+	return w.Since.After(w.Committed) && s.Holder.GetMetadata().GetCreated().AsTime().After(w.Committed)
+}
+
+// failsToProve returns why a machine is not going to prove the newest generation, or "" while it still may.
+func (w *planner) failsToProve(s Slot) string {
+	if s.blamesGeneration() && poolview.SeverityOf(s.Failure) != poolview.Starting && w.lasts(s.Failure) {
+		return fmt.Sprintf("%s fails with it: %s", s.Name, findings.Line(s.Failure))
+	}
+	if !w.overdue(s) {
+		return ""
+	}
+	why := fmt.Sprintf("%s was not proven within %s", s.Name, Deadline(w.Policy))
+	if s.Failure != nil {
+		why += ": " + findings.Line(s.Failure)
+	}
+	return why
+}
+
+// blamesGeneration reports whether a machine has a failure that its target generation may have caused.
+func (s Slot) blamesGeneration() bool {
+	switch s.Failure.GetKind() {
+	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
+		return false
+	case silent:
+		return s.Turn != nil
+	case provisionrv1.FailureKind_FAILURE_KIND_STEP, provisionrv1.FailureKind_FAILURE_KIND_BOOT:
+		return true // An agent that cannot run a generation reports that under the one before.
+	}
+	// Until the agent has applied the generation, which may take long, proofs describe a machine that is half changed.
+	return s.Failure.GetGeneration() == s.Wanted
+}
+
+// lasts reports whether a failure is more than a hiccup. One that is older than the rollout gets time even if it is final, because the
+// rollout may be its correction.
+func (w *planner) lasts(f *provisionrv1.Failure) bool {
+	since := f.GetSince().AsTime()
+	return poolview.SeverityOf(f) == poolview.Final && since.After(w.Since) || w.due(later(since, w.Since).Add(lastsFor))
+}
+
+// overdue reports whether a machine has missed the deadline of its turn or, if it needs none, of its change.
+func (w *planner) overdue(s Slot) bool {
+	deadline := Deadline(w.Policy)
+	switch {
+	case !s.WatchedUntil.IsZero(), s.Turn.GetStage() == provisionrv1.Turn_STAGE_LEAVING:
+		return false
+	case s.Turn != nil && !s.AtRest:
+		return w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(deadline)))
+	}
+	return s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(deadline))
+}
+
+// failsSoonAfter reports whether a machine that has proven the newest generation went down so soon afterwards that the generation is
+// the likely cause. Once all machines may have it, that needs a restart: a resize is a generation too, and breaks nothing.
+func (w *planner) failsSoonAfter(s Slot) bool {
+	changed := s.Restarted || w.Settled != w.Generation
+	return changed && s.Down && s.blamesGeneration() && w.soonAfterProof(s) && w.lasts(s.Failure)
+}
+
+// soonAfterProof reports whether a machine's failure began within the deadline after it last proved a generation.
+func (w *planner) soonAfterProof(s Slot) bool {
+	soon := max(Deadline(w.Policy), w.Policy.GetHealthyFor().AsDuration())
+	return s.Failure.GetSince().AsTime().Before(s.ProvenAt.Add(soon))
+}

@@ -1,0 +1,57 @@
+package rollout_test
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+func TestOnlyAHaltForADeadMachineEndsWithItsRepair(t *testing.T) {
+	for died, want := range map[bool]string{true: "resume", false: ""} {
+		p := whole(3)
+		p.Halted, p.Failed, p.FellSilent = "zk-1 was not proven", "zk-1", died
+		if got := steps(p.Plan(now)); got != want {
+			t.Errorf("died: %t: got %q, want %q", died, got, want)
+		}
+	}
+}
+
+func TestSecondDeathInASlotHaltsForGood(t *testing.T) {
+	for age, retries := range map[time.Duration]bool{3 * time.Hour: true, time.Hour: false} {
+		p := whole(3)
+		p.Committed, p.Since = now.Add(-2*time.Hour), now.Add(-time.Hour)
+		s := &p.Slots[0]
+		s.Wanted, s.Behind = 2, p.Since
+		s.Holder = &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Created: timestamppb.New(now.Add(-age))}}
+		fail(s, provisionrv1.FailureKind_FAILURE_KIND_SILENT, "the agent is silent", p.Since)
+		if plan := p.Plan(now); steps(plan) != "halt" || (plan.Steps[0].Failure != nil) != retries {
+			t.Errorf("a machine of %s: got %+v", age, plan.Steps)
+		}
+	}
+}
+
+func TestMaintenanceExcusesNoLaterChange(t *testing.T) {
+	for ago, want := range map[time.Duration]string{3 * time.Minute: "halt", time.Minute: ""} {
+		p := whole(3)
+		p.Since = now.Add(-2 * time.Minute)
+		p.Slots[0].Wanted, p.Slots[0].Released = 2, now.Add(-ago)
+		fail(&p.Slots[0], crashLoop, "it exits", now)
+		if got := steps(p.Plan(now)); got != want {
+			t.Errorf("released %s ago: got %q, want %q", ago, got, want)
+		}
+	}
+}
+
+func TestATurnInAHaltRepairsOnlyTheFailedSlotWithTheChange(t *testing.T) {
+	p := rollout.Pool{Halted: "zk-1 fails", Failed: "zk-1", Unproven: map[uint64]bool{2: true}}
+	for name, want := range map[string]bool{"zk-1": false, "zk-2": true} {
+		if got := p.Withholds(poolview.Slot{Name: name, Wanted: 2, Proven: 1, Turn: &provisionrv1.Turn{}}); got != want {
+			t.Errorf("%s: withheld: got %t, want %t", name, got, want)
+		}
+	}
+}

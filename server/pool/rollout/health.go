@@ -1,0 +1,49 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// Answer holds one machine's check results.
+type Answer struct {
+	// Machine is its name.
+	Machine string
+	Asked   []*agentv1.Check
+	// Result is nil if the machine did not answer.
+	Result *agentv1.Examination
+}
+
+func (a *Answer) outcome(i int) *agentv1.CheckOutcome {
+	if i < len(a.Result.GetOutcomes()) {
+		return a.Result.Outcomes[i]
+	}
+	return &agentv1.CheckOutcome{Found: "no answer"}
+}
+
+// Judge describes the first failing check, or returns "" if the pool is healthy. A check on the pool as a whole is ignored unless
+// every machine ran it.
+func Judge(checks []*provisionrv1.Check, answers []*Answer) string {
+	asked, holds := map[string]int{}, map[string]int{}
+	for _, a := range answers {
+		for i, c := range a.Asked {
+			asked[c.GetName()]++
+			if o := a.outcome(i); o.GetHolds() {
+				holds[c.GetName()]++
+			} else if c.GetOn() == state.OnAll {
+				return fmt.Sprintf("check %s does not hold on %s: %s", c.GetName(), a.Machine, cmp.Or(o.GetFound(), "nothing"))
+			}
+		}
+	}
+	for _, c := range checks {
+		if why := poolview.CheckFault(c.GetName(), c.GetOn(), holds[c.GetName()]); why != "" && asked[c.GetName()] == len(answers) {
+			return why
+		}
+	}
+	return ""
+}

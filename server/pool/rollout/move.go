@@ -1,0 +1,94 @@
+package rollout
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// failedReplacements is how many replacements of one slot may fail to come up before that is taken to be the fault of their place.
+const failedReplacements = 2
+
+// Move is the state of a slot whose machine stays until a replacement in another place can take over.
+type Move struct {
+	// To names that place. Heir is set if the slot has one.
+	To   string
+	Heir bool
+	// Behind is since when replacements have been unable to take over, or zero if the slot has none or only waits.
+	Behind time.Time
+	// Failure is what is wrong with the replacement, or nil. Failed counts the slot's replacements that did not come up.
+	Failure *provisionrv1.Failure
+	Failed  int
+	// Doing says what a healthy replacement has yet to do, or is "".
+	Doing string
+}
+
+// failsToMove returns why a slot is not going to get a machine in its new place, or "" while it still may.
+func (w *planner) failsToMove(s Slot) string {
+	m, fails := s.Move, false
+	switch m.Failure.GetKind() {
+	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
+	case provisionrv1.FailureKind_FAILURE_KIND_BOOT:
+		fails = m.Failed >= failedReplacements && m.Failure.GetSince().AsTime().After(w.Since)
+	default:
+		fails = poolview.SeverityOf(m.Failure) != poolview.Starting && w.lasts(m.Failure)
+	}
+	cause := m.Doing
+	if m.Failure != nil {
+		cause = findings.Line(m.Failure)
+	}
+	switch deadline := Deadline(w.Policy); {
+	case fails:
+		return fmt.Sprintf("%s cannot move to %s: %s", s.Name, m.To, cause)
+	case !m.Behind.IsZero() && w.due(later(m.Behind, w.Since).Add(deadline)):
+		return fmt.Sprintf("%s has not moved to %s within %s: %s", s.Name, m.To, deadline, cause)
+	}
+	return ""
+}
+
+// KnowsLast reports whether rollout.last, if there is one, has been asked since the rollout began.
+func (p Pool) KnowsLast() bool { return len(p.Policy.GetLast()) == 0 || p.Health.At.After(p.Since) }
+
+// askLast finds the order of a move before it begins, because the slot that gets a replacement is the one that goes next.
+func (w *planner) askLast() {
+	if !w.KnowsLast() && (w.Moves || slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Move != nil })) {
+		w.ask()
+	}
+}
+
+// grantMoves grants the turns of ready machines whose replacements can take over. The slot that halted the rollout may have one, because its
+// recovery is what resumes it.
+func (w *planner) grantMoves(slots []Slot) {
+	if len(slots) == 0 {
+		return
+	}
+	w.sort(slots)
+	othersFirst := slices.ContainsFunc(w.Slots, func(s Slot) bool {
+		return s.Move != nil && s.Move.Heir && s.Hold == nil && !w.Health.Last[s.Machine]
+	})
+	for _, s := range slots {
+		budget := w.budget.For(s.Slot)
+		room := budget.MayInterrupt() || s.Want.Kind == HandOver && budget.MayHandOver()
+		switch {
+		case w.Halted != "" && w.Failed != s.Name:
+		case w.Halted == "" && w.Health.Last[s.Machine] && othersFirst, !w.mayBegin(room):
+			return
+		default:
+			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
+		}
+	}
+}
+
+// explainMoves records what the first replacement that is at work has yet to do.
+func (w *planner) explainMoves() {
+	for _, s := range w.Slots {
+		if m := s.Move; m != nil && m.Behind.IsZero() && m.Doing != "" {
+			w.waits(forMachine, s.Name, "%s moves to %s: %s", s.Name, m.To, m.Doing)
+			return
+		}
+	}
+}

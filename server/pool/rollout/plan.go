@@ -1,0 +1,292 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+const (
+	// warnAfter is how long a failing machine may block others before a warning is recorded.
+	warnAfter = time.Minute
+	// fresh is how long check results stay valid. askAgain is the delay before failed checks are repeated.
+	fresh    = 10 * time.Second
+	askAgain = time.Second
+)
+
+// Short names of the kinds of waits.
+const (
+	forWatch    = provisionrv1.WaitKind_WAIT_KIND_WATCH
+	forApproval = provisionrv1.WaitKind_WAIT_KIND_APPROVAL
+	forChecks   = provisionrv1.WaitKind_WAIT_KIND_CHECKS
+	forBudget   = provisionrv1.WaitKind_WAIT_KIND_BUDGET
+	forWindow   = provisionrv1.WaitKind_WAIT_KIND_WINDOW
+	forMachine  = provisionrv1.WaitKind_WAIT_KIND_MACHINE
+)
+
+// planner makes one plan.
+type planner struct {
+	Pool
+	Plan
+	now time.Time
+	// budget includes the turns of this plan.
+	budget poolview.Budget
+	// doubtful is set if the checks fail or their results are stale.
+	doubtful bool
+}
+
+// Plan returns the next steps. The same input yields the same steps.
+func (p Pool) Plan(now time.Time) Plan {
+	w := &planner{Pool: p, now: now, budget: poolview.Budget{Max: p.MaxUnavailable}}
+	for _, s := range w.Slots {
+		w.budget.Add(s.Slot)
+	}
+	w.endTurns()
+	if w.haltOnFailure() {
+		return w.Plan
+	}
+	w.askLast()
+	w.release()
+	w.grantTurns()
+	w.explainMoves()
+	w.resize()
+	w.markDone()
+	w.explainHolds()
+	return w.Plan
+}
+
+func (w *planner) step(s Step) { w.Steps = append(w.Steps, s) }
+
+// waits records why the change is held back, and returns the record. Only the first reason is kept.
+func (w *planner) waits(kind provisionrv1.WaitKind, slot, format string, args ...any) *provisionrv1.RolloutWait {
+	wait := &provisionrv1.RolloutWait{Kind: kind, Slot: slot, Message: fmt.Sprintf(format, args...)}
+	w.Wait = cmp.Or(w.Wait, wait)
+	return wait
+}
+
+// due reports whether t has passed. If not, it schedules the next plan for t at the latest.
+func (w *planner) due(t time.Time) bool {
+	if !t.After(w.now) {
+		return true
+	}
+	if w.Wake.IsZero() || t.Before(w.Wake) {
+		w.Wake = t
+	}
+	return false
+}
+
+// healthy reports whether the pool's checks passed recently and after the given time. If not, it plans to run them again.
+func (w *planner) healthy(after time.Time) bool {
+	if !w.Asks {
+		return true
+	}
+	known := w.Health.At.After(after) && !w.due(w.Health.At.Add(fresh+w.Health.Took))
+	if w.Health.Why != "" {
+		if w.Wait.GetKind() == forApproval {
+			w.Wait = nil // The pool's record shows a missing approval too, but only the leader knows of the checks.
+		}
+		w.waits(forChecks, "", "%s", w.Health.Why)
+	} else if known {
+		return true
+	}
+	w.doubtful = true
+	w.ask()
+	return false
+}
+
+// ask plans to run the pool's checks, unless they have just run.
+func (w *planner) ask() {
+	if w.due(w.Health.At.Add(askAgain)) && !slices.ContainsFunc(w.Steps, func(s Step) bool { return s.Op == Ask }) {
+		w.step(Step{Op: Ask})
+	}
+}
+
+// endTurns ends the turns of machines that are at rest, once the pool's checks pass.
+func (w *planner) endTurns() {
+	for _, s := range w.Slots {
+		if !s.WatchedUntil.IsZero() {
+			w.waits(forWatch, s.Name, "%s is watched for %s after it started a service", s.Name, Watch(w.Policy)).Until = timestamppb.New(s.WatchedUntil)
+		}
+		if s.Turn != nil && s.AtRest && w.healthy(s.Reported) {
+			w.step(Step{Op: End, Machine: s.Machine})
+		}
+	}
+}
+
+// sort puts machines into the order in which they are changed.
+func (w *planner) sort(slots []Slot) {
+	slices.SortStableFunc(slots, func(a, b Slot) int {
+		return cmp.Or(trueLast(a.Unbalanced == nil, b.Unbalanced == nil), trueLast(w.Health.Last[a.Machine], w.Health.Last[b.Machine]),
+			trueLast(a.Busy, b.Busy), cmp.Compare(a.Index, b.Index))
+	})
+}
+
+func trueLast(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}
+
+// grantTurns grants turns: first to failing machines, then to ready ones as far as the budget allows.
+func (w *planner) grantTurns() {
+	var ready, moving []Slot
+	for _, s := range w.Slots {
+		switch {
+		case s.Turn != nil && !s.away() && (s.Want.Kind == Replace || s.Want.Kind == Reboot || s.Want.Kind == HandOver):
+			// It already counts as unavailable.
+			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
+		case s.Want.Kind == Nothing || s.Turn != nil || s.away():
+		case s.CannotDrain != nil:
+			w.waits(forMachine, s.Name, "%s gets no turn while it cannot be drained: %s", s.Name, findings.Line(s.CannotDrain))
+		case s.Ready && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot:
+			moving = append(moving, s)
+		case s.Busy && s.Want.Kind != Replace && s.Want.Kind != HandOver:
+			w.waits(forMachine, s.Name, "%s must finish its job first", s.Name)
+		case s.Ready && w.Halted != "" && !s.Want.PassesHalt:
+		case s.Ready:
+			ready = append(ready, s)
+		case w.Withholds(s.Slot) && (w.Paused != "" || !s.Want.PassesHalt):
+		case w.budget.MayRepair():
+			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
+		}
+	}
+	w.grantMoves(moving)
+	first := max(0, slices.IndexFunc(ready, func(s Slot) bool { return s.Unbalanced != nil }))
+	if len(ready) == 0 || !w.mayInterrupt(ready[first]) {
+		return
+	}
+	w.sort(ready)
+	for _, s := range ready {
+		if !w.mayInterrupt(s) {
+			return
+		}
+		w.beginTurn(s, s.Want.Kind, s.Want.Reason)
+	}
+}
+
+func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
+	deadline := w.now.Add(Deadline(w.Policy))
+	w.budget.Remove(s.Slot)
+	s.Turn = &provisionrv1.Turn{}
+	w.budget.Add(s.Slot)
+	w.step(Step{Op: Begin, Machine: s.Machine, Kind: kind, Reason: reason, Deadline: deadline})
+}
+
+// mayInterrupt reports whether one more ready machine may be interrupted now.
+func (w *planner) mayInterrupt(s Slot) bool { return w.mayBegin(w.budget.For(s.Slot).MayInterrupt()) }
+
+// mayBegin reports whether a ready machine may have a turn now, if no halt applies to it. room says whether the budget allows it.
+func (w *planner) mayBegin(room bool) bool {
+	switch open, next := Within(w.Policy.GetWindows(), w.now); {
+	case w.Paused != "":
+	case w.Leaver != "":
+		// It may be the ensemble's leader, and members that were reconfigured without it would stop following it.
+		w.waits(forMachine, w.Leaver, "%s must finish draining first", w.Leaver)
+	case !room:
+		w.explainBudget()
+	case !open:
+		w.due(next)
+		w.waits(forWindow, "", "the next maintenance window opens at %s", next.Format(time.RFC3339)).Until = timestamppb.New(next)
+	default:
+		return !w.doubtful && w.healthy(time.Time{})
+	}
+	return false
+}
+
+// explainBudget records what uses up the budget, unless that is only the change itself.
+func (w *planner) explainBudget() {
+	for _, s := range w.Slots {
+		if !s.OutOfService() || s.Turn != nil || s.away() {
+			continue
+		}
+		if s.Hold != nil {
+			line := findings.HoldLine(s.Name, s.Hold)
+			w.waits(forBudget, s.Name, "safety.maxUnavailable is %d, and %s", w.MaxUnavailable, line).Until = s.Hold.GetUntil()
+			return
+		}
+		why := cmp.Or(findings.Line(s.Failure), findings.Line(s.Unbalanced), "it is coming up")
+		wait := w.waits(forBudget, s.Name, "%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, why, w.MaxUnavailable)
+		if s.Down && w.due(s.Failure.GetSince().AsTime().Add(warnAfter)) {
+			w.Held = wait.GetMessage()
+		}
+		return
+	}
+	if w.MaxUnavailable == 0 {
+		w.Held = w.waits(forBudget, "", "safety.maxUnavailable is 0: nothing that works is interrupted").GetMessage()
+	}
+}
+
+// explainHolds records that the change waits for a machine that a person holds.
+func (w *planner) explainHolds() {
+	for _, s := range w.Slots {
+		if s.HeldByHand() && s.Proven != w.Generation {
+			w.waits(forMachine, s.Name, "%s", findings.HoldLine(s.Name, s.Hold)).Until = s.Hold.GetUntil()
+		}
+	}
+}
+
+// resize adds or removes the next members once all current ones are up to date.
+func (w *planner) resize() {
+	if w.Members == w.Size {
+		return
+	}
+	step := w.Policy.GetMembersAtOnce()
+	if step == 0 {
+		w.step(Step{Op: Resize, Members: w.Size})
+		return
+	}
+	var reported time.Time
+	for _, s := range w.Slots {
+		if !s.AtRest || s.Turn != nil {
+			w.waits(forMachine, s.Name, "%s must be up to date before the pool is resized to %d machines", s.Name, w.Size)
+			return
+		}
+		reported = later(reported, s.Reported)
+	}
+	switch {
+	case w.Moves:
+		w.waits(forMachine, "", "the pool must finish its move before it is resized to %d machines", w.Size)
+	case w.Leaving > 0:
+		w.waits(forMachine, "", "%d machines must be removed before the pool is resized to %d", w.Leaving, w.Size)
+	case w.Paused != "", !w.healthy(reported):
+	case w.Size > w.Members:
+		w.step(Step{Op: Resize, Members: min(w.Size, w.Members+step)})
+	default:
+		w.step(Step{Op: Resize, Members: max(w.Size, w.Members-min(step, w.Members))})
+	}
+}
+
+// markDone notes that the newest generation has reached all machines.
+func (w *planner) markDone() {
+	if w.Done || w.Settled != w.Generation || w.Members != w.Size || len(w.Slots) == 0 {
+		return
+	}
+	for _, s := range w.Slots {
+		if !s.AtRest || s.Proven != w.Generation || s.Unbalanced != nil {
+			return
+		}
+	}
+	if i := slices.IndexFunc(w.Slots, func(s Slot) bool { return s.Remains != "" }); i >= 0 {
+		w.waits(forMachine, w.Slots[i].Name, "the move ends when nothing is left behind: %s", w.Slots[i].Remains)
+		return
+	}
+	w.step(Step{Op: Done})
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,196 @@
+package rollout
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// Pool is what a plan depends on.
+type Pool struct {
+	Name string
+	// Generation is the newest generation. Settled is the newest one that has been released to all machines.
+	Generation, Settled uint64
+	// Since is when Generation was committed or last retried. Failures are timed from no earlier than this.
+	Since time.Time
+	// Size is the target number of machines, and Members the current step towards it.
+	Size, Members uint32
+	// Leaving is how many machines exist beyond Members.
+	Leaving int
+	// MaxUnavailable is the size of the [poolview.Budget].
+	MaxUnavailable int
+	Policy         *provisionrv1.RolloutPolicy
+	// Halted is why the rollout has stopped, and Paused why no turns are granted. Both are normally empty.
+	Halted, Paused string
+	// Failed is the slot whose machine halted it. FellSilent is set if it did so by that, which may have nothing to do with the generation.
+	Failed     string
+	FellSilent bool
+	// Committed is when Generation was.
+	Committed time.Time
+	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
+	Approved, Done bool
+	// EverProven is set if an earlier generation was.
+	EverProven bool
+	// Unproven holds the generations whose change has yet to be proven on all machines.
+	Unproven map[uint64]bool
+	// Moves is set if the newest generation names other places than the settled one.
+	Moves bool
+	// Secrets names those whose value the newest generation changes.
+	Secrets []string
+	// Undo is set if a failure rolls the generation back instead of halting it.
+	Undo bool
+	// Slots are those up to Members, by index.
+	Slots []Slot
+	// Leaver names a scaled-away machine that has not drained yet, if any. The other members are reconfigured after it has.
+	Leaver string
+	// Asks is set if the pool has checks or a rollout.last command. Health holds their results.
+	Asks   bool
+	Health Health
+}
+
+// Of returns the part of a Pool that comes from its record. The caller adds the machines and check results.
+func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
+	name, generation, r, spec := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration(), p.GetRollout(), p.GetSpec()
+	current, proven := s.CurrentRevision(p), s.LastProven(name, generation)
+	return Pool{
+		Name: name, Generation: generation, Settled: state.Wanted(p, nil), Since: r.GetSince().AsTime(), Size: spec.GetSize(), Members: state.Members(p),
+		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), Failed: r.GetFailed(),
+		FellSilent: r.GetFailure().GetKind() == silent, Committed: current.GetAt().AsTime(),
+		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
+		Done: current.GetProven(), EverProven: proven != nil, Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
+		Undo:  spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,
+		Moves: !slices.Equal(s.NamedPlaces(p), s.NamedPlaces(s.PoolAt(p, state.Wanted(p, nil)))),
+		Asks:  len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
+	}
+}
+
+// NeedsApproval reports whether the newest generation may not go beyond its first wave yet.
+func (p Pool) NeedsApproval() bool { return p.Policy.GetPause() && !p.Approved }
+
+// Withholds reports whether a pause or a halt keeps a failing machine from being repaired in a way that would apply its pending change.
+func (p Pool) Withholds(s poolview.Slot) bool {
+	// A pause lets a turn finish. In a halt, a turn may be that of a run, and is no leave to apply the change.
+	braked := p.Paused != "" && s.Turn == nil || p.Halted != "" && (s.Turn == nil || s.Name != p.Failed)
+	return braked && p.Unproven[s.Wanted] && s.Proven != s.Wanted
+}
+
+// Slot is a slot of the pool's view, with what only the leader knows of it.
+type Slot struct {
+	poolview.Slot
+	// Machine is the id of its machine if that has an agent, or empty.
+	Machine string
+	// AtRest is set if the machine is ready and has proven its target generation, with nothing pending.
+	AtRest bool
+	// Reported is the time of the agent's latest report.
+	Reported time.Time
+	// Behind is when the machine fell behind its target generation, or zero.
+	Behind time.Time
+	// Released is when its last maintenance ended, or zero.
+	Released time.Time
+	// Restarted is set if it has started or restarted a service in this rollout. If it is being watched for that, WatchedUntil is set.
+	Restarted    bool
+	WatchedUntil time.Time
+	Want         Want
+	// Busy is set if the machine may be running a job. It gets a turn only to be replaced, because draining waits for the job.
+	Busy bool
+	// IgnoresTurns is set if the agent predates turns and applies disruptive changes as soon as it gets them.
+	IgnoresTurns bool
+	// Move is nil unless the machine waits for a replacement in another place.
+	Move *Move
+	// Remains describes a machine that the slot still has in another place than its holder's, or is "".
+	Remains string
+}
+
+// failing reports whether the slot has served, and its machine has an agent but something keeps it from being ready.
+func (s Slot) failing() bool {
+	return s.Served && s.Machine != "" && !s.Ready && s.Hold == nil && (s.Down || s.Failure != nil)
+}
+
+// away reports whether the machine is about to stop serving anyway, so that it can be given nothing to do.
+func (s Slot) away() bool { return s.Interrupting || s.Leaving }
+
+// Want is something that interrupts a machine's service.
+type Want struct {
+	Kind   Kind
+	Reason string
+	// PassesHalt is set if a run wants it, unless [HaltKeeps] the machine.
+	PassesHalt bool
+}
+
+// Kind of an interruption.
+type Kind string
+
+// The kinds of interruptions.
+const (
+	Nothing Kind = ""
+	// InPlace is a change that the agent makes, such as restarting a service.
+	InPlace Kind = "in place"
+	Reboot  Kind = "reboot"
+	Replace Kind = "replace"
+	// HandOver gives the slot to a replacement that serves already.
+	HandOver Kind = "hand over"
+)
+
+// Health is the result of a pool's checks.
+type Health struct {
+	// At is when the checks started, or zero if they never ran.
+	At time.Time
+	// Took is how long the slowest answer took.
+	Took time.Duration
+	// Why describes the first failure. It is empty if the pool is healthy.
+	Why string
+	// Last are the machines to interrupt after all others.
+	Last map[string]bool
+}
+
+// Op is what a step does.
+type Op string
+
+// The operations. Each says which fields of Step it uses.
+const (
+	// Release gives the newest generation to Machines, or to the whole pool if Machines is empty.
+	Release Op = "release"
+	// Begin lets Machine be interrupted: Kind, Reason, Deadline.
+	Begin Op = "begin"
+	// End ends the turn of Machine.
+	End Op = "end"
+	// Halt stops the rollout: Reason, Slot, Failure. Resume continues it.
+	Halt   Op = "halt"
+	Resume Op = "resume"
+	// Undo gives all machines the last generation that was proven: Reason, Slot, Failure.
+	Undo Op = "undo"
+	// Resize sets the number of members: Members.
+	Resize Op = "resize"
+	// Done records that the newest generation is proven on all machines.
+	Done Op = "done"
+	// Ask runs the checks again.
+	Ask Op = "ask"
+)
+
+// Step is one thing to do. Repeating it is harmless.
+type Step struct {
+	Op       Op
+	Machines []string
+	Machine  string
+	Kind     Kind
+	Reason   string
+	Deadline time.Time
+	Slot     string
+	Failure  *provisionrv1.Failure
+	Members  uint32
+}
+
+// Plan is what to do next.
+type Plan struct {
+	Steps []Step
+	// Wait is why the change is held back. It is nil if the view of the pool says it all: machines are at work, or it is paused or halted.
+	Wait *provisionrv1.RolloutWait
+	// Held is set if the change waits for something that may need an operator, such as a failing machine.
+	Held string
+	// Wake is when the plan changes by the passing of time alone; zero means never.
+	Wake time.Time
+}

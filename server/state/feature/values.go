@@ -1,0 +1,100 @@
+package feature
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/machine/distro"
+	"github.com/provisionr/provisionr/internal/manifest/schedule"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// valuesLevel is the level of the values in this file, which 0.2.0 refuses in fields that it has.
+const valuesLevel = 6
+
+// maxOperations bounds the rendering of one workflow's manifests.
+const maxOperations = 100_000
+
+// newForMachines reports whether a pool has such a value in a field that reaches its agents. A certificate's directory in restartOn
+// needs no rule, because the certificate has a level of its own.
+func newForMachines(spec *provisionrv1.PoolSpec) bool {
+	return distro.Enterprise(spec.GetOs().GetDistribution()) ||
+		slices.ContainsFunc(spec.GetFiles(), numericOwner) ||
+		slices.ContainsFunc(spec.GetDownloads(), numericOwner) ||
+		slices.ContainsFunc(spec.GetFirewall().GetRules(), otherProtocol) ||
+		slices.ContainsFunc(spec.GetFirewall().GetEgress(), otherProtocol) ||
+		slices.ContainsFunc(sites.Templates(spec), func(s sites.Site) bool { return tmpl.Newer(s.Text) })
+}
+
+type owned interface {
+	GetOwner() string
+	GetGroup() string
+}
+
+func numericOwner[T owned](entry T) bool {
+	numeric := func(name string) bool { return name != "" && name[0] >= '0' && name[0] <= '9' }
+	return numeric(entry.GetOwner()) || numeric(entry.GetGroup())
+}
+
+func otherProtocol[T interface{ GetProtocol() string }](rule T) bool {
+	return !slices.Contains([]string{"", "tcp", "udp"}, rule.GetProtocol())
+}
+
+// endsAtMidnight reports whether a window of a pool ends at 24:00. Only servers read windows.
+func endsAtMidnight(spec *provisionrv1.PoolSpec) bool {
+	windows := slices.Clone(spec.GetRollout().GetWindows())
+	for _, s := range spec.GetScaling().GetSchedule() {
+		windows = append(windows, s.GetDuring())
+	}
+	return slices.ContainsFunc(windows, func(w *provisionrv1.Window) bool { return w.GetTo() == "24:00" })
+}
+
+// newInWorkflow reports whether a parameter, a schedule or a template of a workflow uses something new.
+func newInWorkflow(spec *provisionrv1.WorkflowSpec) bool {
+	newType := func(p *provisionrv1.WorkflowParameter) bool {
+		return p.GetType() == "boolean" || p.GetType() == "secret"
+	}
+	newSchedule := func(t *provisionrv1.WorkflowTrigger) bool { return schedule.Newer(t.GetSchedule()) }
+	if slices.ContainsFunc(spec.GetParameters(), newType) || slices.ContainsFunc(spec.GetTriggers(), newSchedule) {
+		return true
+	}
+	return leavesActions(spec) || anyTemplate(spec, tmpl.Newer)
+}
+
+func anyTemplate(spec *provisionrv1.WorkflowSpec, has func(string) bool) bool {
+	return slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool { return slices.ContainsFunc(templatesOf(s), has) })
+}
+
+// leavesActions reports whether an apply step is valid only because actions are left for the pool. It repeats the check of 0.2.0, which
+// executed them all. That accepted .Machine.Name, so such a step needs no level, although a leader of 0.2.0 renders it as nothing.
+func leavesActions(spec *provisionrv1.WorkflowSpec) bool {
+	sample := tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}
+	for _, p := range spec.GetParameters() {
+		sample.Params[p.GetName()] = "1"
+	}
+	budget := tmpl.Budget{Operations: maxOperations}
+	return slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool {
+		_, err := budget.Text(s.GetApply(), sample, func(string) (string, error) { return "1", nil })
+		return err != nil && !errors.Is(err, tmpl.ErrBudget)
+	})
+}
+
+// templatesOf returns the texts of a step that are rendered.
+func templatesOf(s *provisionrv1.WorkflowStep) []string {
+	work := s.GetMachines()
+	texts := []string{
+		s.GetIf(), s.GetTell(), s.GetApply(), s.GetScale().GetPool(), s.GetScale().GetSize(), s.GetCall().GetUrl(), s.GetCall().GetBody(),
+		s.GetApprove().GetMessage(), s.GetWait().GetPool(), work.GetPool(), work.GetRole(), work.GetApprove().GetMessage(),
+	}
+	texts = slices.Concat(texts, work.GetNames(), s.GetWait().GetCheck().GetCommand())
+	texts = slices.AppendSeq(texts, maps.Values(s.GetWorkflow().GetParameters()))
+	texts = slices.AppendSeq(texts, maps.Values(s.GetRundeck().GetOptions()))
+	for _, m := range slices.Concat(work.GetSteps(), work.GetUndo()) {
+		texts = slices.Concat(texts, m.GetRun(), m.GetWait().GetCheck().GetCommand(), []string{m.GetWait().GetPool()})
+		texts = slices.AppendSeq(texts, maps.Values(m.GetSecrets()))
+	}
+	return texts
+}

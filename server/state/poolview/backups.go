@@ -1,0 +1,172 @@
+package poolview
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/status/runstate"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// The subjects of a [BackupWarning]. The first also names the proof.
+const (
+	BackupOverdue = "backup"
+	BackupFailed  = "job/backup"
+)
+
+// BackedUp yields the slots of a pool that are to be backed up.
+func BackedUp(s *state.Snapshot, p *provisionrv1.Pool) iter.Seq[*provisionrv1.Slot] {
+	return func(yield func(*provisionrv1.Slot) bool) {
+		for slot := range s.SlotsOf(p.GetMetadata().GetName()) {
+			if state.Stays(p, slot.GetIndex()) && (!yield(slot) || p.GetSpec().GetBackups().GetOncePer() == "pool") {
+				return
+			}
+		}
+	}
+}
+
+// savedBy returns the slot whose backups have the data of another, or nil if the pool has none.
+func savedBy(s *state.Snapshot, p *provisionrv1.Pool, slot string) *provisionrv1.Slot {
+	if !spec.BackedUp(p.GetSpec()) {
+		return nil
+	}
+	if p.GetSpec().GetBackups().GetOncePer() == "pool" {
+		for first := range BackedUp(s, p) {
+			return first
+		}
+	}
+	return s.Slot(slot)
+}
+
+// BackupWarning returns what is wrong with a machine's backups, or nil. due reports whether a time has come.
+func BackupWarning(s *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine, due func(time.Time) bool) *provisionrv1.Failure {
+	slot := savedBy(s, p, m.GetSpec().GetSlot())
+	last := slot.GetBackup()
+	if last == nil || slot.GetHolder() != m.GetMetadata().GetName() {
+		return nil
+	}
+	w := &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_JOB, Subject: BackupFailed, Cause: m.GetStatus().GetFacts().GetBackup().GetError(),
+		Next: "the next backup is tried at its time", Command: "provisionr backup run " + slot.GetPool(),
+	}
+	if maxAge := spec.Backups(p.GetSpec()).MaxAge.AsDuration(); due(cmp.Or(last.Time, last.Since).AsTime().Add(maxAge)) {
+		w.Subject, w.Cause = BackupOverdue, strings.TrimSuffix("none is younger than "+spec.FormatDuration(maxAge)+": "+w.Cause, ": ")
+	}
+	if w.Cause == "" {
+		return nil
+	}
+	return w
+}
+
+// Overdue reports whether the leader has found a machine's last backup too old.
+func Overdue(m *provisionrv1.Machine) bool {
+	return !findings.Leaves(m) && slices.ContainsFunc(m.GetStatus().GetWarnings(), func(w *provisionrv1.Failure) bool { return w.Subject == BackupOverdue })
+}
+
+// backupProof returns the proof of a machine's backups, or nil. It is not stored: the leader has the clock, and keeps the warning current
+// while the agent is connected.
+func backupProof(s *state.Snapshot, m *provisionrv1.Machine, absent func(*provisionrv1.Machine) string) *provisionrv1.Proof {
+	id, p := m.GetMetadata().GetName(), s.Pool(m.GetSpec().GetPool())
+	slot := savedBy(s, p, m.GetSpec().GetSlot())
+	if slot == nil {
+		return nil
+	}
+	last, saver := slot.GetBackup(), s.Machine(slot.GetHolder())
+	proof := &provisionrv1.Proof{
+		Machine: id, Observer: id, Assumption: BackupOverdue, At: cmp.Or(last.GetTime(), m.GetStatus().GetSince()), Found: "none yet",
+		Expected: "a backup younger than " + spec.FormatDuration(spec.Backups(p.GetSpec()).MaxAge.AsDuration()),
+		Remedy:   "run `provisionr backup run " + slot.GetPool() + "`",
+	}
+	if last.GetTime() != nil {
+		proof.Found = fmt.Sprintf("snapshot %s of %s, from %s", last.Snapshot, slot.GetMetadata().GetName(), state.Moment(last.Time.AsTime()))
+	}
+	switch {
+	case Overdue(saver):
+		proof.State = provisionrv1.ProofState_PROOF_STATE_FAILED
+	case last.GetTime() == nil || !state.Served(saver) || gapOf(saver, absent) != nil:
+		// What only others cannot prove is no failure of the machine.
+		proof.State, proof.Observer = provisionrv1.ProofState_PROOF_STATE_UNPROVABLE, "servers"
+	default:
+		proof.State, proof.Remedy = provisionrv1.ProofState_PROOF_STATE_PROVEN, ""
+	}
+	return proof
+}
+
+func backupStatus(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.BackupStatus {
+	if !spec.BackedUp(p.GetSpec()) || p.GetSpec().GetSize() == 0 {
+		return nil
+	}
+	status := &provisionrv1.BackupStatus{}
+	for slot := range BackedUp(s, p) {
+		status.Slots++
+		if at := slot.GetBackup().GetTime(); at == nil {
+			status.Without++
+		} else if status.Oldest == nil || at.AsTime().Before(status.Oldest.AsTime()) {
+			status.Oldest = at
+		}
+	}
+	addDrills(status, s, p)
+	return status
+}
+
+// addDrills reads the drills of a pool's latest snapshots from the history, which keeps the last success of each workflow.
+func addDrills(status *provisionrv1.BackupStatus, s *state.Snapshot, p *provisionrv1.Pool) {
+	drill, failed := spec.BackupWorkflow(p.GetMetadata().GetName(), "drill"), map[string]string{}
+	skipped := func(step *provisionrv1.StepRun) bool { return step.State != runstate.Succeeded }
+	for r := range s.Runs() {
+		if r.Workflow != drill || r.Steps == nil || r.Parameters["snapshot"] != "latest" || r.Started.AsTime().Before(p.Metadata.Created.AsTime()) {
+			continue
+		}
+		switch _, slot, _ := strings.Cut(r.Steps[0].Output, "slot="); {
+		case r.State == runstate.Failed && (slot == "" || s.Slot(slot) != nil):
+			failed[slot] = r.GetMetadata().GetName()
+		case r.State == runstate.Succeeded && !slices.ContainsFunc(r.Steps, skipped):
+			status.Restored, status.Took = r.Ended, durationpb.New(r.Ended.AsTime().Sub(r.Started.AsTime()))
+			failed[slot], failed[""] = "", ""
+		}
+	}
+	for _, run := range failed {
+		status.FailedDrill = max(status.FailedDrill, run)
+	}
+}
+
+// BackupAges says how old the backups are of slots that are about to lose data. It says nothing of a pool without backups.
+func BackupAges(s *state.Snapshot, p *provisionrv1.Pool, now time.Time, slots ...string) (lines []string) {
+	var with, without []string
+	var oldest time.Duration
+	for _, name := range slots {
+		if slot := savedBy(s, p, name); slot.GetBackup().GetTime() != nil {
+			with, oldest = append(with, name), max(oldest, now.Sub(slot.Backup.Time.AsTime()))
+		} else if slot != nil {
+			without = append(without, name)
+		}
+	}
+	if without != nil {
+		lines = append(lines, fmt.Sprintf("there is no backup of %s: `provisionr backup run %s` makes one", text.Few(without), p.GetMetadata().GetName()))
+	}
+	if with != nil {
+		line := fmt.Sprintf("the last backup of %s is %s old", text.Few(with), findings.Span(oldest))
+		if OnOwnDisk(s, p) {
+			line += ", and is lost with the machine unless its directory is kept or shared"
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+// OnOwnDisk reports whether a pool's repository is a directory that is not known to be outside its machines.
+func OnOwnDisk(s *state.Snapshot, p *provisionrv1.Pool) bool {
+	dir := spec.Backups(p.GetSpec()).GetRepository()
+	elsewhere := func(provider string) bool { return s.Provider(provider).GetSpec().GetLocal() == nil }
+	return strings.HasPrefix(dir, "/") && (dir != spec.LocalRepository || slices.ContainsFunc(spec.Providers(p.GetSpec()), elsewhere))
+}

@@ -1,0 +1,76 @@
+package poolview
+
+import (
+	"fmt"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Outcome returns what has become of a generation of a pool. Later generations that change nothing on machines continue it.
+func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provisionrv1.GenerationOutcome {
+	name, current := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
+	out := &provisionrv1.GenerationOutcome{Generation: generation}
+	is := func(state provisionrv1.OutcomeState, format string, args ...any) *provisionrv1.GenerationOutcome {
+		out.State, out.Message = state, fmt.Sprintf("generation %d of pool %s ", generation, name)+fmt.Sprintf(format, args...)
+		return out
+	}
+	var this *provisionrv1.Revision
+	for r := range s.Revisions(name) {
+		if r.GetGeneration() <= generation && generation <= r.GetGeneration()+r.GetResizes() {
+			this = r
+		}
+	}
+	for g := generation; ; g++ {
+		proven := this.GetProven() && this.GetGeneration() == g
+		g = max(g, this.GetGeneration()+this.GetResizes())
+		next, halted := s.Revision(name, g+1), p.GetRollout().GetHalted()
+		switch {
+		case proven:
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN, "was proven on all machines")
+		case g >= current && halted != "":
+			out.Failure = findings.OnSlot(p.GetRollout().GetFailed(), p.GetRollout().GetFailure())
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_HALTED, "is halted: %s", halted)
+		case g >= current:
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_PENDING, "is being rolled out")
+		case next.GetUndo() != nil:
+			undo := next.GetUndo()
+			out.EndedBy, out.Failure = g+1, findings.OnSlot(undo.GetSlot(), undo.GetFailure())
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK, "was rolled back to generation %d: %s", undo.GetTo(), undo.GetReason())
+		case this == nil || next == nil:
+			out.EndedBy = g + 1
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED, "was superseded, and its history is no longer kept")
+		case !state.SameOnMachines(this, next):
+			out.EndedBy = g + 1
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED,
+				"was superseded by generation %d, from %s, before it was proven on all machines", g+1, next.GetCaller().GetName())
+		}
+		this = next
+	}
+}
+
+// Await tells those who wait for a generation whether the pool is ready with it. If not, it returns why, and whether waiting is
+// pointless because the generation was halted, rolled back or superseded.
+func (st *Statuses) Await(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) (obstacle string, final bool) {
+	outcome, status := Outcome(s, p, generation), st.Of(s, p)
+	switch {
+	case outcome.GetEndedBy() != 0:
+		return outcome.GetMessage(), true
+	case status.GetState() == StateReady:
+		return rebooting(s, p), false
+	case outcome.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_HALTED:
+		return outcome.GetMessage(), true
+	}
+	return fmt.Sprintf("pool %s is %s: %s", p.GetMetadata().GetName(), status.GetState(), status.GetMessage()), false
+}
+
+// rebooting names a machine that is ready only by the proofs of its last boot, or returns "".
+func rebooting(s *state.Snapshot, p *provisionrv1.Pool) string {
+	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
+		if status := m.GetStatus(); status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetReboot() != nil {
+			return m.GetSpec().GetSlot() + " is rebooting"
+		}
+	}
+	return ""
+}

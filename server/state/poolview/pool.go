@@ -1,0 +1,101 @@
+package poolview
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Pool is the view of a pool: its slots and their sums.
+type Pool struct {
+	Budget Budget
+	// Available counts the members that are ready, and UpToDate those of them that have proven the current generation.
+	Available, UpToDate int
+
+	snapshot *state.Snapshot
+	record   *provisionrv1.Pool
+	// slots is sorted by index.
+	slots []Slot
+}
+
+// Of returns the view of a pool.
+func Of(s *state.Snapshot, p *provisionrv1.Pool) *Pool {
+	v := &Pool{snapshot: s, record: p, Budget: Budget{Max: state.MaxUnavailable(p)}}
+	rows := slices.Collect(s.SlotsOf(p.GetMetadata().GetName()))
+	v.slots = make([]Slot, len(rows))
+	for i, row := range rows {
+		v.slots[i] = SlotOf(s, p, row)
+		v.count(v.slots[i], 1)
+	}
+	return v
+}
+
+// Spares reports, without looking at its slots, that a pool's budget surely allows one more interruption or repair. If it reports
+// false, only the view can tell. This keeps a turn in a large pool as cheap as in a small one.
+func Spares(s *state.Snapshot, p *provisionrv1.Pool) bool {
+	return !spec.Balanced(p.GetSpec()) && s.InDoubt(p.GetMetadata().GetName()) < state.MaxUnavailable(p)
+}
+
+func (v *Pool) find(index uint32) (int, bool) {
+	return slices.BinarySearchFunc(v.slots, index, func(s Slot, index uint32) int { return cmp.Compare(s.Index, index) })
+}
+
+// Slot returns the slot with an index, or the zero Slot.
+func (v *Pool) Slot(index uint32) Slot {
+	if i, ok := v.find(index); ok {
+		return v.slots[i]
+	}
+	return Slot{}
+}
+
+// Slots yields all slots by index, including those that were scaled away and still have a machine.
+func (v *Pool) Slots() iter.Seq[Slot] { return slices.Values(v.slots) }
+
+// WorstFirst returns all slots: those that are down and serve nobody, then the others, each by index.
+func (v *Pool) WorstFirst() []Slot {
+	rank := func(s Slot) int { return when(!s.worst(), 1) }
+	return slices.SortedStableFunc(v.Slots(), func(a, b Slot) int { return cmp.Compare(rank(a), rank(b)) })
+}
+
+// Set adds or replaces a slot, and updates the sums.
+func (v *Pool) Set(s Slot) {
+	i, ok := v.find(s.Index)
+	if ok {
+		v.count(v.slots[i], -1)
+		v.slots[i] = s
+	} else {
+		v.slots = slices.Insert(v.slots, i, s)
+	}
+	v.count(s, 1)
+}
+
+// Advance moves the view to a later snapshot with the same record of the pool. The caller sets the slots that differ.
+func (v *Pool) Advance(s *state.Snapshot) { v.snapshot = s }
+
+func (v *Pool) count(s Slot, n int) {
+	v.Budget.count(s, n)
+	v.Available += when(s.Member && s.Ready, n)
+	v.UpToDate += when(s.Member && s.UpToDate, n)
+}
+
+// RefuseInterruption returns why a machine may not be interrupted now, or nil. One that is not ready, or has its turn, always may.
+func (v *Pool) RefuseInterruption(m *provisionrv1.Machine) *errs.Error {
+	if m.GetStatus().GetPhase() != ready || m.GetStatus().GetTurn() != nil {
+		return nil
+	}
+	others := v.Budget
+	if own := v.Slot(m.GetSpec().GetIndex()); own.Holder.GetMetadata().GetName() == m.GetMetadata().GetName() {
+		others.Remove(own)
+		others = others.For(own)
+	}
+	if others.MayInterrupt() {
+		return nil
+	}
+	return errs.New(errs.Conflict, "machine %s is not interrupted: %d others of its pool do not serve, and its safety.maxUnavailable is %d",
+		m.GetSpec().GetSlot(), others.Out, others.Max).WithHint("wait until they are ready, or allow more in the pool")
+}

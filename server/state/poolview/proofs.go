@@ -1,0 +1,115 @@
+package poolview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Objection returns why a proof keeps its machine from being ready, or nil: it holds, is allowed to be unprovable, or is only a
+// [Warning]. The caller may change the result.
+func Objection(proof *provisionrv1.Proof, unprovable []string) *provisionrv1.Failure {
+	cause := ""
+	switch state := proof.GetState(); {
+	case state == provisionrv1.ProofState_PROOF_STATE_PROVEN, Warning(proof):
+		return nil
+	case state != provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
+		cause = fmt.Sprintf("expected %s, found %s", proof.GetExpected(), proof.GetFound())
+	case slices.Contains(unprovable, proof.GetAssumption()):
+		return nil
+	default:
+		cause = "cannot be proven: " + proof.GetFound()
+	}
+	f := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_PROOF, Subject: proof.GetAssumption(), Cause: cause, Next: proof.GetRemedy()}
+	if state.IsCheck(proof.GetAssumption()) {
+		f.Kind = provisionrv1.FailureKind_FAILURE_KIND_CHECK
+	}
+	if proof.GetFailure() != nil {
+		f = state.ShallowCopy(proof.GetFailure())
+	}
+	f.Since = proof.GetAt()
+	return f
+}
+
+// Warning reports whether a proof fails for a reason that leaves its machine in service.
+func Warning(proof *provisionrv1.Proof) bool {
+	return proof.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_JOB
+}
+
+// Proofs returns the proofs about a machine as they stand now. Those of an observer that cannot repeat them are missing, unless
+// another observer proves the same. absent returns why an observer cannot, or ""; one that is recorded as silent never can.
+func Proofs(s *state.Snapshot, machineID string, absent func(observer *provisionrv1.Machine) string) []*provisionrv1.Proof {
+	all := slices.Collect(s.Proofs(machineID))
+	// Many proofs share few observers. An entry is nil if the observer can repeat its proofs.
+	gaps := map[string]*provisionrv1.MissingProof{}
+	anyMissing := false
+	for i, proof := range all {
+		gap, known := gaps[proof.GetObserver()]
+		if !known {
+			gap = gapOf(s.Machine(proof.GetObserver()), absent)
+			gaps[proof.GetObserver()] = gap
+		}
+		if gap != nil {
+			all[i], anyMissing = state.ShallowCopy(proof), true
+			all[i].Missing = &provisionrv1.MissingProof{Reason: gap.Reason, Observed: cmp.Or(gap.Observed, proof.GetAt()), Last: proof.GetState()}
+			all[i].State = provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
+		}
+	}
+	if m := s.Machine(machineID); len(all) > 0 && spec.Balanced(s.Pool(m.GetSpec().GetPool()).GetSpec()) {
+		all = append(all, balancerProof(s, m))
+	}
+	if proof := backupProof(s, s.Machine(machineID), absent); len(all) > 0 && proof != nil {
+		all = append(all, proof)
+	}
+	if !anyMissing {
+		return all
+	}
+	current := map[string]bool{}
+	for _, proof := range all {
+		if proof.GetMissing() == nil {
+			current[proof.GetAssumption()] = true
+		}
+	}
+	return slices.DeleteFunc(all, func(p *provisionrv1.Proof) bool { return p.GetMissing() != nil && current[p.GetAssumption()] })
+}
+
+// gapOf returns why an observer cannot repeat its proofs and when it last reported, or nil if it can.
+func gapOf(observer *provisionrv1.Machine, absent func(*provisionrv1.Machine) string) *provisionrv1.MissingProof {
+	why := absent(observer)
+	if why == "" && observer.GetStatus().GetPhase() == unreachable {
+		why = NotConnected(observer)
+	}
+	if why == "" {
+		return nil
+	}
+	return &provisionrv1.MissingProof{Reason: why, Observed: observer.GetStatus().GetAgent().GetReported()}
+}
+
+// WithoutSession returns the absent of [Proofs] for the agents that are connected. While that list is not complete, none is absent.
+func WithoutSession(connected map[string]bool, complete bool) func(*provisionrv1.Machine) string {
+	return func(observer *provisionrv1.Machine) string {
+		if complete && !connected[observer.GetMetadata().GetName()] {
+			return NotConnected(observer)
+		}
+		return ""
+	}
+}
+
+// NotConnected is the reason why the proofs of a machine without a session are missing.
+func NotConnected(m *provisionrv1.Machine) string {
+	return "the agent of " + m.GetSpec().GetSlot() + " is not connected"
+}
+
+// passes reports whether a check on the pool as a whole passes on the machine that a proof is about. Agents of feature level 5 have
+// no field for that: their format is "yes: " or "no: " and then a text.
+func passes(proof *provisionrv1.Proof) bool {
+	if proof != nil && proof.Holds != nil {
+		return proof.GetHolds()
+	}
+	return strings.HasPrefix(proof.GetFound(), "yes: ")
+}

@@ -1,0 +1,142 @@
+package poolview
+
+import (
+	"time"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Short names of the phases.
+const (
+	ready       = provisionrv1.Phase_PHASE_READY
+	degraded    = provisionrv1.Phase_PHASE_DEGRADED
+	unreachable = provisionrv1.Phase_PHASE_UNREACHABLE
+	draining    = provisionrv1.Phase_PHASE_DRAINING
+	terminating = provisionrv1.Phase_PHASE_TERMINATING
+	gone        = provisionrv1.Phase_PHASE_GONE
+	failed      = provisionrv1.Phase_PHASE_FAILED
+)
+
+// Slot holds the conditions of one place in a pool, with or without a machine.
+type Slot struct {
+	Name  string
+	Index uint32
+	// Holder is the machine that has the slot's name, or nil.
+	Holder *provisionrv1.Machine
+	// Member is false once the slot has been scaled away.
+	Member bool
+	// Served is set if the slot has had a ready machine, so that clients may depend on it.
+	Served bool
+	// Needed is set if the pool misses the slot while it has no ready machine: it has served, or the pool resizes with membersAtOnce,
+	// where a new member counts towards the quorum as soon as the others know of it.
+	Needed bool
+
+	// Ready is set if every assumption is proven on the machine, whichever generation it runs.
+	Ready bool
+	// Serving is set if the machine is in the pool's shared names: see [Serves].
+	Serving bool
+	// Silent is set if its agent has been gone for long enough to say so.
+	Silent bool
+	// Down is set if the machine should be ready and is not: it is degraded, silent, or did not come up.
+	Down bool
+	// Failure says why it is down or cannot take a change. It may be nil even then, below [state.LevelFailures].
+	Failure *provisionrv1.Failure
+	// Unbalanced says why a ready machine gets no requests from one of its load balancers, and CannotDrain why it could not leave one.
+	Unbalanced, CannotDrain *provisionrv1.Failure
+
+	// Wanted is the machine's target generation. Proven is the newest one that it has proven, at ProvenAt.
+	Wanted, Proven uint64
+	ProvenAt       time.Time
+	// UpToDate is set if the machine is ready and has proven the pool's current generation.
+	UpToDate bool
+
+	// Turn is the machine's permission to interrupt its service, or nil.
+	Turn *provisionrv1.Turn
+	// Hold is the hold of a person, or of the run that has the turn, or nil.
+	Hold *provisionrv1.Hold
+	// Interrupting is set if the machine may stop serving at any moment without a turn: it has been asked to reboot. The leader also
+	// sets it for what only it knows, such as a turn whose end has not reached the agent.
+	Interrupting bool
+	// Leaving is set while the machine drains or is being deleted.
+	Leaving bool
+	// Replacing is set from then until the slot's next machine has come up.
+	Replacing bool
+}
+
+// SlotOf returns the conditions of a slot of a pool.
+func SlotOf(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot) Slot {
+	m := s.Machine(slot.GetHolder())
+	status, phase := m.GetStatus(), m.GetStatus().GetPhase()
+	recordsProofs := s.FeatureLevel() >= state.LevelProven
+	out := Slot{
+		Name: slot.GetMetadata().GetName(), Index: slot.GetIndex(), Holder: m, Member: state.IsMember(p, slot.GetIndex()),
+		Ready: phase == ready, Serving: Serves(m), Silent: phase == unreachable, Failure: status.GetFailure(),
+		Wanted: state.Wanted(p, m), Proven: status.GetProvenGeneration(), ProvenAt: status.GetProvenAt().AsTime(),
+		Turn: status.GetTurn(), Interrupting: status.GetReboot() != nil, Leaving: phase == draining || phase == terminating,
+	}
+	out.Hold = s.HoldOf(m)
+	out.Served = slot.GetServed() || out.Ready || !recordsProofs
+	out.Needed = out.Served || p.GetSpec().GetRollout().GetMembersAtOnce() > 0
+	out.Down = phase == degraded || phase == unreachable || phase == failed
+	if agent := status.GetAgent(); !recordsProofs && agent.GetConverged() {
+		out.Proven = agent.GetPoolGeneration()
+	}
+	if out.Ready && spec.Balanced(p.GetSpec()) {
+		out.readBalancers(s)
+	}
+	// A machine that has recovered its slot's data at another provider has yet to move.
+	out.UpToDate = out.Ready && out.Proven == p.GetMetadata().GetGeneration() && !awaitsMove(p, m) && out.Unbalanced == nil
+	out.Replacing = out.Leaving || !out.Ready && !out.Down && hadAnother(s, slot)
+	return out
+}
+
+func awaitsMove(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
+	return len(m.GetStatus().GetLaunch().GetKeptDisks()) > 0 && state.Destination(p, m) != m.GetSpec().GetProvider()
+}
+
+// hadAnother reports whether a slot has had a machine before its present holder and replacement.
+func hadAnother(s *state.Snapshot, slot *provisionrv1.Slot) bool {
+	for m := range s.MachinesAt(slot.GetPool(), slot.GetIndex()) {
+		if id := m.GetMetadata().GetName(); id != slot.GetHolder() && id != slot.GetHeir() {
+			return true
+		}
+	}
+	return false
+}
+
+// OutOfService reports whether the pool cannot count on the slot now. A silent machine is out of service even if it still answers,
+// because nothing about it is proven.
+func (s Slot) OutOfService() bool {
+	switch {
+	case !s.Member:
+		return false
+	case s.Ready:
+		return s.disturbed() || s.Unbalanced != nil
+	}
+	return s.Needed
+}
+
+func (s Slot) disturbed() bool { return s.Turn != nil || s.Interrupting || s.Hold != nil }
+
+// repairing reports whether a machine that does not serve has a turn to be mended.
+func (s Slot) repairing() bool {
+	return s.Member && s.Turn != nil && !s.Ready && !s.Leaving && !s.HeldByHand()
+}
+
+// worst reports whether the machine is down and serves nobody.
+func (s Slot) worst() bool { return s.Down && !s.Serving }
+
+// HeldByHand reports whether a person holds the machine.
+func (s Slot) HeldByHand() bool { return s.Holder.GetStatus().GetHold() != nil }
+
+// Serves reports whether a machine belongs in its pool's shared names: it is ready, or only its agent is known to have stopped. A
+// machine that is about to reboot does not. m may be nil.
+func Serves(m *provisionrv1.Machine) bool {
+	status := m.GetStatus()
+	if status.GetQuarantined() != "" || status.GetReboot() != nil {
+		return false
+	}
+	return status.GetPhase() == ready || status.GetPhase() == unreachable && status.GetStillServes()
+}

@@ -1,0 +1,195 @@
+package poolview
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// The states of a pool.
+const (
+	StateReady       = "ready"
+	StateProgressing = "progressing"
+	StateDegraded    = "degraded"
+	StateDeleting    = "deleting"
+)
+
+// maxFailures bounds the failures in a pool's status.
+const maxFailures = 10
+
+// Status sums a pool up for people. Replacements count as machines, but do not affect the pool's state because they are not in service yet.
+func (v *Pool) Status() *provisionrv1.PoolStatus {
+	return v.status(v.census(v.snapshot.MachinesOf(v.record.GetMetadata().GetName())))
+}
+
+func (v *Pool) status(c census) *provisionrv1.PoolStatus {
+	p := v.record
+	c.delay = v.delay(c)
+	generation, size := p.GetMetadata().GetGeneration(), p.GetSpec().GetSize()
+	status := &provisionrv1.PoolStatus{
+		Machines: uint32(c.machines), Available: uint32(v.Available), UpToDate: uint32(v.UpToDate), Ready: uint32(v.UpToDate),
+		Behind: uint32(v.Available - v.UpToDate), Outlook: outlook(v.snapshot, p), Places: places(v.snapshot, p, uint32(c.machines)),
+		Backups: backupStatus(v.snapshot, p),
+	}
+	if p.GetMetadata().GetDeleted() != nil || p.GetFleet().GetExpired() {
+		status.State, status.Message = StateDeleting, join(fmt.Sprintf("%d machines left to delete", c.machines), cmp.Or(c.delay, c.unconfirmed))
+		return status
+	}
+	// The message has room for one thing that the pool waits for.
+	status.Outlook = append(status.Outlook, slices.DeleteFunc(c.holds, func(line string) bool { return line == c.delay })...)
+	status.Failures = slices.Concat(c.failures, c.warnings)
+	status.Failures = status.Failures[:min(len(status.Failures), maxFailures)]
+	least := size
+	if p.GetSpec().MinSize != nil {
+		least = min(size, p.GetSpec().GetMinSize())
+	}
+	switch unfinished := status.UpToDate < least || state.Wanted(p, nil) != generation; {
+	case unfinished && p.GetRollout().GetHalted() != "":
+		status.State, status.Message = StateDegraded, c.delay
+	case unfinished && c.down != "":
+		status.State, status.Message = StateDegraded, join(c.down, c.delay)
+	case unfinished:
+		status.State, status.Message = StateProgressing, join(v.progress(c), c.delay)
+	default:
+		status.State, status.Message = StateReady, cmp.Or(c.down, cmp.Or(accountFaults(v.snapshot, p)...), c.remark(p))
+		if why := v.Health(); why != "" && v.UpToDate > 0 {
+			status.State, status.Message = StateDegraded, why
+		}
+	}
+	return status
+}
+
+// progress describes how far a pool has come.
+func (v *Pool) progress(c census) string {
+	generation, size := v.record.GetMetadata().GetGeneration(), v.record.GetSpec().GetSize()
+	if v.Available == v.UpToDate {
+		return fmt.Sprintf("%d of %d machines are ready", v.Available, size)
+	}
+	text := fmt.Sprintf("%d of %d machines are up to date", v.UpToDate, size)
+	if n := v.Available - v.UpToDate - c.held; n > 0 {
+		text += fmt.Sprintf(", %d converge to generation %d", n, generation)
+	}
+	if c.held > 0 {
+		text += fmt.Sprintf(", %d get generation %d after them", c.held, generation)
+	}
+	return text
+}
+
+// delay describes the first thing that the pool waits for, or returns "".
+func (v *Pool) delay(c census) string {
+	p := v.record
+	if halted := p.GetRollout().GetHalted(); halted != "" {
+		return fmt.Sprintf("generation %d is halted: %s", p.GetMetadata().GetGeneration(), halted)
+	}
+	if c.delay == "" && c.free > 0 && p.GetMetadata().GetDeleted() == nil {
+		settled := v.snapshot.PoolAt(p, state.Wanted(p, nil))
+		for _, name := range spec.Providers(settled.GetSpec()) {
+			if err := v.snapshot.Room(state.At(settled, name)); err != nil {
+				return fmt.Sprintf("%d cannot be created: %s", c.free, state.Sentence(err))
+			}
+		}
+	}
+	return c.delay
+}
+
+// census holds what a pool's status says beside the view's sums.
+type census struct {
+	counts
+	failures, warnings []*provisionrv1.SlotFailure
+	// down describes the first machine that is down, and delay the first thing that a machine waits for.
+	down, delay string
+	// holds describes the first machines that are held.
+	holds []string
+	// unconfirmed says why a machine without an instance is not gone yet.
+	unconfirmed string
+}
+
+// counts are the numbers of a census. held counts the ready machines that have not been given the current generation, and free the
+// slots that need a machine.
+type counts struct{ machines, replacements, held, free int }
+
+// census counts the machines and the view's slots. Replacements and former holders can be blocked too, so the slots are not enough.
+func (v *Pool) census(machines iter.Seq[*provisionrv1.Machine]) (c census) {
+	for m := range machines {
+		c.countMachine(v.snapshot, m)
+	}
+	for _, slot := range v.WorstFirst() {
+		c.countSlot(v.record, slot)
+	}
+	return c
+}
+
+func (c *census) countMachine(s *state.Snapshot, m *provisionrv1.Machine) {
+	status, slot := m.GetStatus(), m.GetSpec().GetSlot()
+	if status.GetPhase() == gone {
+		return
+	}
+	c.machines++
+	c.replacements += when(s.Slot(slot).GetHeir() == m.GetMetadata().GetName(), 1)
+	if f := status.GetFailure(); f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED {
+		c.delay = cmp.Or(c.delay, slot+" is "+findings.Line(f))
+	}
+	if f := status.GetFailure(); f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_NOTICE {
+		c.delay = cmp.Or(c.delay, join(findings.Headline(slot, f), f.GetNext()))
+	}
+	c.delay = cmp.Or(c.delay, s.DrainHint(m))
+	if status.GetPhase() == provisionrv1.Phase_PHASE_TERMINATING && status.GetLaunch() != nil && status.GetProviderId() == "" {
+		c.unconfirmed = "the provider never confirmed the launch of " + slot + ", so it takes some minutes to be sure that none appears"
+	}
+}
+
+func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
+	c.free += when(slot.Holder == nil && state.Stays(p, slot.Index), 1)
+	generation := p.GetMetadata().GetGeneration()
+	status := slot.Holder.GetStatus()
+	if slot.Hold != nil {
+		// It is down or behind on purpose, which does not make its pool degraded.
+		if len(c.holds) < maxFailures {
+			c.holds = append(c.holds, findings.HoldLine(slot.Name, slot.Hold))
+		}
+		c.delay = cmp.Or(c.delay, c.holds[0])
+		c.held += when(slot.Ready && slot.Member && slot.Wanted != generation, 1)
+		return
+	}
+	if slot.Failure != nil && len(c.failures) < maxFailures {
+		c.failures = append(c.failures, &provisionrv1.SlotFailure{Slot: slot.Name, Failure: slot.Failure})
+	}
+	for _, w := range status.GetWarnings()[:min(len(status.GetWarnings()), maxFailures-len(c.warnings))] {
+		c.warnings = append(c.warnings, &provisionrv1.SlotFailure{Slot: slot.Name, Failure: w})
+	}
+	switch agent := status.GetAgent(); {
+	case slot.Down && c.down == "":
+		c.down = slot.Name + ": " + status.GetReason() + findings.Countdown(slot.Failure)
+	case !slot.Ready || !slot.Member || slot.UpToDate:
+	case slot.Wanted != generation:
+		c.held++
+	case c.delay == "" && slot.Unbalanced != nil && !Withdrawn(slot.Holder):
+		c.delay = findings.Headline(slot.Name, slot.Unbalanced)
+	case c.delay == "" && !agent.GetConverged() && agent.GetMessage() != "":
+		c.delay = slot.Name + ": " + agent.GetMessage()
+	}
+}
+
+// remark returns what is worth saying about a pool that is ready, or "".
+func (c census) remark(p *provisionrv1.Pool) string {
+	if why := p.GetFleet().GetScaling().GetError(); why != "" {
+		return "the demand is unknown: " + why
+	}
+	if c.replacements > 0 {
+		return join(fmt.Sprintf("machines prepared to take over: %d", c.replacements), c.delay)
+	}
+	if all := slices.Concat(c.failures, c.warnings); c.delay == "" && len(all) > 0 {
+		return findings.Headline(all[0].GetSlot(), all[0].GetFailure())
+	}
+	return c.delay
+}
+
+// join makes one sentence of two clauses, of which the second may be empty.
+func join(first, second string) string { return strings.TrimSuffix(first+"; "+second, "; ") }

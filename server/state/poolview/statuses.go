@@ -1,0 +1,159 @@
+package poolview
+
+import (
+	"slices"
+	"sync"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Statuses answers repeated questions for the status of pools. It reads again only the slots that were written in between, and the few
+// that the status quotes. It reads all of a pool after the pool was written or a row was deleted, and if the pool has a pool-wide
+// check. It keeps about 80 bytes for each slot, and no snapshot. The zero value is ready, and safe for concurrent use.
+type Statuses struct {
+	mu sync.Mutex
+	// mark and level are those of the snapshot that was asked about last.
+	mark  state.Mark
+	level uint32
+	pools map[string]*ledger
+}
+
+// ledger holds what each slot adds to the status of a pool, by index.
+type ledger struct {
+	record  *provisionrv1.Pool
+	entries []entry
+	// runsChanged is set if a run or a workflow was written since the last status.
+	runsChanged bool
+}
+
+// entry is what one slot and its machines add to a status.
+type entry struct {
+	slot string
+	counts
+	available, upToDate int
+	says                topics
+	// stale is set if a row of the slot was written since. readsRuns is set if a run can hold the machine, or keep it draining.
+	stale, readsRuns bool
+}
+
+// topics says which texts of a census a slot has something for, and whether it comes first in [Pool.WorstFirst]. A census takes at
+// most maxFailures texts of a kind, so of the slots with the same topics no more than the first maxFailures matter.
+type topics struct{ blocked, unconfirmed, delay, down, hold, failure, warning, worst bool }
+
+// Of returns the same as Of(s, p).Status().
+func (st *Statuses) Of(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.PoolStatus {
+	if len(poolWideChecks(s, p)) > 0 {
+		return Of(s, p).Status() // Their results are proofs, whose writes cannot be followed.
+	}
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.follow(s)
+	name := p.GetMetadata().GetName()
+	l := st.pools[name]
+	if l == nil || l.record != p {
+		l = newLedger(s, p)
+		st.pools[name] = l
+	}
+	return l.status(s)
+}
+
+// follow marks what differs between the previous snapshot and s, which may be the older one.
+func (st *Statuses) follow(s *state.Snapshot) {
+	writes, known := s.Diff(st.mark)
+	if !known || st.level != s.FeatureLevel() {
+		st.pools = map[string]*ledger{}
+	}
+	st.mark, st.level = s.Mark(), s.FeatureLevel()
+	for _, w := range writes {
+		switch w.Table {
+		case state.TablePools:
+			delete(st.pools, w.Name())
+		case state.TableRuns, state.TableWorkflows:
+			for _, l := range st.pools {
+				l.runsChanged = true
+			}
+		case state.TableMachines, state.TableSlots:
+			switch row := w.Row(s).(type) {
+			case *provisionrv1.Machine:
+				st.pools[row.GetSpec().GetPool()].mark(row.GetSpec().GetIndex(), row.GetSpec().GetSlot())
+			case *provisionrv1.Slot:
+				st.pools[row.GetPool()].mark(row.GetIndex(), row.GetMetadata().GetName())
+			default:
+				clear(st.pools) // Nothing says any more where the row was.
+			}
+		}
+	}
+}
+
+func newLedger(s *state.Snapshot, p *provisionrv1.Pool) *ledger {
+	l := &ledger{record: p}
+	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
+		l.mark(m.GetSpec().GetIndex(), m.GetSpec().GetSlot())
+	}
+	for slot := range s.SlotsOf(p.GetMetadata().GetName()) {
+		l.mark(slot.GetIndex(), slot.GetMetadata().GetName())
+	}
+	return l
+}
+
+// mark makes an entry stale. l may be nil.
+func (l *ledger) mark(index uint32, slot string) {
+	if l == nil {
+		return
+	}
+	for len(l.entries) <= int(index) {
+		l.entries = append(l.entries, entry{})
+	}
+	l.entries[index] = entry{slot: slot, stale: true}
+}
+
+// status takes its texts from a view of the slots that may be quoted, and its numbers from the entries.
+func (l *ledger) status(s *state.Snapshot) *provisionrv1.PoolStatus {
+	var (
+		sum      counts
+		machines []*provisionrv1.Machine
+	)
+	v, quoted := &Pool{snapshot: s, record: l.record}, map[topics]int{}
+	for i := range l.entries {
+		e := &l.entries[i]
+		if e.stale || e.readsRuns && l.runsChanged {
+			*e = l.read(s, uint32(i), e.slot)
+		}
+		sum = counts{sum.machines + e.machines, sum.replacements + e.replacements, sum.held + e.held, sum.free + e.free}
+		v.Available, v.UpToDate = v.Available+e.available, v.UpToDate+e.upToDate
+		if e.says == (topics{}) || quoted[e.says] == maxFailures {
+			continue
+		}
+		quoted[e.says]++
+		machines = slices.AppendSeq(machines, s.MachinesAt(l.record.GetMetadata().GetName(), uint32(i)))
+		if row := s.Slot(e.slot); row != nil {
+			v.slots = append(v.slots, SlotOf(s, l.record, row))
+		}
+	}
+	l.runsChanged = false
+	c := v.census(slices.Values(machines))
+	c.counts = sum
+	return v.status(c)
+}
+
+// read takes the census of one slot.
+func (l *ledger) read(s *state.Snapshot, index uint32, name string) entry {
+	var c census
+	e := entry{slot: name}
+	for m := range s.MachinesAt(l.record.GetMetadata().GetName(), index) {
+		c.countMachine(s, m)
+		e.readsRuns = e.readsRuns || m.GetStatus().GetTurn() != nil || m.GetStatus().GetPhase() == draining
+	}
+	e.says.blocked, e.says.unconfirmed, c.delay = c.delay != "", c.unconfirmed != "", ""
+	if row := s.Slot(name); row != nil {
+		slot, sums := SlotOf(s, l.record, row), Pool{}
+		c.countSlot(l.record, slot)
+		sums.count(slot, 1)
+		e.available, e.upToDate, e.says.worst = sums.Available, sums.UpToDate, slot.worst()
+	}
+	e.counts = c.counts
+	e.says.delay, e.says.down, e.says.hold = c.delay != "", c.down != "", len(c.holds) > 0
+	e.says.failure, e.says.warning = len(c.failures) > 0, len(c.warnings) > 0
+	return e
+}

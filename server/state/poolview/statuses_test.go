@@ -1,0 +1,127 @@
+package poolview_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+func readyScene(size int) *scene {
+	var machines []*status
+	for range size {
+		machines = append(machines, &status{Phase: ready})
+	}
+	return newScene(&provisionrv1.PoolSpec{Rollout: &provisionrv1.RolloutPolicy{MustDrain: true}}, machines...)
+}
+
+// randomStatus has each trouble once in so many times.
+func randomStatus(random *rand.Rand, times int) *status {
+	text, troubled := fmt.Sprint("text ", random.Int()), func() bool { return random.IntN(times) == 0 }
+	st := &status{Phase: ready, Reason: text, StillServes: troubled(), Release: random.Uint64N(3)}
+	if troubled() {
+		st.Phase = provisionrv1.Phase(1 + random.IntN(12))
+	}
+	if troubled() {
+		st.Failure = &provisionrv1.Failure{Cause: text, Kind: provisionrv1.FailureKind(random.IntN(len(provisionrv1.FailureKind_name)))}
+	}
+	if troubled() {
+		st.Warnings = []*provisionrv1.Failure{{Cause: text}}
+	}
+	if troubled() {
+		st.Agent = &provisionrv1.AgentStatus{Message: text}
+	}
+	if troubled() && random.IntN(4) == 0 {
+		st.Hold = &provisionrv1.Hold{Reason: text}
+	}
+	return st
+}
+
+// disturb makes one random write.
+func (s *scene) disturb(random *rand.Rand, times int) {
+	n := 1 + random.IntN(60)
+	name, other := fmt.Sprint("web-", n), fmt.Sprint("other-", n)
+	remove := func(row any) {
+		tx := s.Begin()
+		tx.Delete(row)
+		s.commit(tx)
+	}
+	switch slot, kind := s.Read().Slot(name), random.IntN(40); {
+	case kind == 0:
+		s.pool = proto.CloneOf(s.pool)
+		s.pool.Metadata.Generation, s.pool.Spec.Size = 1+random.Uint64N(2), 50+random.Uint32N(10)
+		s.pool.Rollout = &provisionrv1.Rollout{Settled: 1 + random.Uint64N(2)}
+		s.put(s.pool)
+	case kind == 1 && slot != nil:
+		remove(slot)
+	case kind == 2 && s.Read().Machine(other) != nil:
+		remove(s.Read().Machine(other))
+	case kind < 6 && slot != nil:
+		slot = proto.CloneOf(slot)
+		slot.Heir, slot.Holder = other, []string{"", slot.Holder}[random.IntN(2)]
+		s.put(slot)
+	case kind < 9:
+		s.put(&provisionrv1.Machine{
+			Metadata: &provisionrv1.Metadata{Name: other}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: name, Index: uint32(n)},
+			Status: randomStatus(random, times),
+		})
+	case kind < 12:
+		triggers := []*provisionrv1.WorkflowTrigger{{Event: state.Draining}}[:random.IntN(2)]
+		s.put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "drain"}, Spec: &provisionrv1.WorkflowSpec{Triggers: triggers}})
+	default:
+		s.machine(n, randomStatus(random, times))
+	}
+}
+
+func TestFollowedStatusEqualsAFreshOne(t *testing.T) {
+	for _, times := range []int{1, 2, 4, 10, 30} {
+		random, s := rand.New(rand.NewPCG(uint64(times), 0)), readyScene(60)
+		s.put(s.pool)
+		var statuses poolview.Statuses
+		for step := range 150 {
+			earlier := s.Read()
+			for range random.IntN(5) {
+				s.disturb(random, times)
+			}
+			for _, snapshot := range []*state.Snapshot{s.Read(), earlier}[:1+step%2] {
+				p := snapshot.Pool("web")
+				if got, want := statuses.Of(snapshot, p), poolview.Of(snapshot, p).Status(); !proto.Equal(got, want) {
+					t.Fatalf("trouble 1 in %d, step %d:\ngot  %v\nwant %v", times, step, got, want)
+				}
+			}
+		}
+	}
+}
+
+// reportAndAsk returns a function that writes one machine and asks for the pool's status.
+func reportAndAsk(size int) func() {
+	s, statuses := readyScene(size), new(poolview.Statuses)
+	statuses.Of(s.Read(), s.pool)
+	return func() {
+		s.machine(1, &status{Phase: degraded})
+		statuses.Of(s.Read(), s.pool)
+	}
+}
+
+func TestStatusCostsTheSameInALargerPool(t *testing.T) {
+	if small, large := testing.AllocsPerRun(5, reportAndAsk(20)), testing.AllocsPerRun(5, reportAndAsk(500)); large > 2*small {
+		t.Errorf("%v allocations among 500, want about the %v among 20", large, small)
+	}
+}
+
+func BenchmarkStatusAfterAReport(b *testing.B) {
+	ask := reportAndAsk(10_000)
+	for b.Loop() {
+		ask()
+	}
+	ms, verdict := b.Elapsed().Seconds()*1000/float64(b.N), "ok"
+	if ms > 1 {
+		verdict = "short"
+	}
+	fmt.Printf("RESULT pool_status_after_report %.3f ms goal 1 %s\n", ms, verdict)
+}

@@ -1,0 +1,41 @@
+package state
+
+import (
+	"cmp"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// OnAll is the default scope of a check: it must pass on every machine.
+const OnAll = "all"
+
+const checkTimeout = 10 * time.Second
+
+// Questions converts a pool's checks to the form sent to agents, with defaults filled in.
+func Questions(checks []*provisionrv1.Check) []*agentv1.Check {
+	var out []*agentv1.Check
+	for _, c := range checks {
+		q := &agentv1.Check{
+			Name: c.GetName(), Command: c.GetCommand(), Tcp: c.GetTcp(), Http: c.GetHttp(), Dns: c.GetDns(), Expect: c.GetExpect(),
+			On: cmp.Or(c.GetOn(), OnAll), Timeout: c.GetTimeout(), Retries: c.GetRetries(),
+		}
+		if q.Timeout == nil {
+			q.Timeout = durationpb.New(checkTimeout)
+		}
+		out = append(out, q)
+	}
+	return out
+}
+
+// Patience returns how long an agent may take to run the checks in parallel, retries included.
+func Patience(checks []*agentv1.Check) time.Duration {
+	longest := checkTimeout
+	for _, c := range checks {
+		longest = max(longest, time.Duration(c.GetRetries()+1)*(c.GetTimeout().AsDuration()+time.Second))
+	}
+	return longest + 5*time.Second
+}

@@ -1,0 +1,114 @@
+package replace
+
+import (
+	"fmt"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Obstacle is a kind of [Block].
+type Obstacle int
+
+// Obstacles. The first two hold up a copy, and the others a launch.
+const (
+	Unlisted      Obstacle = iota // a disk has no file system that could be copied
+	Remounted                     // its mount point changes together with its provider
+	Renumbered                    // its file system is wanted on another disk of the same provider
+	DataElsewhere                 // no machine can be had where the data is
+	InUse                         // an earlier machine still has the disks
+	Unsupported                   // the cluster cannot keep further disks
+)
+
+// Block is why a slot's next machine cannot have its data.
+type Block struct {
+	Obstacle Obstacle
+	// Remedy is "" if the block ends by itself.
+	Why, Remedy string
+	// User is the machine that has the disks, if they are InUse.
+	User *provisionrv1.Machine
+}
+
+// StopsLaunch reports whether there is a block with which no machine may be launched.
+func (b *Block) StopsLaunch() bool {
+	return b != nil && b.Obstacle != Unlisted && b.Obstacle != Remounted
+}
+
+// Ambiguous reports whether there is a block because the pool's spec does not say where data is wanted.
+func (b *Block) Ambiguous() bool {
+	return b != nil && (b.Obstacle == Unlisted || b.Obstacle == Remounted || b.Obstacle == Renumbered)
+}
+
+// String returns the reason with its remedy.
+func (b *Block) String() string {
+	if b.Remedy == "" {
+		return b.Why
+	}
+	return b.Why + ": " + b.Remedy
+}
+
+func (d *decision) unlisted(disk Disk) *Block {
+	why := fmt.Sprintf("%s cannot take kept %s to another provider, because only file systems are copied", d.name, disk)
+	remedy := fmt.Sprintf("first list its file system under filesystems, with `disk: %d`, and let that roll out; then move "+
+		"the pool. To start with empty disks instead, set rollout.moveData to drain", disk.Number)
+	return &Block{Obstacle: Unlisted, Why: why, Remedy: remedy}
+}
+
+func (d *decision) remounted(disk Disk, path string) *Block {
+	why := fmt.Sprintf("%s cannot copy kept %s to another provider and mount it at %s in one step", d.name, disk, path)
+	remedy := fmt.Sprintf("first move the pool with the path %s, and let that roll out; then change the path, "+
+		"with `label: %s`", disk.Path, disk.Label)
+	return &Block{Obstacle: Remounted, Why: why, Remedy: remedy}
+}
+
+func (d *decision) renumbered(disk Disk, onto uint32) *Block {
+	why := fmt.Sprintf("the data of %s in %s is on kept disk %d, and the pool would mount disk %d there", d.name, disk.Path, disk.Number, onto)
+	empty := "first apply the pool without that file system and without keep on its disk, and let that roll out; then apply this"
+	if !d.handsOver() {
+		empty = d.giveUp()
+	}
+	remedy := fmt.Sprintf("leave it at position %d of hardware.disks, and add new disks at the end. "+
+		"To start with an empty %s instead, %s", disk.Number, disk.Path, empty)
+	return &Block{Obstacle: Renumbered, Why: why, Remedy: remedy}
+}
+
+func (d *decision) giveUp() string {
+	return fmt.Sprintf("give the data up with `provisionr delete disk %s/%s`", d.From, d.name)
+}
+
+// launchBlock returns why a machine with kept disks must not be launched yet, or nil.
+func (d *decision) launchBlock(data *raftlogv1.DiskHome) *Block {
+	elsewhere := data != nil && !data.GetReleased() && data.GetProvider() != d.To.GetProvider()
+	switch user := d.diskUser(); {
+	case d.s.FeatureLevel() < state.LevelDisks:
+		return &Block{Obstacle: Unsupported, Why: "disks are kept once all servers are upgraded"}
+	case data == nil && d.s.DiskHomesFull():
+		why := fmt.Sprintf("%d slots have kept disks, which is the limit", state.MaxDiskHomes)
+		return &Block{Obstacle: Unsupported, Why: why, Remedy: "delete unused ones with `provisionr delete disk`"}
+	case elsewhere && !d.Copies && !state.SkipsCopy(d.newest):
+		d.From = data.GetProvider()
+		why := fmt.Sprintf("the data of %s is on kept disks at provider %s, and no machine is there to copy it from", d.name, d.From)
+		return &Block{Obstacle: DataElsewhere, Why: why, Remedy: "apply the pool with that provider and move it once it is ready, or " + d.giveUp()}
+	case user != nil:
+		phase := state.PhaseName(user.GetStatus().GetPhase())
+		why := fmt.Sprintf("the disks of %s are with machine %s, which is %s", d.name, user.GetMetadata().GetName(), phase)
+		return &Block{Obstacle: InUse, Why: why, User: user}
+	}
+	return nil
+}
+
+// diskUser returns another machine that may still have the slot's disks at the new one's provider, or nil.
+func (d *decision) diskUser() *provisionrv1.Machine {
+	if d.New == nil {
+		return nil
+	}
+	for m := range d.s.MachinesAt(d.To.GetPool(), d.Index) {
+		other := m.GetMetadata().GetName() != d.New.GetMetadata().GetName() && m.GetSpec().GetProvider() == d.To.GetProvider()
+		exists := m.GetStatus().GetLaunch() != nil && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE
+		if other && exists && keepsAny(m.GetSpec().GetHardware()) {
+			return m
+		}
+	}
+	return nil
+}

@@ -1,0 +1,248 @@
+package replace
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Fate is what becomes of a disk.
+type Fate int
+
+// Fates. Only Deleted destroys a disk.
+const (
+	Deleted    Fate = iota // with its machine
+	Reattached             // to the next machine
+	Copied                 // to a new disk, and then left behind
+	LeftBehind             // the slot goes on without its data
+	Returns                // it was left behind or given up, and is attached again with the data of that time
+)
+
+// Disk is one of a slot's disks.
+type Disk struct {
+	// Number is its position in hardware.disks, from 1, or 0 for the root disk. Onto is that of the disk to which it is copied.
+	Number, Onto uint32
+	// Path and Label are those of a kept disk's file system, if the pool lists one.
+	Path, Label string
+	Fate        Fate
+}
+
+// String names a disk for people.
+func (d Disk) String() string {
+	if d.Path == "" {
+		return fmt.Sprintf("disk %d", d.Number)
+	}
+	return fmt.Sprintf("disk %d (%s)", d.Number, d.Path)
+}
+
+// With returns the data disks that have a fate.
+func (r Decision) With(fate Fate) []Disk {
+	return slices.DeleteFunc(slices.Clone(r.Disks), func(d Disk) bool { return d.Fate != fate || d.Number == 0 })
+}
+
+// CopiedPaths returns, sorted, the mount points of the disks that are copied.
+func (r Decision) CopiedPaths() (paths []string) {
+	for _, d := range r.With(Copied) {
+		paths = append(paths, d.Path)
+	}
+	slices.Sort(paths)
+	return paths
+}
+
+func (r Decision) sparesAny() bool {
+	return slices.ContainsFunc(r.Disks, func(d Disk) bool { return d.Fate != Deleted && d.Fate != Returns })
+}
+
+// Loss names the disks that are deleted with the machine.
+func (r Decision) Loss() string {
+	if r.Adopted {
+		return "none of its disks (" + findings.KeepsRunning + ")"
+	}
+	if r.sparesAny() {
+		return "all but its kept disks"
+	}
+	return "its disks"
+}
+
+// Exceptions continues the statement that the machine's data is lost.
+func (r Decision) Exceptions() string {
+	if r.sparesAny() {
+		return ", except on kept disks" + r.Surprises()
+	}
+	return r.Surprises()
+}
+
+// Surprises says of which kept disks the next machine lacks the data, or has outdated data, as further clauses of a sentence.
+func (r Decision) Surprises() (clauses string) {
+	for _, d := range r.With(LeftBehind) {
+		clauses += fmt.Sprintf("; its next machine starts without the data on kept %s, which stays at %s", d, r.From)
+	}
+	for _, d := range r.With(Returns) {
+		clauses += fmt.Sprintf("; its next machine gets the outdated kept %s back", d)
+	}
+	return clauses
+}
+
+func keepsAny(h *provisionrv1.Hardware) bool {
+	return slices.ContainsFunc(h.GetDisks(), (*provisionrv1.Disk).GetKeep)
+}
+
+func keeps(m *provisionrv1.MachineSpec, number uint32) bool {
+	return slices.Contains(state.KeptDisks(m.GetHardware()), number)
+}
+
+// leavesDisks reports whether a slot's next machine keeps disks too, but cannot attach those of the one before.
+func leavesDisks(from, to *provisionrv1.MachineSpec) bool {
+	return from.GetProvider() != to.GetProvider() && keepsAny(from.GetHardware()) && keepsAny(to.GetHardware())
+}
+
+// Copies reports whether a slot's next machine must not take over before it has copied the kept disks of the one before.
+func Copies(s *state.Snapshot, from, to *provisionrv1.MachineSpec) bool {
+	return leavesDisks(from, to) && !state.SkipsCopy(s.Pool(from.GetPool()))
+}
+
+func (d *decision) decideDisks() {
+	made, data := d.Old.GetSpec(), Data(d.s, d.name)
+	d.Adopted = d.s.Provider(made.GetProvider()).GetSpec().GetStatic() != nil
+	if isForeseen(d.Old) {
+		data = dataAfter(d.s, data, d.Old)
+	}
+	if d.New == nil && !d.handsOver() {
+		d.Via = d.via()
+	}
+	d.Copies = d.Via != nil || d.handsOver() && Copies(d.s, made, d.To)
+	d.listOwnDisks()
+
+	// A machine that has never come up may not even be where the data is.
+	var kept []*raftlogv1.Mount
+	onRecord := data != nil && !data.GetReleased()
+	switch launched := d.Old.GetStatus().GetLaunch() != nil; {
+	case d.handsOver(), launched && (!onRecord || !d.isHolder()):
+		d.From, kept = made.GetProvider(), mountsOf(d.s, d.Old)
+	case onRecord:
+		d.From, kept = data.GetProvider(), slices.DeleteFunc(slices.Clone(data.GetDisks()), (*raftlogv1.Mount).GetLeft)
+	}
+	for _, mount := range kept {
+		d.Disks = append(d.Disks, d.fateOf(mount, kept))
+	}
+	if !d.handsOver() && !onRecord {
+		d.Block = nil // Nothing has served from those disks.
+	}
+	if keepsAny(d.To.GetHardware()) {
+		d.decideSet(data)
+		d.listOtherDisks(data)
+		d.Block = cmp.Or(d.launchBlock(data), d.Block)
+	}
+}
+
+// listOwnDisks adds the disks that belong to the old machine and not to its slot.
+func (d *decision) listOwnDisks() {
+	hardware := d.Old.GetSpec().GetHardware()
+	switch {
+	case hardware.GetRootDisk().GetKeep():
+		d.Disks = []Disk{{Fate: LeftBehind}}
+	case d.Old != nil:
+		d.Disks = []Disk{{Fate: Deleted}}
+	}
+	for i, disk := range hardware.GetDisks() {
+		if !disk.GetKeep() {
+			d.Disks = append(d.Disks, Disk{Number: uint32(i + 1), Fate: Deleted})
+		}
+	}
+}
+
+// listOtherDisks finds what is on the next machine's kept disks that get none of the slot's current data.
+func (d *decision) listOtherDisks(data *raftlogv1.DiskHome) {
+	sameSet := data.GetProvider() == d.To.GetProvider() && data.GetSet() == d.Set
+	for _, mount := range mounts(d.To, d.Pool) {
+		filled := func(disk Disk) bool {
+			return disk.Onto == mount.Number || disk.Fate == Reattached && disk.Number == mount.Number
+		}
+		switch earlier := numbered(data.GetDisks(), mount.Number); {
+		case slices.ContainsFunc(d.Disks, filled):
+		case sameSet && earlier != nil && (earlier.GetLeft() || data.GetReleased()):
+			d.Disks = append(d.Disks, Disk{Number: mount.Number, Path: earlier.GetPath(), Fate: Returns})
+		case mount.Path != "":
+			d.Empty = append(d.Empty, mount.Path)
+		}
+	}
+}
+
+// fateOf decides on one of the kept disks, and sets Block if it cannot tell where the data is wanted.
+func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk {
+	disk := Disk{Number: mount.GetNumber(), Path: mount.GetPath(), Label: mount.GetLabel(), Fate: LeftBehind}
+	entry, displaced := entryFor(d.Pool, mount, kept)
+	onto := cmp.Or(entry.GetDisk(), disk.Number)
+	if d.From == d.To.GetProvider() {
+		// A machine that recovers data has the disks of its time, whatever the pool lists now.
+		recovers := d.New != nil && state.Destination(d.Pool, d.New) != d.From
+		// A file system that has left the list may begin anew on a new disk.
+		anew := disk.Path == "" && numbered(kept, onto) == nil
+		renumbered := onto != disk.Number && !recovers && !anew && d.s.FeatureLevel() >= state.LevelMounts
+		switch {
+		case renumbered && (keeps(d.To, onto) || keeps(d.To, disk.Number)):
+			disk.Path = cmp.Or(disk.Path, entry.GetPath())
+			d.Block = d.renumbered(disk, onto)
+		case keeps(d.To, disk.Number):
+			disk.Fate = Reattached
+		}
+		return disk
+	}
+	switch {
+	case !d.Copies, !keeps(d.To, onto), displaced:
+	case entry.GetDisk() == 0:
+		d.Block = d.unlisted(disk)
+	case d.canSend(entry.GetPath(), mount, kept):
+		disk.Fate, disk.Path, disk.Onto = Copied, entry.GetPath(), onto
+	case disk.Path == "":
+		d.Block = d.unlisted(disk)
+	default:
+		d.Block = d.remounted(disk, entry.GetPath())
+	}
+	return disk
+}
+
+// entryFor returns a pool's entry for the file system on a kept disk: that with its path, its label or its position, or nil.
+// displaced means that the position has gone to the file system of another kept disk.
+func entryFor(pool *provisionrv1.Pool, mount *raftlogv1.Mount, kept []*raftlogv1.Mount) (entry *provisionrv1.Filesystem, displaced bool) {
+	for _, f := range pool.GetSpec().GetFilesystems() {
+		owner := slices.IndexFunc(kept, func(m *raftlogv1.Mount) bool { return m.GetPath() == f.GetPath() })
+		if owner < 0 {
+			owner = slices.IndexFunc(kept, func(m *raftlogv1.Mount) bool { return m.GetLabel() == LabelOf(f) && !lists(pool, m.GetPath()) })
+		}
+		switch {
+		case owner >= 0 && kept[owner] == mount:
+			return f, false
+		case f.GetDisk() != mount.GetNumber():
+		case owner >= 0:
+			displaced = true
+		default:
+			entry = f
+		}
+	}
+	return entry, displaced
+}
+
+func lists(pool *provisionrv1.Pool, path string) bool {
+	return slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool { return f.GetPath() == path })
+}
+
+// canSend reports whether the machine that is copied from has a disk at a path. While it waits, it keeps the generation that it has proven.
+func (d *decision) canSend(path string, mount *raftlogv1.Mount, kept []*raftlogv1.Mount) bool {
+	generation := d.Old.GetStatus().GetProvenGeneration()
+	switch {
+	case d.Old == nil && d.row == nil:
+		return true
+	case d.Via != nil, generation == 0:
+		generation = state.Wanted(d.newest, d.Old) // It may prove that before a later one reaches it.
+	}
+	proven := d.s.PoolAt(d.newest, generation)
+	entry, _ := entryFor(proven, mount, kept)
+	byDevice := func(f *provisionrv1.Filesystem) bool { return f.GetPath() == path && f.GetDevice() != "" }
+	return entry.GetPath() == path || slices.ContainsFunc(proven.GetSpec().GetFilesystems(), byDevice)
+}

@@ -1,0 +1,51 @@
+package replace
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Growth is a kept disk that is to be enlarged in place.
+type Growth struct {
+	// Disk is its position in hardware.disks, from 1, and Gib its new size.
+	Disk, Gib uint32
+}
+
+// resized returns the kept disks to which the pool gives another size than the machine was made with, if that needs no new machine.
+func (d *decision) resized() (all []Growth) {
+	m := d.Old
+	made, wanted, launch := m.GetSpec().GetHardware().GetDisks(), d.Pool.GetSpec().GetHardware().GetDisks(), m.GetStatus().GetLaunch()
+	for i, disk := range made[:min(len(made), len(wanted))] {
+		number, gib := uint32(i+1), wanted[i].GetSizeGib()
+		switch {
+		case !disk.GetKeep(), gib == disk.GetSizeGib(), d.s.FeatureLevel() < state.LevelGrowth:
+		case launch != nil && !slices.Contains(launch.GetKeptDisks(), number): // It does not belong to the slot yet.
+		case gib < disk.GetSizeGib(), spec.Traits(d.s.Provider(m.GetSpec().GetProvider())).GetGrowsDisks():
+			all = append(all, Growth{number, gib})
+		}
+	}
+	return all
+}
+
+// resizedHardware returns the machine's hardware with the pool's sizes for its resized disks: a larger one is reached in place, and a
+// smaller one not by a new machine either.
+func (d *decision) resizedHardware() *provisionrv1.Hardware {
+	hardware, all := d.Old.GetSpec().GetHardware(), d.resized()
+	if len(all) > 0 {
+		hardware = proto.CloneOf(hardware)
+	}
+	for _, g := range all {
+		hardware.Disks[g.Disk-1].SizeGib = g.Gib
+	}
+	return hardware
+}
+
+// growths returns the disks that the provider has yet to enlarge.
+func (d *decision) growths() []Growth {
+	return slices.DeleteFunc(d.resized(), func(g Growth) bool { return g.Gib <= state.DiskGib(d.Old, g.Disk) })
+}

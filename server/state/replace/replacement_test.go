@@ -1,0 +1,131 @@
+package replace
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	east, west = "provider: east, ", "provider: west, "
+	oneKept    = "hardware: {disks: [{sizeGib: 10, keep: true}]}, "
+	onFirst    = "filesystems: [{path: /data, disk: 1}], "
+	onSecond   = "hardware: {disks: [{sizeGib: 5}, {sizeGib: 10, keep: true}]}, filesystems: [{path: /data, disk: 2}], "
+)
+
+func pool(t *testing.T, generation uint64, fields string) *provisionrv1.Pool {
+	t.Helper()
+	const manifest = `{apiVersion: provisionr/v1, kind: Pool, metadata: {name: db}, spec: {%s size: 1, os: {distribution: debian, release: "12"}}}`
+	objects, err := spec.Parse("db.yaml", fmt.Appendf(nil, manifest, fields))
+	if err != nil {
+		t.Fatal(err)
+	}
+	objects[0].GetPool().Metadata.Generation = generation
+	return objects[0].GetPool()
+}
+
+// after decides on db-1, which has served at east with /data on its kept disk, once the pool has other fields. With a home, it is gone.
+func after(t *testing.T, fields string, home func(*raftlogv1.DiskHome)) Decision {
+	t.Helper()
+	was, is, tx := pool(t, 1, east+oneKept+onFirst), pool(t, 2, fields), state.New().Begin()
+	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelMounts})
+	tx.Put(&provisionrv1.Provider{
+		Metadata: &provisionrv1.Metadata{Name: "east"},
+		Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Sim{Sim: &provisionrv1.SimProvider{}}},
+	})
+	tx.Put(is)
+	tx.Put(&provisionrv1.Revision{Pool: "db", Generation: 1, Spec: was.GetSpec()})
+	m := &provisionrv1.Machine{
+		Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: Decide(&tx.Snapshot, Slot{Pool: was, Index: 1}).To,
+		Status: &provisionrv1.MachineStatus{ProvenGeneration: 1, Launch: &provisionrv1.LaunchRequest{KeptDisks: []uint32{1}}},
+	}
+	if home != nil {
+		data := DataWith(&tx.Snapshot, m)
+		home(data)
+		tx.Put(data)
+		return Decide(&tx.Snapshot, Slot{Pool: is, Index: 1})
+	}
+	tx.Put(m)
+	tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "db-1"}, Pool: "db", Index: 1, Holder: "m-1"})
+	return Decide(&tx.Snapshot, Slot{Pool: is, Index: 1, Old: m})
+}
+
+func TestExamples(t *testing.T) {
+	type result struct {
+		cause   Cause
+		order   Order
+		fate    Fate
+		growths int
+	}
+	const moreCPUs = "safety: {maxSurge: 1}, hardware: {cpus: 4, disks: [{sizeGib: 10, keep: true}]}, "
+	for fields, want := range map[string]result{
+		east + oneKept + onFirst + "files: [{path: /etc/a, content: a}], ":  {None, DeleteFirst, Reattached, 0},
+		east + onFirst + "hardware: {disks: [{sizeGib: 20, keep: true}]}, ": {None, DeleteFirst, Reattached, 1},
+		east + onFirst + moreCPUs:                                 {Changed, DeleteFirst, Reattached, 0},
+		east + onFirst + "hardware: {disks: [{sizeGib: 10}]}, ":   {None, DeleteFirst, LeftBehind, 0},
+		west + oneKept + onFirst:                                  {Moved, StopThenRename, Copied, 0},
+		west + onSecond:                                           {Moved, StopThenRename, Copied, 0},
+		west + oneKept + onFirst + "rollout: {moveData: drain}, ": {Moved, StopThenRename, LeftBehind, 0},
+	} {
+		r := after(t, fields, nil)
+		if got := (result{r.Cause, r.Order, r.Disks[1].Fate, len(r.Growths)}); got != want || r.Block != nil {
+			t.Errorf("%s: got %+v and the block %v, want %+v", fields, got, r.Block, want)
+		}
+	}
+	for fields, want := range map[string]Obstacle{
+		east + onSecond: Renumbered,
+		west + oneKept + "filesystems: [{path: /srv/data, disk: 1}], ": Remounted,
+		west + oneKept: Unlisted,
+	} {
+		if got := after(t, fields, nil).Block; got == nil || got.Obstacle != want {
+			t.Errorf("%s: got the block %v, want kind %d", fields, got, want)
+		}
+	}
+}
+
+func TestDataWithoutAMachineIsFetchedOnlyForItsOwnPool(t *testing.T) {
+	if r := after(t, west+oneKept+onFirst, func(*raftlogv1.DiskHome) {}); r.Via.GetProvider() != "east" || r.Block != nil {
+		t.Errorf("got %+v, want a machine at east first", r)
+	}
+	r := after(t, west+oneKept+onFirst, func(h *raftlogv1.DiskHome) { h.PoolUid = "deleted" })
+	if r.Via != nil || r.Block == nil || r.Block.Obstacle != DataElsewhere {
+		t.Errorf("got %+v, want a block", r)
+	}
+}
+
+func TestDiskThatWasLeftBehindIsKnownToBeOutdated(t *testing.T) {
+	r := after(t, east+oneKept+onFirst, func(h *raftlogv1.DiskHome) { h.Disks[0].Left = true })
+	if got := r.With(Returns); len(got) != 1 || len(r.Disks) != 1 {
+		t.Errorf("got %v, want one disk that returns", r.Disks)
+	}
+}
+
+func TestUnfinishedSetIsResumedOnlyForTheSameCopy(t *testing.T) {
+	begun := after(t, west+oneKept+onFirst, nil).Begun
+	for fields, resumes := range map[string]bool{
+		west + oneKept + onFirst: true,
+		west + onSecond:          false,
+		west + oneKept + onFirst + "rollout: {moveData: drain}, ": false,
+	} {
+		if set := after(t, fields, func(h *raftlogv1.DiskHome) { h.Begun = begun }).Set; (set == begun.GetSet()) != resumes {
+			t.Errorf("%s: got set %d after %v", fields, set, begun)
+		}
+	}
+}
+
+func TestSlotThatMissedANewPathIsFoundByItsLabel(t *testing.T) {
+	r := after(t, west+onSecond, func(h *raftlogv1.DiskHome) { h.Disks[0].Path = "/earlier" })
+	if got := r.With(Copied); len(got) != 1 || got[0].Onto != 2 || got[0].Path != "/data" {
+		t.Errorf("got %+v, want /data copied onto disk 2", r.Disks)
+	}
+}
+
+func TestDataThatWasGivenUpIsNoLoss(t *testing.T) {
+	if r := after(t, west+oneKept+onFirst, func(h *raftlogv1.DiskHome) { h.Released = true }); len(r.Disks) > 0 || r.Block != nil {
+		t.Errorf("got %+v, want an empty start", r)
+	}
+}

@@ -1,0 +1,88 @@
+package runlog
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/status/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/feature"
+	"github.com/provisionr/provisionr/server/workflow"
+)
+
+const (
+	// fillTail bounds the output that Fill gives one command and maxFilled all of them, in bytes.
+	fillTail  = 16 << 10
+	maxFilled = 32 << 20
+	// fillTimeout bounds the reading from other servers and from agents.
+	fillTimeout = 5 * time.Second
+)
+
+// Fill sets the outputs of a run's commands and steps to the ends of their logs. The run's steps, machines and results must be copies.
+func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
+	ctx, cancel := context.WithTimeout(ctx, fillTimeout)
+	defer cancel()
+	release := feature.RunWrittenFor(l.config.State.Read(), run)
+	room := uint64(maxFilled)
+	for _, step := range run.GetSteps() {
+		var group errgroup.Group
+		group.SetLimit(maxReaders)
+		// passed has the results that make up the output of the step.
+		passed := make([]*provisionrv1.CommandResult, len(step.GetMachines()))
+		for i, m := range step.GetMachines() {
+			for n, result := range m.GetResults() {
+				size := min(result.GetPrinted(), fillTail)
+				if result.GetLog() == "" {
+					continue
+				} else if size > room {
+					result.Output = "[left out: see `provisionr workflow logs`]"
+					continue
+				}
+				room -= size
+				group.Go(func() error {
+					stdout := l.fill(ctx, command{step: step, machine: m, log: result.GetLog(), result: result})
+					if m.GetState() == runstate.Succeeded && n == len(m.GetResults())-1 {
+						passed[i] = &provisionrv1.CommandResult{Log: result.GetLog(), Output: result.GetOutput(), Stdout: stdout}
+					}
+					return nil
+				})
+			}
+		}
+		_ = group.Wait() // Nothing returns an error.
+		if step.GetState() != runstate.Succeeded || step.GetOutput() != "" {
+			continue
+		}
+		step.Output, _ = workflow.CombinedOutput(release, passed)
+		if child := l.config.State.Read().Run(step.GetHandle()); child != nil && child.GetParent() == run.GetMetadata().GetName() {
+			last := state.ShallowCopy(child)
+			last.Steps = []*provisionrv1.StepRun{proto.CloneOf(state.CurrentStep(child))}
+			l.Fill(ctx, last)
+			step.Output = last.Steps[0].GetOutput()
+		}
+	}
+}
+
+// fill sets the output of a command's result, and returns the standard output in it.
+func (l *Logs) fill(ctx context.Context, c command) (stdout []byte) {
+	b, err := l.readBatch(ctx, c, 0, fillTail)
+	if err != nil {
+		b.pieces = append(b.pieces, l.remains(ctx, c, 0, err))
+		if len(b.pieces[0].GetData()) == 0 {
+			c.result.Output = "[" + err.Error() + "]"
+			return nil
+		}
+	}
+	var all []byte
+	for _, p := range b.pieces {
+		if all = append(all, p.GetData()...); !p.GetStderr() {
+			stdout = append(stdout, p.GetData()...)
+		}
+	}
+	c.result.Output = strings.ToValidUTF8(string(all), "?")
+	return stdout
+}
