@@ -168,10 +168,11 @@ spec:
     - {path: /c, line: X, validate: X, render: RENDER}
     - {path: /d, block: X, render: RENDER}
   services:
-    - {name: a, content: UNIT, validate: X, render: RENDER}
+    - {name: a, content: UNIT, validate: X, reloadOn: [/a], confirm: X, render: RENDER}
     - {name: b, override: UNIT, render: RENDER, initialize: {command: [/bin/echo, X], creates: /e}}
   commands: [{name: a, run: X, test: X, environment: {A: X}, render: RENDER}]
   timers: [{name: a, schedule: "0 3 * * *", run: X, environment: {A: X}, render: RENDER}]
+  backups: {paths: [/srv/data], secret: key, repository: X, environment: {A: X}}
 `
 
 func TestValueDoesNotBecomeATemplate(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 // renderable lists the fields of a pool's entries that render: true makes templates. A test compares it with package sites.
 var renderable = map[string][]string{
 	"files":    {"line", "block", "validate"},
-	"services": {"content", "override", "validate", "initialize.command"},
+	"services": {"content", "override", "validate", "confirm", "initialize.command"},
 	"commands": {"run", "test", "environment"},
 	"timers":   {"run", "environment"},
 }
@@ -57,6 +57,8 @@ func templatesOf(root *yaml.Node) (all []*yaml.Node) {
 			}
 		}
 	}
+	add(tree.Child(root, "spec", "backups", "repository"))
+	add(tree.Child(root, "spec", "backups", "environment"))
 	for list, fields := range renderable {
 		entries := map[*yaml.Node]bool{}
 		for _, entry := range tree.Child(root, "spec", list).Content {
