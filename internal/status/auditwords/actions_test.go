@@ -29,6 +29,7 @@ func TestWords(t *testing.T) {
 		"ScalePool ok name=web size=0":                        "scaled pool web to 0: ok",
 		"DeletePool denied name=web":                          "tried to delete pool web: denied",
 		"Apply ok pool/web vpn_peer/phone":                    "applied pool web, VPN device phone: ok",
+		"LeaveMachine ok name=web-1":                          "had web-1 leave the cluster: ok",
 		"PauseRollout ok":                                     "paused all rollouts: ok",
 		"UndoRollout ok pool=web to=2":                        "undid the rollout of pool web, back to generation 2: ok",
 		"RemoveMachine ok name=web-1 dry_run=true":            "asked what it would take to remove web-1 from its pool: ok",

@@ -240,7 +240,7 @@ func (t target) fill(pattern string) (filled string, complete bool) {
 
 var irregular = map[string]string{
 	"get": "got", "hold": "held", "read": "read", "retry": "retried", "run": "ran", "send": "sent", "set": "set", "skip": "skipped",
-	"transfer": "transferred", "undo": "undid", "apply": "applied", "cancel": "cancelled", "copy": "copied",
+	"transfer": "transferred", "undo": "undid", "apply": "applied", "cancel": "cancelled", "copy": "copied", "have": "had",
 }
 
 // past puts a phrase into the past tense.
