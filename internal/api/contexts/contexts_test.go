@@ -130,3 +130,20 @@ func TestRemoveForgetsWhatWasLearned(t *testing.T) {
 		t.Errorf("got %v, want only the context file", left)
 	}
 }
+
+func TestLearnReplacesANullCache(t *testing.T) {
+	dir := t.TempDir()
+	for name, content := range map[string]string{"config.yaml": "contexts: [{name: dev}]", "learned.json": "null"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	file, err := contexts.Load(filepath.Join(dir, "config.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := file.Find("dev")
+	if err := c.Learn(contexts.Learned{CA: "pem"}); err != nil || c.Learned().CA != "pem" {
+		t.Errorf("learned %v, %v", c.Learned(), err)
+	}
+}

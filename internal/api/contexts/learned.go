@@ -36,9 +36,9 @@ func (c *Context) key() string {
 func (c *Context) Learned() Learned { return learned(c.dir)[c.key()] }
 
 func learned(dir string) map[string]Learned {
-	all := map[string]Learned{}
+	var all map[string]Learned
 	data, err := os.ReadFile(filepath.Join(dir, learnedFile))
-	if dir == "" || err != nil || json.Unmarshal(data, &all) != nil {
+	if dir == "" || err != nil || json.Unmarshal(data, &all) != nil || all == nil {
 		return map[string]Learned{}
 	}
 	return all
