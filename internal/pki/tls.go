@@ -11,6 +11,10 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
+// DirectGRPC is the ALPN name of an HTTP/2 connection to the API that carries only gRPC calls with a credential. Servers handle it
+// faster than "h2", which a client also offers for servers of earlier releases.
+const DirectGRPC = "provisionr-grpc"
+
 // ServerConfig sets a listener's identity and the clients that it accepts.
 type ServerConfig struct {
 	// Certificate is called at each handshake. Required. Its chain should include the root, for clients that pin it.
@@ -47,12 +51,10 @@ func ServerTLS(c ServerConfig) (*tls.Config, error) {
 		NextProtos: slices.Clone(c.Protocols),
 		// The standard library's own verification would use roots fixed in the configuration and would not run for
 		// resumed sessions; verifyClient does both.
-		ClientAuth:     tls.RequireAnyClientCert,
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.Certificate() },
-		VerifyConnection: func(cs tls.ConnectionState) error {
-			return c.verifyClient(cs)
-		},
-		Time: c.Now,
+		ClientAuth:       tls.RequireAnyClientCert,
+		GetCertificate:   func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.Certificate() },
+		VerifyConnection: c.verifyClient,
+		Time:             c.Now,
 	}
 	if c.Optional {
 		base.ClientAuth = tls.RequestClientCert

@@ -2,6 +2,7 @@ package contexts
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -139,9 +140,7 @@ func (f *File) Find(name string) *Context {
 
 // Select returns the named context. An empty name selects the current context, or else the only one.
 func (f *File) Select(name string) (*Context, error) {
-	if name == "" {
-		name = f.Current
-	}
+	name = cmp.Or(name, f.Current)
 	if name == "" && len(f.Contexts) == 1 {
 		return f.Contexts[0], nil
 	}

@@ -25,11 +25,7 @@ type Learned struct {
 
 // key distinguishes a context from an earlier one with the same name.
 func (c *Context) key() string {
-	key := c.Name
-	for _, s := range c.Servers {
-		key += " " + s
-	}
-	return key
+	return strings.Join(append([]string{c.Name}, c.Servers...), " ")
 }
 
 // Learned returns the cached cluster information, or the zero value if it cannot be read.

@@ -82,7 +82,8 @@ func (q Query) command(format ...string) []string {
 	}
 	add("--grep", q.Grep)
 	// Not --after-cursor: before systemd 255 it skips an entry if that of the cursor is gone or does not match.
-	if add("--cursor", q.Cursor); q.Cursor == "" {
+	add("--cursor", q.Cursor)
+	if q.Cursor == "" {
 		add("--since", moment(q.Since))
 	}
 	add("--until", moment(q.Until))

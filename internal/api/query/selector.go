@@ -65,7 +65,8 @@ func parseTerms(m protoreflect.MessageDescriptor, prefix, text string) ([]term, 
 			return nil, errs.New(errs.Invalid, "%q is not a condition", text).
 				WithHint("write KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY or !KEY, separated by commas")
 		}
-		t, err := newTerm(m, prefix+match[2], match[1]+match[3]+match[5], match[4]+match[6])
+		key, operator, values := match[2], match[1]+match[3]+match[5], match[4]+match[6]
+		t, err := newTerm(m, prefix+key, operator, values)
 		if err != nil {
 			return nil, err
 		}

@@ -53,9 +53,7 @@ func query(ctx context.Context, server string) (Answer, error) {
 	defer stop()
 	// The server only echoes the transmit timestamp. A random one hides our clock and cannot be guessed (compare RFC 9109).
 	var nonce [8]byte
-	if _, err := rand.Read(nonce[:]); err != nil {
-		return Answer{}, err
-	}
+	_, _ = rand.Read(nonce[:]) // It never fails.
 	question := packet{version: version, mode: modeClient, transmit: timestamp(binary.BigEndian.Uint64(nonce[:]))}
 	sent := time.Now()
 	if _, err := conn.Write(question.bytes()); err != nil {

@@ -43,12 +43,12 @@ func TestQueryMeasuresTheOffset(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		served := make(chan error)
-		go func() { served <- (&Responder{Offset: offset, Stratum: 3}).Serve(ctx, conn) }()
+		go func() { served <- (&Responder{Offset: offset}).Serve(ctx, conn) }()
 		answer, err := Query(t.Context(), conn.LocalAddr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if wrong := (answer.Offset - offset).Abs(); wrong > answer.RTT/2+time.Millisecond || answer.RTT > time.Second || answer.Stratum != 3 {
+		if wrong := (answer.Offset - offset).Abs(); wrong > answer.RTT/2+time.Millisecond || answer.RTT > time.Second || answer.Stratum != localStratum {
 			t.Errorf("offset %v: %+v", offset, answer)
 		}
 		cancel()
@@ -123,7 +123,7 @@ func TestResponderIgnoresOthers(t *testing.T) {
 	}
 	data, ok := r.answer(append(packet{version: 3, mode: modeClient, transmit: 7}.bytes(), "extension"...), time.Now())
 	p, err := parse(data)
-	if !ok || err != nil || p.version != 3 || p.origin != 7 || p.stratum != DefaultStratum || len(data) != packetSize {
+	if !ok || err != nil || p.version != 3 || p.origin != 7 || p.stratum != localStratum || len(data) != packetSize {
 		t.Errorf("answer %+v, %v, %v", p, ok, err)
 	}
 }

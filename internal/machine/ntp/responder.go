@@ -1,21 +1,18 @@
 package ntp
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"time"
 )
 
-// DefaultStratum is the usual stratum of a host that serves its own clock, as in chrony's "local stratum 10".
-const DefaultStratum = 10
+// localStratum is the usual stratum of a host that serves its own clock, as in chrony's "local stratum 10".
+const localStratum = 10
 
 // Responder answers queries with the host's time. The zero value is ready.
 type Responder struct {
 	// Offset is added to the clock, for tests.
 	Offset time.Duration
-	// Stratum to claim, 1 to 15. Default: DefaultStratum.
-	Stratum uint8
 }
 
 // Serve answers on conn until ctx ends, then closes it and returns nil. It keeps no client state. A response is never longer than its
@@ -49,7 +46,7 @@ func (r *Responder) answer(data []byte, received time.Time) ([]byte, bool) {
 		return nil, false
 	}
 	answer := packet{
-		version: p.version, mode: modeServer, stratum: cmp.Or(r.Stratum, DefaultStratum), poll: p.poll,
+		version: p.version, mode: modeServer, stratum: localStratum, poll: p.poll,
 		precision: -20, // 2^-20 s: about a microsecond
 		// 127.127.1.1 is the reference id of a local clock by custom (ntpd's refclock type 1).
 		referenceID: 0x7f7f0101, rootDispersion: 1 << 6, // about 1 ms

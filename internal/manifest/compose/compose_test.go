@@ -37,7 +37,7 @@ func TestInheritedEntries(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			base := pool("base", onDebian+tc.base)
 			base.Base = true
-			objects, err := spec.ParseAll([]spec.Source{pool("replacement", "extends: base, "+tc.own), base, pool("want", onDebian+tc.want)}, spec.Options{})
+			objects, err := spec.ParseAll([]spec.Source{pool("child", "extends: base, "+tc.own), base, pool("want", onDebian+tc.want)}, spec.Options{})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -17,8 +17,8 @@ func TakesNames(field string) bool {
 	return slices.Contains([]string{"packages", "services", "groups", "users", "modules"}, field)
 }
 
-// inherit resolves spec.extends. An unknown name stays, for validation to report. replacements are the pools that wait for this one.
-func (s *Set) inherit(p *pool, replacements []string) {
+// inherit resolves spec.extends. An unknown name stays, for validation to report. waiting are the pools that wait for this one.
+func (s *Set) inherit(p *pool, waiting []string) {
 	if p.step != written {
 		return
 	}
@@ -28,11 +28,11 @@ func (s *Set) inherit(p *pool, replacements []string) {
 		p.step = complete
 		return
 	}
-	p.step, replacements = inheriting, append(replacements, p.name)
-	s.inherit(base, replacements)
+	p.step, waiting = inheriting, append(waiting, p.name)
+	s.inherit(base, waiting)
 	switch base.step {
 	case inheriting:
-		cycle := slices.Concat([]string{p.name}, replacements[slices.Index(replacements, base.name):])
+		cycle := slices.Concat([]string{p.name}, waiting[slices.Index(waiting, base.name):])
 		s.complain(extends, "spec.extends", "remove one extends", "the pool inherits from itself: %s", strings.Join(cycle, " extends "))
 		p.step = cyclic
 	case cyclic:

@@ -141,7 +141,7 @@ func (g *group) resolve(s Source) (pools []string, ranges []netip.Prefix) {
 	case VPN:
 		return nil, nil
 	case Machine:
-		return nil, singles(g.w.holder(s))
+		return nil, singles(g.w.slotAddresses(s))
 	}
 	for _, p := range g.w.pools(s) {
 		if p.Beside {

@@ -276,11 +276,3 @@ func joinFamilies(all []Traffic) []Traffic {
 	all[0].Source = Source{Kind: Any}
 	return slices.Delete(all, v6, v6+1)
 }
-
-// Outbound returns the policy for connections that the machines open. From holds their destinations.
-func (f Firewall) Outbound() Policy {
-	if f.Disabled || len(f.Egress) == 0 {
-		return Policy{{Protocol: All, From: anyone, Own: true}}
-	}
-	return f.Egress
-}

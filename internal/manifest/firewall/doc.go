@@ -1,6 +1,6 @@
 // Package firewall defines the meaning of a manifest's firewall rules.
 //
-// [Parse] converts a pool's spec into rules with typed [Source] and [Ports] values. [Firewall.Policy] adds Provisionr's
+// [Of] converts a pool's spec into rules with typed [Source] and [Ports] values. [Firewall.Policy] adds Provisionr's
 // built-in rules to form the effective policy, in which the first match wins ([Policy.Decide]).
 //
 // The host firewall implements that policy exactly. A cloud firewall group ([Firewall.Cloud]) has only allow rules, so where

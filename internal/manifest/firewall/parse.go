@@ -55,8 +55,7 @@ func ParseSource(text string) (Source, error) {
 		}
 	}
 	if addr, err := netip.ParseAddr(text); err == nil && addr.Zone() == "" {
-		addr = addr.Unmap()
-		return Source{Kind: Range, Range: netip.PrefixFrom(addr, addr.BitLen())}, nil
+		return Source{Kind: Range, Range: single(addr.Unmap())}, nil
 	}
 	prefix, err := netip.ParsePrefix(text)
 	switch {

@@ -171,3 +171,11 @@ func (r Rule) matches(w World, p Packet) bool {
 func (p Policy) Ports(protocol Protocol) []Ports {
 	return split(AllPorts, slices.DeleteFunc(slices.Clone(p), func(r Rule) bool { return r.Protocol != protocol }))
 }
+
+// Outbound returns the policy for connections that the machines open. From holds their destinations.
+func (f Firewall) Outbound() Policy {
+	if f.Disabled || len(f.Egress) == 0 {
+		return Policy{{Protocol: All, From: anyone, Own: true}}
+	}
+	return f.Egress
+}

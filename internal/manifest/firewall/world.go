@@ -103,8 +103,8 @@ func (w World) pools(s Source) []Peer {
 	return nil
 }
 
-// holder returns the addresses of the slot that a source names. It has two machines while it moves.
-func (w World) holder(s Source) (all []netip.Addr) {
+// slotAddresses returns the addresses of the slot that a source names. It has two machines while it moves.
+func (w World) slotAddresses(s Source) (all []netip.Addr) {
 	pool, _ := SplitSlot(s.Name)
 	for _, h := range w.Machines(pool) {
 		if h.Slot == s.Name {
@@ -133,7 +133,7 @@ func (w World) matches(s Source, p Packet) bool {
 	case VPN:
 		return p.VPN
 	case Machine:
-		return p.Slot == s.Name || p.Pool == "" && slices.Contains(w.holder(s), p.From)
+		return p.Slot == s.Name || p.Pool == "" && slices.Contains(w.slotAddresses(s), p.From)
 	}
 	return slices.ContainsFunc(w.pools(s), func(pool Peer) bool {
 		return p.Pool == pool.Name || p.Pool == "" && slices.Contains(w.addresses(pool.Name), p.From)

@@ -20,7 +20,7 @@ func TestExtends(t *testing.T) {
 	objects, err := spec.Parse("pools.yaml", []byte(
 		poolDocument("base", onDebian+`size: 2, aliases: [www], variables: {a: x, b: x}, ssh: {passwordLogin: true},
 			files: [{path: /a, content: x}, {path: /b, content: x}], rollout: {last: [old, args]}`)+
-			poolDocument("replacement", `extends: base, variables: {b: z}, ssh: {passwordLogin: false}, files: [{path: /b, link: a}], rollout: {last: [new]}`)+
+			poolDocument("child", `extends: base, variables: {b: z}, ssh: {passwordLogin: false}, files: [{path: /b, link: a}], rollout: {last: [new]}`)+
 			poolDocument("want", onDebian+`variables: {a: x, b: z}, ssh: {}, files: [{path: /b, link: a}, {path: /a, content: x}], rollout: {last: [new]}`)))
 	if err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ func TestInheritedProvidersAreOverridden(t *testing.T) {
 		},
 	} {
 		objects, err := spec.Parse("pools.yaml", []byte(
-			poolDocument("base", onDebian+tt.base)+poolDocument("replacement", "extends: base, "+tt.own)+poolDocument("want", onDebian+tt.want)))
+			poolDocument("base", onDebian+tt.base)+poolDocument("child", "extends: base, "+tt.own)+poolDocument("want", onDebian+tt.want)))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -2,6 +2,7 @@ package tmpl
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -44,17 +45,11 @@ func (b *rendering) reveal(name string) (string, error) {
 	}
 	value, err := b.secret(name)
 	if err != nil {
-		return "", &secretError{err}
+		return "", fmt.Errorf("%w: %w", errSecret, err)
 	}
 	b.revealed = true
 	return value, b.spend(len(value))
 }
-
-// secretError is an error of Data.Secret, whose kind callers may want to know.
-type secretError struct{ err error }
-
-func (e *secretError) Error() string   { return errSecret.Error() + ": " + e.err.Error() }
-func (e *secretError) Unwrap() []error { return []error{errSecret, e.err} }
 
 // redact strips the details from an error raised after a secret was read, since they may contain it in some form.
 func (b *rendering) redact(err *Error) *Error {
@@ -79,26 +74,16 @@ func literalArguments(t *template.Template, function string) ([]string, error) {
 			continue
 		}
 		walk(defined.Root, func(c, before *parse.CommandNode) {
-			var called bool
 			for i, arg := range c.Args {
-				id, ok := arg.(*parse.IdentifierNode)
-				called = called || ok && id.Ident == function && i == 0
-				if ok && id.Ident == function && i > 0 && bad == nil {
+				if id, ok := arg.(*parse.IdentifierNode); !ok || id.Ident != function {
+					continue
+				}
+				hasOneArgument := i == 0 && len(c.Args) == 2 && before == nil
+				if literal, ok := c.Args[len(c.Args)-1].(*parse.StringNode); ok && hasOneArgument {
+					names[literal.Text] = true
+				} else if bad == nil {
 					bad = misuse(defined.Tree, c, function)
 				}
-			}
-			if !called {
-				return
-			}
-			var literal *parse.StringNode
-			if len(c.Args) == 2 && before == nil {
-				literal, _ = c.Args[1].(*parse.StringNode)
-			}
-			switch {
-			case literal != nil:
-				names[literal.Text] = true
-			case bad == nil:
-				bad = misuse(defined.Tree, c, function)
 			}
 		})
 	}
@@ -111,8 +96,7 @@ func literalArguments(t *template.Template, function string) ([]string, error) {
 func misuse(tree *parse.Tree, n parse.Node, function string) *Error {
 	example := map[string]string{secretFunc: `secret "db-password"`, membersFunc: `members "db"`}[function]
 	where, context := tree.ErrorContext(n)
-	err := positioned(errors.New("template: " + where + ": <" + context + ">: " + function + " takes one name in quotes, for example " + example))
-	return err
+	return positioned(errors.New("template: " + where + ": <" + context + ">: " + function + " takes one name in quotes, for example " + example))
 }
 
 // walk calls f with every command below a node, and the one before it in its pipeline, or nil.

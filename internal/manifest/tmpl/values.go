@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"strconv"
 	"strings"
@@ -74,9 +75,7 @@ func (d *Data) variables() map[string]any {
 	for name, value := range d.Vars {
 		all[name] = value
 	}
-	for name, value := range d.structured {
-		all[name] = value
-	}
+	maps.Copy(all, d.structured)
 	return all
 }
 
@@ -171,7 +170,7 @@ func addSize(n int, value any, depth int) int {
 // composite reports whether a value holds any number of others.
 func composite(value any) bool {
 	switch value.(type) {
-	case visible, Pool, []Member, Run, map[string]string, map[string]any, []any, []string, []int:
+	case visible, Pool, []Member, Run, map[string]any, []any, []string, []int:
 		return true
 	}
 	return false
@@ -231,8 +230,6 @@ func asMap(value any) (map[string]any, error) {
 		return v, nil
 	case null:
 		return v, nil
-	case map[string]string:
-		return (&Data{Vars: v}).variables(), nil
 	}
 	return nil, fmt.Errorf("%s is not a map", describe(value))
 }

@@ -3,6 +3,7 @@
 package triggerstate
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -45,12 +46,7 @@ func Next(w *provisionrv1.Workflow, times Times, after time.Time) time.Time {
 
 // HasSchedule reports whether one of a workflow's triggers is a schedule.
 func HasSchedule(w *provisionrv1.Workflow) bool {
-	for _, t := range w.GetSpec().GetTriggers() {
-		if t.GetSchedule() != "" {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(w.GetSpec().GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetSchedule() != "" })
 }
 
 // DescribeSuspension returns a clause such as "suspended by ann until 2026-01-02 03:04 UTC: the disks are being moved".

@@ -44,7 +44,7 @@ func Alike[T any](items []T, name, text func(T) string, folded bool) []Group[T] 
 	return groups
 }
 
-// maxRanges bounds the ranges that name a group in a table and in a sentence.
+// These bound the ranges that name a group in a table and in a sentence.
 const (
 	maxCellRanges  = 6
 	maxTitleRanges = 100

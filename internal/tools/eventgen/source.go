@@ -42,7 +42,7 @@ func readSource(root string) (*source, error) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && filepath.Base(filepath.Dir(path)) == "provider" && d.Name() != "hosting":
+		case d.IsDir() && filepath.Base(filepath.Dir(path)) == "provider":
 			return fs.SkipDir // Providers cannot record events, and the clouds' error codes look like reasons.
 		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
 			return nil

@@ -102,7 +102,7 @@ func section(out *bytes.Buffer, m protoreflect.MessageDescriptor, c comments, do
 			continue
 		}
 		required := ""
-		if r := fieldRules(f); r.GetRequired() || r.GetString().HasConst() || r.GetRepeated().GetMinItems() > 0 {
+		if isRequired(fieldRules(f)) {
 			required = " **Required.**"
 		}
 		meaning := strings.ReplaceAll(strings.ReplaceAll(c.field(f), "\n", " "), "|", `\|`)

@@ -71,7 +71,7 @@ func addDefinition(defs object, m protoreflect.MessageDescriptor, c comments) {
 			property["description"] = text
 		}
 		properties[f.JSONName()] = property
-		if rules.GetRequired() || rules.GetString().HasConst() || rules.GetRepeated().GetMinItems() > 0 {
+		if isRequired(rules) {
 			required = append(required, f.JSONName())
 		}
 	}
@@ -205,4 +205,8 @@ func messageRules(m protoreflect.MessageDescriptor) []string {
 		out = append(out, r.GetMessage()+".")
 	}
 	return out
+}
+
+func isRequired(r *validate.FieldRules) bool {
+	return r.GetRequired() || r.GetString().HasConst() || r.GetRepeated().GetMinItems() > 0
 }

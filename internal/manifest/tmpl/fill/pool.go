@@ -65,7 +65,8 @@ func templatesOf(root *yaml.Node) (all []*yaml.Node) {
 			entries[tree.Unaliased(entry)] = true
 		}
 		for entry := range entries {
-			if add(tree.Child(entry, "template")); !strings.EqualFold(tree.Child(entry, "render").Value, "true") {
+			add(tree.Child(entry, "template"))
+			if !strings.EqualFold(tree.Child(entry, "render").Value, "true") {
 				continue
 			}
 			for _, field := range fields {

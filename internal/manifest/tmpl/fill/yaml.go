@@ -60,7 +60,8 @@ func inYAML(pieces []tmpl.Piece, finish func(root *yaml.Node, scalars filled) er
 	}
 	for _, root := range roots {
 		scalars := filled{}
-		if o.fill(root, scalars); finish == nil {
+		o.fill(root, scalars)
+		if finish == nil {
 			continue
 		}
 		if err := finish(root, scalars); err != nil {
