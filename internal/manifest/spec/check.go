@@ -1,8 +1,8 @@
 package spec
 
 import (
-	"fmt"
 	"net/netip"
+	"path"
 	"strings"
 	"unicode"
 
@@ -93,89 +93,8 @@ func (d *document) unique(path string, n int, key func(int) (field, value string
 	}
 }
 
-func checkZone(d *document, z *provisionrv1.ZoneSpec) {
-	domain := z.GetDomain()
-	for _, label := range strings.Split(domain, ".") {
-		if len(label) > 63 {
-			d.complain("spec.domain", "", "has a label of %d characters, but at most 63 are allowed", len(label))
-		}
-	}
-	if strings.HasSuffix(domain, ".arpa") {
-		d.complain("spec.domain", "reverse zones are generated from the networks", "must not be a reverse zone")
-	}
-	if strings.HasSuffix(domain, ".local") {
-		d.complain("spec.domain", "for example "+strings.TrimSuffix(domain, ".local")+".internal", "must not end in .local, which belongs to multicast DNS (RFC 6762)")
-	}
-	checkRecords(d, "spec.records", domain, true, z.GetRecords())
-	checkTransfer(d, z)
-}
-
-func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
-	switch {
-	case n.GetCidr() != "":
-	case n.GetManaged():
-		d.complain("spec.cidr", "for example cidr: 10.88.0.0/24", "is missing: Provisionr assigns the addresses of a managed network")
-	case n.GetProvider() == "":
-		d.complain("spec.cidr", "for example cidr: 10.88.0.0/24, or set provider to look it up", "is missing")
-	case n.GetGateway() != "":
-		d.complain("spec.gateway", "remove it, or set cidr too", "requires cidr")
-	}
-	checkLine(d, "spec.id", n.GetId())
-	d.unique("spec.subnets", len(n.GetSubnets()), func(i int) (string, string) { return "", n.Subnets[i] })
-	for i, subnet := range n.GetSubnets() {
-		checkLine(d, at("spec.subnets", i), subnet)
-	}
-	prefix, err := netip.ParsePrefix(n.GetCidr())
-	if err == nil {
-		checkRange(d, n, prefix)
-		checkReverse(d, n, prefix)
-	}
-	for i, s := range n.GetNtpServers() {
-		if !isHost(s) {
-			d.complain(at("spec.ntpServers", i), "", "%s is not a host name or address", show(s))
-		}
-	}
-	for i, s := range n.GetDnsServers() {
-		if _, err := netip.ParseAddr(s); err != nil {
-			if _, err := netip.ParseAddrPort(s); err != nil {
-				d.complain(at("spec.dnsServers", i), `for example "10.88.0.1" or "10.88.0.1:53"`, "%s is not an address", show(s))
-			}
-		}
-	}
-	p := n.GetHttpProxy()
-	if p != "" && !strings.HasPrefix(p, "http://") && !strings.HasPrefix(p, "https://") || strings.ContainsAny(p, " \";") || hasControl(p) {
-		d.complain("spec.httpProxy", "for example http://10.88.0.1:3142", "%s is not an http or https URL", show(p))
-	}
-}
-
 // hasControl reports whether s has a control character. In a one-line field, that makes an agent reject its whole desired state.
 func hasControl(s string) bool { return strings.ContainsFunc(s, unicode.IsControl) }
-
-func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
-	if masked := prefix.Masked(); masked != prefix {
-		d.complain("spec.cidr", "for example "+masked.String(), "%s has host bits set", show(n.Cidr))
-		return
-	}
-	if room := prefix.Addr().BitLen() - prefix.Bits(); room < 2 {
-		d.complain("spec.cidr", "use /30 or shorter", "%s has no room for machines", show(n.Cidr))
-		return
-	}
-	gateway := n.GetGateway()
-	if gateway == "" {
-		return
-	}
-	address, err := netip.ParseAddr(gateway)
-	switch {
-	case err != nil:
-		d.complain("spec.gateway", "", "%s is not an address", show(gateway))
-	case !prefix.Contains(address):
-		d.complain("spec.gateway", "", "%s is not in %s", gateway, prefix)
-	case address == prefix.Addr():
-		d.complain("spec.gateway", "for example "+address.Next().String(), "%s is the address of the network itself", gateway)
-	case address.Is4() && !prefix.Contains(address.Next()):
-		d.complain("spec.gateway", "", "%s is the network's broadcast address", gateway)
-	}
-}
 
 // isHost reports whether s is an address or a host name (RFC 1123 section 2.1).
 func isHost(s string) bool {
@@ -201,5 +120,25 @@ func isHost(s string) bool {
 	return strings.Trim(last, "0123456789") != ""
 }
 
-// slotName is the name of a pool's machine.
-func slotName(pool string, index uint32) string { return fmt.Sprintf("%s-%d", pool, index) }
+func checkLine(d *document, path, text string) {
+	if hasControl(text) || strings.TrimSpace(text) != text {
+		d.complain(path, "", "%s has surrounding spaces or contains a control character", show(text))
+	}
+}
+
+// checkLabel rejects a reference that is not a valid object name.
+func checkLabel(d *document, path, name, what string) {
+	if toLabel(name) != name || name == "" {
+		hint := "lower-case letters, digits and hyphens"
+		if label := toLabel(name); label != "" {
+			hint = "for example " + label
+		}
+		d.complain(path, hint, "%s is not the name of a %s", show(name), what)
+	}
+}
+
+func checkAbsolute(d *document, where, name string) {
+	if !path.IsAbs(name) || name == "/" || path.Clean(name) != name || hasControl(name) {
+		d.complain(where, "for example /var/lib/app, without a trailing slash", "%s is not a clean absolute path", show(name))
+	}
+}

@@ -179,3 +179,36 @@ func managedSSHKeywords() map[string]string {
 		"port": "use spec.ssh.port, which the firewall follows", "listenaddress": "use spec.firewall.sshFrom to restrict access",
 	}
 }
+
+// LimitsFile returns the path of the limits.conf(5) file that is generated from an account's limits.
+func LimitsFile(user string) string { return "/etc/security/limits.d/provisionr-" + user + ".conf" }
+
+func checkLimits(d *document, users []*provisionrv1.UserAccount) {
+	known := []string{"nofile", "nproc", "memlock", "stack", "core", "as"}
+	for i, u := range users {
+		for _, name := range slices.Sorted(maps.Keys(u.Limits)) {
+			p, value := under(join(at("spec.users", i), "limits"), name), u.Limits[name]
+			n, err := strconv.ParseUint(value, 10, 48)
+			switch {
+			case u.Absent:
+				d.complain(p, "remove it", "an absent account has no limits")
+			case !slices.Contains(known, name):
+				d.complain(p, "one of "+list(known), "there is no limit %s", show(name))
+			case value != "unlimited" && (err != nil || strconv.FormatUint(n, 10) != value):
+				d.complain(p, `for example "32768" or unlimited`, "%s is not a limit", show(value))
+			}
+		}
+	}
+}
+
+func checkUser(d *document, u *provisionrv1.UserSpec) {
+	if u != nil && u.Role == provisionrv1.Role_ROLE_UNSPECIFIED && len(u.Grants) == 0 {
+		d.complain("spec.role", "viewer, operator or admin", "is missing")
+	}
+	d.unique("spec.grants", len(u.GetGrants()), func(i int) (string, string) { return "pool", u.Grants[i].GetPool() })
+	for i, g := range u.GetGrants() {
+		if g.GetRole() == provisionrv1.Role_ROLE_ADMIN {
+			d.complain(join(at("spec.grants", i), "role"), "use viewer or operator", "admin applies only to the whole cluster")
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -49,7 +50,12 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 	for i, v := range spec.Downloads {
 		put(at("spec.downloads", i), v.Path, "a file", !v.Extract)
 	}
-	claimCertificates(spec, put)
+	for i, c := range spec.Certificates {
+		// The directory may be declared elsewhere, for its owner and mode.
+		for _, file := range pki.ServiceFiles(c.Path) {
+			put(at("spec.certificates", i), file, "a file", true)
+		}
+	}
 	if swap := spec.Swap; swap.GetSizeMib() > 0 {
 		put("spec.swap", cmp.Or(swap.Path, "/swapfile"), "a file", true)
 	}
@@ -77,7 +83,8 @@ func checkFiles(d *document, spec *provisionrv1.PoolSpec) {
 		p := at("spec.files", i)
 		checkPath(d, join(p, "path"), f.Path, generated)
 		checkFileFields(d, p, f)
-		if f.Absent && !IsPart(f) && (f.Mode != "" && f.Mode != defaultMode || f.Owner != "" && f.Owner != root || f.Group != "" && f.Group != root) {
+		defaults := cmp.Or(f.Mode, defaultMode) == defaultMode && cmp.Or(f.Owner, root) == root && cmp.Or(f.Group, root) == root
+		if f.Absent && !IsPart(f) && !defaults {
 			d.complain(p, "remove mode, owner and group", "an absent file has no mode, owner or group")
 		}
 		if f.Link != "" && (f.Mode != "" || f.Owner != "" || f.Group != "") {
@@ -89,6 +96,14 @@ func checkFiles(d *document, spec *provisionrv1.PoolSpec) {
 		}
 	}
 	checkParts(d, spec)
+}
+
+// checkServiceCertificates checks the directories of a pool's certificates. checkPaths finds their collisions with other entries.
+func checkServiceCertificates(d *document, spec *provisionrv1.PoolSpec) {
+	generated := generatedPaths(spec)
+	for i, c := range spec.Certificates {
+		checkPath(d, join(at("spec.certificates", i), "path"), c.Path, generated)
+	}
 }
 
 // managedPaths maps the paths that Provisionr or the system manages to a hint about what to use instead.

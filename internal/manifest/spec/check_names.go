@@ -17,6 +17,23 @@ const apexName = "@"
 // maxFullName bounds a whole name without final dot (RFC 1035 section 2.3.4), in bytes.
 const maxFullName = 253
 
+func checkZone(d *document, z *provisionrv1.ZoneSpec) {
+	domain := z.GetDomain()
+	for _, label := range strings.Split(domain, ".") {
+		if len(label) > 63 {
+			d.complain("spec.domain", "", "has a label of %d characters, but at most 63 are allowed", len(label))
+		}
+	}
+	if strings.HasSuffix(domain, ".arpa") {
+		d.complain("spec.domain", "reverse zones are generated from the networks", "must not be a reverse zone")
+	}
+	if strings.HasSuffix(domain, ".local") {
+		d.complain("spec.domain", "for example "+strings.TrimSuffix(domain, ".local")+".internal", "must not end in .local, which belongs to multicast DNS (RFC 6762)")
+	}
+	checkRecords(d, "spec.records", domain, true, z.GetRecords())
+	checkTransfer(d, z)
+}
+
 // checkRecords checks the static records of one zone or pool. The domain may be unknown (empty). Only zones may use the apex.
 func checkRecords(d *document, path, domain string, apex bool, records []*provisionrv1.StaticRecord) {
 	d.unique(path, len(records), func(i int) (string, string) { return "name", records[i].Name })
@@ -206,16 +223,6 @@ func checkEndpoints(d *document, endpoints []*provisionrv1.PoolEndpoint) {
 		}
 		return "service", endpoints[i].Service + "/" + cmp.Or(endpoints[i].Protocol, "tcp")
 	})
-}
-
-func checkReverse(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
-	switch {
-	case n.GetReverse() != "classless":
-	case prefix.Addr().Is6():
-		d.complain("spec.reverse", "remove it", "classless reverse zones require an IPv4 range")
-	case prefix.Bits() <= 24:
-		d.complain("spec.reverse", "remove it", "%s is too large: classless reverse zones require a prefix longer than /24 (RFC 2317)", prefix)
-	}
 }
 
 // claimRecordNames registers static records and endpoints. A conflict with a machine's generated name is reported at the record.

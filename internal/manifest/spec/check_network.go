@@ -97,10 +97,8 @@ func checkVpn(d *document, v *provisionrv1.VpnSpec) {
 func checkRoutes(d *document, routes []string, own netip.Prefix, what string) {
 	for i, text := range routes {
 		route, err := netip.ParsePrefix(text)
-		if err != nil {
-			continue
-		}
 		switch {
+		case err != nil:
 		case route.Addr().Is4In6():
 			d.complain(at("spec.routes", i), "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", show(text))
 		case own.IsValid() && route.Overlaps(own) && route.Bits() >= own.Bits():
@@ -154,5 +152,79 @@ func (s *set) checkVpnConflicts(docs []*document) {
 				}
 			}
 		}
+	}
+}
+
+func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
+	switch {
+	case n.GetCidr() != "":
+	case n.GetManaged():
+		d.complain("spec.cidr", "for example cidr: 10.88.0.0/24", "is missing: Provisionr assigns the addresses of a managed network")
+	case n.GetProvider() == "":
+		d.complain("spec.cidr", "for example cidr: 10.88.0.0/24, or set provider to look it up", "is missing")
+	case n.GetGateway() != "":
+		d.complain("spec.gateway", "remove it, or set cidr too", "requires cidr")
+	}
+	checkLine(d, "spec.id", n.GetId())
+	d.unique("spec.subnets", len(n.GetSubnets()), func(i int) (string, string) { return "", n.Subnets[i] })
+	for i, subnet := range n.GetSubnets() {
+		checkLine(d, at("spec.subnets", i), subnet)
+	}
+	prefix, err := netip.ParsePrefix(n.GetCidr())
+	if err == nil {
+		checkRange(d, n, prefix)
+		checkReverse(d, n, prefix)
+	}
+	for i, s := range n.GetNtpServers() {
+		if !isHost(s) {
+			d.complain(at("spec.ntpServers", i), "", "%s is not a host name or address", show(s))
+		}
+	}
+	for i, s := range n.GetDnsServers() {
+		if _, err := netip.ParseAddr(s); err != nil {
+			if _, err := netip.ParseAddrPort(s); err != nil {
+				d.complain(at("spec.dnsServers", i), `for example "10.88.0.1" or "10.88.0.1:53"`, "%s is not an address", show(s))
+			}
+		}
+	}
+	p := n.GetHttpProxy()
+	if p != "" && !strings.HasPrefix(p, "http://") && !strings.HasPrefix(p, "https://") || strings.ContainsAny(p, " \";") || hasControl(p) {
+		d.complain("spec.httpProxy", "for example http://10.88.0.1:3142", "%s is not an http or https URL", show(p))
+	}
+}
+
+func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
+	if masked := prefix.Masked(); masked != prefix {
+		d.complain("spec.cidr", "for example "+masked.String(), "%s has host bits set", show(n.Cidr))
+		return
+	}
+	if room := prefix.Addr().BitLen() - prefix.Bits(); room < 2 {
+		d.complain("spec.cidr", "use /30 or shorter", "%s has no room for machines", show(n.Cidr))
+		return
+	}
+	gateway := n.GetGateway()
+	if gateway == "" {
+		return
+	}
+	address, err := netip.ParseAddr(gateway)
+	switch {
+	case err != nil:
+		d.complain("spec.gateway", "", "%s is not an address", show(gateway))
+	case !prefix.Contains(address):
+		d.complain("spec.gateway", "", "%s is not in %s", gateway, prefix)
+	case address == prefix.Addr():
+		d.complain("spec.gateway", "for example "+address.Next().String(), "%s is the address of the network itself", gateway)
+	case address.Is4() && !prefix.Contains(address.Next()):
+		d.complain("spec.gateway", "", "%s is the network's broadcast address", gateway)
+	}
+}
+
+func checkReverse(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
+	switch {
+	case n.GetReverse() != "classless":
+	case prefix.Addr().Is6():
+		d.complain("spec.reverse", "remove it", "classless reverse zones require an IPv4 range")
+	case prefix.Bits() <= 24:
+		d.complain("spec.reverse", "remove it", "%s is too large: classless reverse zones require a prefix longer than /24 (RFC 2317)", prefix)
 	}
 }

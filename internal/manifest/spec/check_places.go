@@ -118,3 +118,11 @@ func (s *set) skipsInContainers(d *document, spec *provisionrv1.PoolSpec) bool {
 	}
 	return containers != ""
 }
+
+func checkBalancers(d *document, path string, groups []*provisionrv1.LoadBalancer) {
+	for i, group := range groups {
+		if GroupIndex(groups, group) < i {
+			d.complain(at(path, i), "remove one, or give it another port", "%s is listed twice", show(group.GetName()))
+		}
+	}
+}

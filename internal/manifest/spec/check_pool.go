@@ -2,6 +2,7 @@ package spec
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -15,7 +16,7 @@ var looksLikeSlot = regexp.MustCompile(`^.+-[1-9][0-9]*$`)
 
 func checkPool(d *document, p *provisionrv1.Pool) {
 	spec, name := p.GetSpec(), p.GetMetadata().GetName()
-	if last := slotName(name, max(spec.GetSize(), spec.GetScaling().GetMax(), 1)); len(last) > 63 {
+	if last := fmt.Sprintf("%s-%d", name, max(spec.GetSize(), spec.GetScaling().GetMax(), 1)); len(last) > 63 {
 		d.complain("metadata.name", "use a shorter name: a DNS label has at most 63 characters",
 			"is too long: machine %s would have a name of %d characters", last, len(last))
 	}
@@ -109,17 +110,6 @@ func checkRelease(d *document, os *provisionrv1.OperatingSystem) {
 		d.complain("spec.os.release", `for example "12"`, "%s is not a release", show(os.GetRelease()))
 	} else if known := distro.Releases(os.GetDistribution()); known != nil && os.Release != "" && !slices.Contains(known, os.Release) {
 		d.complain("spec.os.release", "use a major release: "+strings.Join(known, ", "), "%s is not supported", show(os.Release))
-	}
-}
-
-// checkLabel rejects a reference that is not a valid object name.
-func checkLabel(d *document, path, name, what string) {
-	if toLabel(name) != name || name == "" {
-		hint := "lower-case letters, digits and hyphens"
-		if label := toLabel(name); label != "" {
-			hint = "for example " + label
-		}
-		d.complain(path, hint, "%s is not the name of a %s", show(name), what)
 	}
 }
 

@@ -63,12 +63,6 @@ func checkRegion(d *document, path, region string, traits *provisionrv1.Provider
 	}
 }
 
-func checkLine(d *document, path, text string) {
-	if hasControl(text) || strings.TrimSpace(text) != text {
-		d.complain(path, "", "%s has surrounding spaces or contains a control character", show(text))
-	}
-}
-
 func checkEndpoint(d *document, path string, e *provisionrv1.Endpoint) {
 	if e == nil {
 		return

@@ -88,3 +88,41 @@ func checkUnit(d *document, p string, s *provisionrv1.Service) {
 		}
 	}
 }
+
+// checkStartup checks what precedes the first start of the service at p.
+func checkStartup(d *document, p string, s *provisionrv1.Service, spec *provisionrv1.PoolSpec) {
+	for i, w := range s.WaitFor {
+		checkLabel(d, join(at(join(p, "waitFor"), i), "pool"), w.Pool, "pool")
+	}
+	if strings.Contains(UnitName(s.Name), "@.") && (len(s.WaitFor) > 0 || s.Initialize != nil) {
+		d.complain(join(p, "name"), "move waitFor and initialize to its instances", "%s is a template unit, which is never started", show(s.Name))
+	}
+	init := s.Initialize
+	if init == nil {
+		return
+	}
+	p = join(p, "initialize")
+	if len(init.Command) > 0 && (init.Command[0] == "" || strings.ContainsRune(strings.Join(init.Command, ""), 0)) {
+		d.complain(join(p, "command"), "give the program first, then its arguments", "is not a command")
+	}
+	if init.Epoch > 0 && init.OncePer == "machine" {
+		d.complain(join(p, "epoch"), "remove it", "applies only to oncePer: pool")
+	}
+	creates := join(p, "creates")
+	checkAbsolute(d, creates, init.Creates)
+	checkUnfilled(d, creates, init.Creates, spec)
+	for _, v := range spec.Downloads {
+		if strings.HasPrefix(init.Creates+"/", v.Path+"/") {
+			d.complain(creates, "keep data elsewhere, for example in /var/lib", "would be deleted when the download %s is replaced", v.Path)
+		}
+	}
+}
+
+// checkUnfilled rejects a guard that the pool's own files would satisfy.
+func checkUnfilled(d *document, where, creates string, spec *provisionrv1.PoolSpec) {
+	for _, f := range spec.Files {
+		if !f.Absent && (strings.HasPrefix(f.Path, creates+"/") || f.Path == creates && !f.Directory) {
+			d.complain(where, "name a path that only the command fills", "is never empty, because spec.files has %s", f.Path)
+		}
+	}
+}

@@ -42,13 +42,9 @@ func checkTemplate(d *document, p, text string, data tmpl.Data) {
 	if sites.IsJinja(text, err) {
 		hint = sites.JinjaHint
 	}
-	var e *tmpl.Error
-	if !errors.As(err, &e) {
-		d.complain(p, hint, "%v", err)
-		return
-	}
+	e, positioned := errors.AsType[*tmpl.Error](err)
 	place, ok := d.places[p]
-	if !ok || place.firstLine == place.value.line {
+	if !positioned || !ok || place.firstLine == place.value.line {
 		// Escapes and folding shift the lines of a quoted or plain scalar, so point at its beginning.
 		d.complain(p, hint, "%v", err)
 		return

@@ -3,6 +3,7 @@ package spec
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -70,15 +71,11 @@ func (d *decoder) identify(root *yaml.Node) bool {
 		return false
 	}
 	d.places["kind"] = place{key: where(kindNode), value: where(kindNode)}
-	for _, k := range kinds() {
-		if k.name == kindNode.Value {
-			d.object = k.make()
-		}
-	}
-	if d.object == nil {
+	if !slices.Contains(Kinds(), kindNode.Value) {
 		d.unknownKind(kindNode.Value)
 		return false
 	}
+	d.object = newObject(kindNode.Value)
 	if versionNode == nil {
 		d.complain("apiVersion", "begin with apiVersion: "+APIVersion, "is missing")
 	}
@@ -122,7 +119,7 @@ func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, 
 	seen := map[string]position{}
 	for i := 0; i+1 < len(node.Content) && !d.left.stopped(); i += 2 {
 		key, value := node.Content[i], node.Content[i+1]
-		if !d.key(key, value, path, seen, func(name string) string { return join(path, name) }) {
+		if !d.key(key, value, path, join(path, key.Value), seen) {
 			continue
 		}
 		field := m.Descriptor().Fields().ByJSONName(key.Value)
@@ -170,9 +167,8 @@ func (d *decoder) freshKey(key *yaml.Node, path, p string, seen map[string]posit
 	return false
 }
 
-// key checks a mapping key and records its position. It returns false if the value must be skipped.
-func (d *decoder) key(key, value *yaml.Node, path string, seen map[string]position, full func(string) string) bool {
-	p := full(key.Value)
+// key is freshKey, and records the key's position. It returns false if the value must be skipped.
+func (d *decoder) key(key, value *yaml.Node, path, p string, seen map[string]position) bool {
 	if !d.freshKey(key, path, p, seen) {
 		return false
 	}
@@ -261,10 +257,10 @@ func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protorefle
 	element := func(protoreflect.FieldDescriptor) protoreflect.Value { return entries.NewValue() }
 	for i := 0; i+1 < len(node.Content) && !d.left.stopped(); i += 2 {
 		key, value := node.Content[i], node.Content[i+1]
-		if !d.key(key, value, path, seen, func(name string) string { return under(path, name) }) {
+		p := under(path, key.Value)
+		if !d.key(key, value, path, p, seen) {
 			continue
 		}
-		p := under(path, key.Value)
 		if value = d.resolveAlias(value, p); value == nil || !d.expand(where(key), p, 0, len(key.Value)+len(value.Value)) {
 			return
 		}

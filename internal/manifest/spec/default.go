@@ -3,16 +3,17 @@ package spec
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	"github.com/provisionr/provisionr/internal/port"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
-	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
 const (
@@ -31,16 +32,22 @@ const (
 // Default fills, in place, every default that does not depend on other objects or on other fields that may change
 // later. It is idempotent. minSize, safety.maxUnavailable and ntp.servers stay unset: they follow size and network.
 func Default(o *provisionrv1.Object) {
+	if kind := KindOf(o); slices.Contains(Kinds(), kind) {
+		m := Message(o).ProtoReflect()
+		for name, value := range map[string]string{"apiVersion": APIVersion, "kind": kind} {
+			if f := m.Descriptor().Fields().ByJSONName(name); !m.Has(f) {
+				m.Set(f, protoreflect.ValueOfString(value))
+			}
+		}
+	}
 	switch o := o.GetKind().(type) {
 	case *provisionrv1.Object_Pool:
 		p := o.Pool
-		p.ApiVersion, p.Kind = cmp.Or(p.ApiVersion, APIVersion), cmp.Or(p.Kind, "Pool")
 		if p.Spec != nil {
 			defaultPool(p.Spec)
 		}
 	case *provisionrv1.Object_Zone:
 		z := o.Zone
-		z.ApiVersion, z.Kind = cmp.Or(z.ApiVersion, APIVersion), cmp.Or(z.Kind, "Zone")
 		if z.Spec != nil {
 			z.Spec.Ttl = cmp.Or(z.Spec.Ttl, 30)
 			for _, r := range z.Spec.Records {
@@ -52,28 +59,14 @@ func Default(o *provisionrv1.Object) {
 		}
 	case *provisionrv1.Object_Network:
 		n := o.Network
-		n.ApiVersion, n.Kind = cmp.Or(n.ApiVersion, APIVersion), cmp.Or(n.Kind, "Network")
 		if prefix, err := netip.ParsePrefix(n.GetSpec().GetCidr()); err == nil && n.Spec.Gateway == "" {
 			n.Spec.Gateway = prefix.Masked().Addr().Next().String()
 		}
-	case *provisionrv1.Object_Provider:
-		p := o.Provider
-		p.ApiVersion, p.Kind = cmp.Or(p.ApiVersion, APIVersion), cmp.Or(p.Kind, "Provider")
-	case *provisionrv1.Object_User:
-		u := o.User
-		u.ApiVersion, u.Kind = cmp.Or(u.ApiVersion, APIVersion), cmp.Or(u.Kind, "User")
 	case *provisionrv1.Object_Vpn:
 		v := o.Vpn
-		v.ApiVersion, v.Kind = cmp.Or(v.ApiVersion, APIVersion), cmp.Or(v.Kind, "Vpn")
 		if v.Spec != nil {
 			v.Spec.Port, v.Spec.MeshLimit, v.Spec.Mtu = cmp.Or(v.Spec.Port, port.WireGuard), cmp.Or(v.Spec.MeshLimit, 64), cmp.Or(v.Spec.Mtu, 1420)
 		}
-	case *provisionrv1.Object_VpnPeer:
-		p := o.VpnPeer
-		p.ApiVersion, p.Kind = cmp.Or(p.ApiVersion, APIVersion), cmp.Or(p.Kind, "VpnPeer")
-	case *provisionrv1.Object_Workflow:
-		w := o.Workflow
-		w.ApiVersion, w.Kind = cmp.Or(w.ApiVersion, APIVersion), cmp.Or(w.Kind, "Workflow")
 	}
 }
 
@@ -186,8 +179,5 @@ func defaultFleet(s *provisionrv1.PoolSpec) {
 }
 
 func orDuration(d *durationpb.Duration, byDefault time.Duration) *durationpb.Duration {
-	if d == nil {
-		return durationpb.New(byDefault)
-	}
-	return d
+	return cmp.Or(d, durationpb.New(byDefault))
 }

@@ -45,19 +45,11 @@ func compared(o *provisionrv1.Object) *yaml.Node {
 			tree.Child(tree.Child(n, "spec", "files").Content[i], "data").Value = fmt.Sprintf("%d bytes, sha256 %x", len(data), sha256.Sum256(data))
 		}
 	}
-	out := mapping()
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		switch key := n.Content[i]; key.Value {
-		case "apiVersion", "kind":
-		case "metadata":
-			if rest := tree.Without(n.Content[i+1], "name"); len(rest.Content) > 0 {
-				out.Content = append(out.Content, key, rest)
-			}
-		default:
-			out.Content = append(out.Content, key, n.Content[i+1])
-		}
+	metadata := tree.Without(tree.Child(n, "metadata"), "name")
+	if len(metadata.Content) == 0 {
+		return tree.Without(n, "apiVersion", "kind", "metadata")
 	}
-	return out
+	return tree.With(tree.Without(n, "apiVersion", "kind"), "metadata", metadata)
 }
 
 // entry is a child of a mapping or list.

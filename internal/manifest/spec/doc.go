@@ -11,5 +11,3 @@
 // The package does no I/O and reads no clock. A manifest that exceeds one of the [Limits], or a field's limit of items or bytes, is
 // checked no further.
 package spec
-
-//go:generate go run ./schemagen ../..

@@ -45,7 +45,6 @@ func (d *document) complain(path, hint, format string, args ...any) {
 	if d.hasProblem(path) {
 		return
 	}
-	d.failed[path] = true
 	d.complainAt(d.find(path), path, hint, format, args...)
 }
 

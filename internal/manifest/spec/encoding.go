@@ -24,10 +24,7 @@ func normalizeEncoding(s Source) ([]byte, *Problem) {
 			Message: "the file is not saved as UTF-8", Hint: "convert it to UTF-8; it may be Windows-1252 or Latin-1",
 		}
 	}
-	if bytes.Contains(s.Data, []byte("\n"+byteOrderMark)) {
-		return bytes.ReplaceAll(s.Data, []byte("\n"+byteOrderMark), []byte("\n")), nil
-	}
-	return s.Data, nil
+	return bytes.ReplaceAll(s.Data, []byte("\n"+byteOrderMark), []byte("\n")), nil
 }
 
 func invalidAt(data []byte) int {

@@ -10,48 +10,22 @@ import (
 // APIVersion is the apiVersion of every manifest.
 const APIVersion = "provisionr/v1"
 
-// kind is a kind of object that users write.
-type kind struct {
-	name string
-	make func() *provisionrv1.Object
-}
-
 // Kinds are the names of the kinds that a manifest may hold, in the order in which the documentation shows them.
 func Kinds() []string {
-	names := make([]string, 0, len(kinds()))
-	for _, k := range kinds() {
-		names = append(names, k.name)
-	}
-	return names
+	return []string{"Pool", "Zone", "Network", "Provider", "User", "Vpn", "VpnPeer", "Workflow"}
 }
 
-func kinds() []kind {
-	return []kind{
-		{"Pool", func() *provisionrv1.Object {
-			return &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{}}}
-		}},
-		{"Zone", func() *provisionrv1.Object {
-			return &provisionrv1.Object{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{}}}
-		}},
-		{"Network", func() *provisionrv1.Object {
-			return &provisionrv1.Object{Kind: &provisionrv1.Object_Network{Network: &provisionrv1.Network{}}}
-		}},
-		{"Provider", func() *provisionrv1.Object {
-			return &provisionrv1.Object{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{}}}
-		}},
-		{"User", func() *provisionrv1.Object {
-			return &provisionrv1.Object{Kind: &provisionrv1.Object_User{User: &provisionrv1.User{}}}
-		}},
-		{"Vpn", func() *provisionrv1.Object {
-			return &provisionrv1.Object{Kind: &provisionrv1.Object_Vpn{Vpn: &provisionrv1.Vpn{}}}
-		}},
-		{"VpnPeer", func() *provisionrv1.Object {
-			return &provisionrv1.Object{Kind: &provisionrv1.Object_VpnPeer{VpnPeer: &provisionrv1.VpnPeer{}}}
-		}},
-		{"Workflow", func() *provisionrv1.Object {
-			return &provisionrv1.Object{Kind: &provisionrv1.Object_Workflow{Workflow: &provisionrv1.Workflow{}}}
-		}},
+// newObject returns an empty object of one of the [Kinds].
+func newObject(kind string) *provisionrv1.Object {
+	o := &provisionrv1.Object{}
+	fields := o.ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		if f := fields.Get(i); string(f.Message().Name()) == kind {
+			o.ProtoReflect().Mutable(f)
+			break
+		}
 	}
+	return o
 }
 
 // generatedKind reports whether only the servers create a kind, and what users should do instead.

@@ -2,6 +2,7 @@ package spec
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"slices"
@@ -58,9 +59,7 @@ func MarshalJSON(m proto.Message) ([]byte, error) {
 
 func unwrap(m proto.Message) proto.Message {
 	if o, ok := m.(*provisionrv1.Object); ok {
-		if inner := Message(o); inner != nil {
-			return inner
-		}
+		return cmp.Or(Message(o), m)
 	}
 	return m
 }

@@ -17,9 +17,6 @@ const (
 )
 
 func requiredHint(f protoreflect.FieldDescriptor) string {
-	if f == nil {
-		return ""
-	}
 	if f.Parent().Name() == "Window" {
 		return `for example {from: "22:00", to: "04:00"}`
 	}
