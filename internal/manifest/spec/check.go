@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -19,7 +20,7 @@ func ValidateAll(objects []*provisionrv1.Object, options Options) error {
 		d := &document{object: o, left: left, failed: map[string]bool{}}
 		if Message(o) == nil || !Message(o).ProtoReflect().IsValid() {
 			d.object = nil
-			d.complain("", "one of "+list(Kinds()), "the object has no kind")
+			d.complain("", "one of "+wording.List(Kinds()), "the object has no kind")
 		} else if instead, ok := generatedKind(KindOf(o)); ok {
 			d.complain("kind", instead, "%s cannot be declared in a manifest", KindOf(o))
 		}
@@ -86,7 +87,7 @@ func (d *document) unique(path string, n int, key func(int) (field, value string
 			if field != "" {
 				p = join(p, field)
 			}
-			d.complain(p, "", "%s is given twice, first in %s", show(value), at(path, before))
+			d.complain(p, "", "%s is given twice, first in %s", wording.Show(value), at(path, before))
 			continue
 		}
 		first[value] = i
@@ -122,23 +123,23 @@ func isHost(s string) bool {
 
 func checkLine(d *document, path, text string) {
 	if hasControl(text) || strings.TrimSpace(text) != text {
-		d.complain(path, "", "%s has surrounding spaces or contains a control character", show(text))
+		d.complain(path, "", "%s has surrounding spaces or contains a control character", wording.Show(text))
 	}
 }
 
 // checkLabel rejects a reference that is not a valid object name.
 func checkLabel(d *document, path, name, what string) {
-	if toLabel(name) != name || name == "" {
+	if wording.ToLabel(name) != name || name == "" {
 		hint := "lower-case letters, digits and hyphens"
-		if label := toLabel(name); label != "" {
+		if label := wording.ToLabel(name); label != "" {
 			hint = "for example " + label
 		}
-		d.complain(path, hint, "%s is not the name of a %s", show(name), what)
+		d.complain(path, hint, "%s is not the name of a %s", wording.Show(name), what)
 	}
 }
 
 func checkAbsolute(d *document, where, name string) {
 	if !path.IsAbs(name) || name == "/" || path.Clean(name) != name || hasControl(name) {
-		d.complain(where, "for example /var/lib/app, without a trailing slash", "%s is not a clean absolute path", show(name))
+		d.complain(where, "for example /var/lib/app, without a trailing slash", "%s is not a clean absolute path", wording.Show(name))
 	}
 }

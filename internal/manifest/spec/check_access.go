@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/port"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -32,11 +33,11 @@ func checkGroups(d *document, spec *provisionrv1.PoolSpec) {
 	for i, u := range spec.Users {
 		p := at("spec.users", i)
 		if !u.Absent && u.Group != "" && absent[u.Group] {
-			d.complain(join(p, "group"), "remove absent: true from the group", "group %s is marked absent", show(u.Group))
+			d.complain(join(p, "group"), "remove absent: true from the group", "group %s is marked absent", wording.Show(u.Group))
 		}
 		for j, g := range u.Groups {
 			if !u.Absent && absent[g] {
-				d.complain(at(join(p, "groups"), j), "remove absent: true from the group", "group %s is marked absent", show(g))
+				d.complain(at(join(p, "groups"), j), "remove absent: true from the group", "group %s is marked absent", wording.Show(g))
 			}
 		}
 	}
@@ -66,7 +67,7 @@ func checkUsers(d *document, users []*provisionrv1.UserAccount) {
 			d.complain(join(p, "absent"), "", "root cannot be absent")
 		}
 		if hasControl(u.Shell) {
-			d.complain(join(p, "shell"), "for example /bin/bash", "%s contains a control character", show(u.Shell))
+			d.complain(join(p, "shell"), "for example /bin/bash", "%s contains a control character", wording.Show(u.Shell))
 		}
 		checkAccount(d, p, u)
 		d.unique(join(p, "groups"), len(u.Groups), func(j int) (string, string) { return "", u.Groups[j] })
@@ -82,9 +83,9 @@ func checkAccount(d *document, p string, u *provisionrv1.UserAccount) {
 	switch home := u.Home; {
 	case home == "" || home[0] != '/':
 	case hasControl(home):
-		d.complain(join(p, "home"), "for example /home/ops", "%s contains a control character", show(home))
+		d.complain(join(p, "home"), "for example /home/ops", "%s contains a control character", wording.Show(home))
 	case path.Clean(home) != home:
-		d.complain(join(p, "home"), "write "+path.Clean(home), "%s is not a clean path", show(home))
+		d.complain(join(p, "home"), "write "+path.Clean(home), "%s is not a clean path", wording.Show(home))
 	case systemDirectory(home):
 		d.complain(join(p, "home"), "for example /home/"+cmp.Or(u.Name, "ops"), "%s belongs to the operating system", home)
 	}
@@ -98,7 +99,7 @@ func checkAccount(d *document, p string, u *provisionrv1.UserAccount) {
 	for j, command := range u.Sudo {
 		checkLine(d, at(join(p, "sudo"), j), command)
 		if program, _, _ := strings.Cut(command, " "); strings.HasSuffix(program, "/") || strings.ContainsAny(program, "*?[") {
-			d.complain(at(join(p, "sudo"), j), "name the program, for example /usr/bin/systemctl", "%s does not name one program", show(program))
+			d.complain(at(join(p, "sudo"), j), "name the program, for example /usr/bin/systemctl", "%s does not name one program", wording.Show(program))
 		}
 	}
 }
@@ -132,7 +133,7 @@ func checkKey(d *document, p, line string, index int, seen map[string]int) {
 		d.complain(p, "use the .pub file without -cert in its name; certificates issued by the cluster need no entry here", "is a certificate, not a key")
 		return
 	case !slices.Contains(keyTypes(), key.Type()):
-		d.complain(p, another, "is a key of type %s, which sshd does not support", show(key.Type()))
+		d.complain(p, another, "is a key of type %s, which sshd does not support", wording.Show(key.Type()))
 		return
 	}
 	if first, ok := seen[string(key.Marshal())]; ok {
@@ -193,9 +194,9 @@ func checkLimits(d *document, users []*provisionrv1.UserAccount) {
 			case u.Absent:
 				d.complain(p, "remove it", "an absent account has no limits")
 			case !slices.Contains(known, name):
-				d.complain(p, "one of "+list(known), "there is no limit %s", show(name))
+				d.complain(p, "one of "+wording.List(known), "there is no limit %s", wording.Show(name))
 			case value != "unlimited" && (err != nil || strconv.FormatUint(n, 10) != value):
-				d.complain(p, `for example "32768" or unlimited`, "%s is not a limit", show(value))
+				d.complain(p, `for example "32768" or unlimited`, "%s is not a limit", wording.Show(value))
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -28,7 +29,7 @@ func checkBackups(d *document, name string, spec *provisionrv1.PoolSpec) {
 	for i, unit := range b.Stop {
 		runs := func(s *provisionrv1.Service) bool { return UnitName(s.Name) == UnitName(unit) && s.State != "stopped" }
 		if !slices.ContainsFunc(spec.Services, runs) {
-			d.complain(at("spec.backups.stop", i), "list it in spec.services", "%s is not a running service of this pool", show(unit))
+			d.complain(at("spec.backups.stop", i), "list it in spec.services", "%s is not a running service of this pool", wording.Show(unit))
 		}
 	}
 	if b.StartFrom != "" {
@@ -42,7 +43,7 @@ func checkBackups(d *document, name string, spec *provisionrv1.PoolSpec) {
 	downloaded := slices.ContainsFunc(spec.Downloads, func(v *provisionrv1.Download) bool { return path.Base(v.Path) == "restic" })
 	if !packaged && !listed && !downloaded {
 		d.complain("spec.backups", "add EPEL to repositories and restic to packages, or download it to /usr/local/bin/restic",
-			"needs restic, which %s does not have", show(spec.GetOs().GetDistribution()))
+			"needs restic, which %s does not have", wording.Show(spec.GetOs().GetDistribution()))
 	}
 }
 

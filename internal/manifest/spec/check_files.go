@@ -5,6 +5,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -29,7 +30,7 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		clean := path.Clean(file)
 		if first, ok := claims[clean]; ok {
-			d.complain(join(where, "path"), "", "%s is given twice, first in %s", show(clean), first.where)
+			d.complain(join(where, "path"), "", "%s is given twice, first in %s", wording.Show(clean), first.where)
 			return
 		}
 		claims[clean] = claim{where, what, leaf}
@@ -137,12 +138,12 @@ func checkPath(d *document, where, file string, generated map[string]string) {
 		return // left to the annotated rule
 	}
 	if hasControl(file) {
-		d.complain(where, "", "%s contains a control character", show(file))
+		d.complain(where, "", "%s contains a control character", wording.Show(file))
 		return
 	}
 	clean := path.Clean(file)
 	if clean != file {
-		d.complain(where, "write "+clean, "%s is not a clean path", show(file))
+		d.complain(where, "write "+clean, "%s is not a clean path", wording.Show(file))
 		return
 	}
 	if instead, ok := managedPaths()[file]; ok {

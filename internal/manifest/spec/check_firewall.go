@@ -3,11 +3,11 @@ package spec
 import (
 	"cmp"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/port"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func checkFirewall(d *document, spec *provisionrv1.PoolSpec) {
@@ -36,9 +36,8 @@ func checkFirewall(d *document, spec *provisionrv1.PoolSpec) {
 		p := at("spec.firewall.egress", i)
 		checkProtocol(d, p, r.Protocol, r.Ports)
 		for j, ports := range r.Ports {
-			if _, err := firewall.ParsePorts(ports); err != nil {
-				d.complain(at(join(p, "ports"), j), errs.HintOf(err), "%s", err)
-			}
+			_, err := firewall.ParsePorts(ports)
+			d.accept(at(join(p, "ports"), j), err)
 		}
 		for j, to := range r.To {
 			checkSource(d, at(join(p, "to"), j), to, spec)
@@ -56,7 +55,7 @@ func checkProtocol(d *document, p, text string, ports []string) firewall.Protoco
 	case text == "all":
 		d.complain(join(p, "protocol"), "write any", "%s", err)
 	case err != nil:
-		d.complain(join(p, "protocol"), cmp.Or(didYouMean(text, firewall.ProtocolNames()), errs.HintOf(err)), "%s", err)
+		d.complain(join(p, "protocol"), cmp.Or(wording.DidYouMean(text, firewall.ProtocolNames()), errs.HintOf(err)), "%s", err)
 	case protocol.HasPorts() && len(ports) == 0:
 		const hint = `for example ports: ["80"], or ["1-65535"] for all; protocol: any matches all traffic and needs none`
 		d.complain(join(p, "ports"), hint, "is required for %s", protocol)
@@ -93,7 +92,7 @@ func checkSource(d *document, p, text string, spec *provisionrv1.PoolSpec) {
 	if err != nil {
 		hint := errs.HintOf(err)
 		if hint == firewall.Hint {
-			hint = cmp.Or(didYouMean(text, []string{"any", "network", "self", "vpn"}), hint)
+			hint = cmp.Or(wording.DidYouMean(text, []string{"any", "network", "self", "vpn"}), hint)
 		}
 		d.complain(p, hint, "%s", err)
 		return
@@ -106,9 +105,9 @@ func checkSource(d *document, p, text string, spec *provisionrv1.PoolSpec) {
 	case firewall.Range:
 		switch r := source.Range; {
 		case r.Masked() != r:
-			d.complain(p, "for example "+r.Masked().String(), "%s has host bits set", show(text))
+			d.complain(p, "for example "+r.Masked().String(), "%s has host bits set", wording.Show(text))
 		case r.Bits() == 0:
-			d.complain(p, "write any", "%s matches every address", show(text))
+			d.complain(p, "write any", "%s matches every address", wording.Show(text))
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -70,7 +71,7 @@ func checkDemand(d *document, s *provisionrv1.Demand) {
 		checkLabel(d, join(path, "secret"), s.Secret, "secret")
 	}
 	if s.Field != "" && (slices.Contains(strings.Split(s.Field, "."), "") || strings.ContainsAny(s.Field, "[]") || strings.HasPrefix(s.Field, "$.")) {
-		d.complain(join(path, "field"), "join keys and list positions with dots, for example queues.0.length", "%s is not a path", show(s.Field))
+		d.complain(join(path, "field"), "join keys and list positions with dots, for example queues.0.length", "%s is not a path", wording.Show(s.Field))
 	}
 	switch u, err := url.Parse(s.Url); {
 	case s.Url == "":

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -48,7 +49,7 @@ func checkPlacementWords(d *document, path string, p *provisionrv1.Placement) {
 
 func checkSpot(d *document, path string, spot *provisionrv1.Spot) {
 	if v, err := strconv.ParseFloat(spot.GetMaxPrice(), 64); err == nil && v == 0 {
-		d.complain(path+".maxPrice", "leave it out to pay at most the on-demand price", "must be greater than zero, not %s", show(spot.GetMaxPrice()))
+		d.complain(path+".maxPrice", "leave it out to pay at most the on-demand price", "must be greater than zero, not %s", wording.Show(spot.GetMaxPrice()))
 	}
 	if spot.GetReturnAfter() != nil && !spot.GetFallback() {
 		d.complain(path+".returnAfter", "set spot.fallback, or leave it out", "needs fallback: without it no machine runs on demand")
@@ -64,7 +65,7 @@ func checkDisk(d *document, path string, disk *provisionrv1.Disk) {
 // checkWord rejects characters that cannot occur in a provider's identifier.
 func checkWord(d *document, path, word, what, hint string) {
 	if strings.ContainsAny(word, " \t,;\"'`$&|<>") || hasControl(word) {
-		d.complain(path, hint, "%s is not %s", show(word), what)
+		d.complain(path, hint, "%s is not %s", wording.Show(word), what)
 	}
 }
 
@@ -96,7 +97,7 @@ func checkImage(d *document, path string, i *provisionrv1.Image) {
 	}
 	switch {
 	case len(names) > 1:
-		d.complain(path, "keep only one of them", "cannot combine %s", list(names))
+		d.complain(path, "keep only one of them", "cannot combine %s", wording.List(names))
 		return
 	case by == "" && (i.GetOwner() != "" || i.GetSha256() != ""):
 		d.complain(path, "set id, parameter, family, url or name", "does not select an image")
@@ -108,7 +109,7 @@ func checkImage(d *document, path string, i *provisionrv1.Image) {
 	case by == "url" && i.GetSha256() == "":
 		d.complain(path+".sha256", "the output of `sha256sum FILE`", "is missing")
 	case by == "name" && strings.Trim(i.GetName(), "*? ") == "":
-		d.complain(path+".name", "for example debian-12-amd64-*", "%s matches every image", show(i.GetName()))
+		d.complain(path+".name", "for example debian-12-amd64-*", "%s matches every image", wording.Show(i.GetName()))
 	}
 	checkLine(d, path+".name", i.GetName())
 	checkLine(d, path+".owner", i.GetOwner())

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -100,7 +101,7 @@ func checkSettingsSupport(d *document, from origin, p *provisionrv1.Provider) {
 		case len(rules.GetImages()) == 0:
 			no("image", "spec.image", "custom images")
 		default:
-			d.complain(join(image, given.name), "set "+oneOf(rules.GetImages()), "a provider of kind %s cannot select an image by %s", kind, given.name)
+			d.complain(join(image, given.name), "set "+wording.OneOf(rules.GetImages()), "a provider of kind %s cannot select an image by %s", kind, given.name)
 		}
 	}
 	if i := spec.GetImage(); rules.GetPublicImages() && i.GetName() != "" && i.GetOwner() == "" {
@@ -135,7 +136,7 @@ func checkPlacement(d *document, from origin, placement *provisionrv1.Placement,
 	prefix := Region(p) + rules.GetZoneSeparator()
 	for i, z := range placement.GetZones() {
 		if rules.GetRegions() != "" && Region(p) != "" && atVendor(p) && !strings.HasPrefix(z, prefix) {
-			d.complain(at(path+".zones", i), "for example "+prefix+"a", "%s is not in the provider's region %s", show(z), Region(p))
+			d.complain(at(path+".zones", i), "for example "+prefix+"a", "%s is not in the provider's region %s", wording.Show(z), Region(p))
 		}
 	}
 }

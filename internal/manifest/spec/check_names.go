@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -59,7 +60,7 @@ func checkRecordName(d *document, path, domain string, apex bool, r *provisionrv
 	name := r.GetName()
 	switch {
 	case strings.HasSuffix(name, ".role"):
-		d.complain(path+".name", "names ending in .role are generated from spec.roles", "%s is reserved", show(name))
+		d.complain(path+".name", "names ending in .role are generated from spec.roles", "%s is reserved", wording.Show(name))
 	case len(name)+1+len(domain) > maxFullName && domain != "":
 		d.complain(path+".name", "", "is too long: with the domain it has %d characters, but at most %d are allowed", len(name)+1+len(domain), maxFullName)
 	}
@@ -78,7 +79,7 @@ func checkRecordData(d *document, path, domain string, r *provisionrv1.StaticRec
 	d.unique(path+".addresses", len(r.GetAddresses()), func(i int) (string, string) { return "", r.Addresses[i] })
 	for i, a := range r.GetAddresses() {
 		if addr, err := netip.ParseAddr(a); err == nil && (addr.Zone() != "" || addr.Is4In6()) {
-			d.complain(at(path+".addresses", i), "", "%s cannot be used in an A or AAAA record", show(a))
+			d.complain(at(path+".addresses", i), "", "%s cannot be used in an A or AAAA record", wording.Show(a))
 		}
 	}
 	d.unique(path+".text", len(r.GetText()), func(i int) (string, string) { return "", r.Text[i] })
@@ -87,7 +88,7 @@ func checkRecordData(d *document, path, domain string, r *provisionrv1.StaticRec
 	}
 	for i, c := range r.GetCaa() {
 		if !isCAA(c) {
-			d.complain(at(path+".caa", i), `for example 0 issue "ca.example.net"`, "%s is not a CAA record (RFC 8659)", show(c))
+			d.complain(at(path+".caa", i), `for example 0 issue "ca.example.net"`, "%s is not a CAA record (RFC 8659)", wording.Show(c))
 		}
 	}
 }
@@ -99,12 +100,12 @@ func checkTarget(d *document, path, target, domain string) {
 	}
 	full := absolute(target, domain)
 	if domain != "" && strings.HasSuffix(target, "."+domain) {
-		d.complain(path, "for example "+strings.TrimSuffix(target, "."+domain)+", or "+target+".", "%s is relative to the domain, so it would expand to %s", show(target), full)
+		d.complain(path, "for example "+strings.TrimSuffix(target, "."+domain)+", or "+target+".", "%s is relative to the domain, so it would expand to %s", wording.Show(target), full)
 		return
 	}
 	for label := range strings.SplitSeq(full, ".") {
 		if label == "" || len(label) > 63 || label[0] == '-' || label[len(label)-1] == '-' {
-			d.complain(path, "use a relative name such as db, or an absolute name with a trailing dot such as db.example.org.", "%s is not a DNS name", show(target))
+			d.complain(path, "use a relative name such as db, or an absolute name with a trailing dot such as db.example.org.", "%s is not a DNS name", wording.Show(target))
 			return
 		}
 	}
@@ -141,7 +142,7 @@ func checkLoops(d *document, path, domain string, records []*provisionrv1.Static
 			looping[name] = true
 		}
 		if looping[start] {
-			d.complain(at(path, i)+".cname", "a cname chain must end at a name with other records", "%s is an alias of itself", show(r.GetName()))
+			d.complain(at(path, i)+".cname", "a cname chain must end at a name with other records", "%s is an alias of itself", wording.Show(r.GetName()))
 		}
 	}
 }
@@ -182,7 +183,7 @@ func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
 		names = append(names, k.Name)
 		for label := range strings.SplitSeq(k.Name, ".") {
 			if k.Name != "" && (label == "" || len(label) > 63) {
-				d.complain(p+".name", "for example ns2.example.org", "%s is not the name of a key", show(k.Name))
+				d.complain(p+".name", "for example ns2.example.org", "%s is not the name of a key", wording.Show(k.Name))
 				break
 			}
 		}
@@ -194,11 +195,11 @@ func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
 	for i, s := range t.Secondaries {
 		p := at("spec.transfer.secondaries", i)
 		if s.Address != "" && !isSecondary(s.Address) {
-			d.complain(p+".address", `for example "192.0.2.53" or "192.0.2.53:5353"`, "%s is not the address of a server", show(s.Address))
+			d.complain(p+".address", `for example "192.0.2.53" or "192.0.2.53:5353"`, "%s is not the address of a server", wording.Show(s.Address))
 		}
 		if s.Key != "" && !slices.Contains(names, s.Key) {
-			hint := cmp.Or(didYouMean(s.Key, names), oneOf(names))
-			d.complain(p+".key", hint, "there is no key %s in spec.transfer.keys", show(s.Key))
+			hint := cmp.Or(wording.DidYouMean(s.Key, names), wording.OneOf(names))
+			d.complain(p+".key", hint, "there is no key %s in spec.transfer.keys", wording.Show(s.Key))
 		}
 	}
 }
@@ -247,7 +248,7 @@ func (s *set) claimRecordNames(docs []*document) {
 			path := at("spec.records", i) + ".name"
 			if pool, index := firewall.SplitSlot(r.GetName()); index > 0 {
 				if other := s.objects["Pool/"+pool].poolSpec(); other != nil && cmp.Or(other.GetZone(), defaultName) == zone && index <= uint64(other.GetSize()) {
-					d.complain(path, "use another name", "%s is the name of a machine of pool %s", show(r.GetName()), pool)
+					d.complain(path, "use another name", "%s is the name of a machine of pool %s", wording.Show(r.GetName()), pool)
 					continue
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -27,7 +28,7 @@ func checkNetworking(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		a := prefix.Addr()
 		if a.IsLoopback() || a.IsMulticast() || a.IsUnspecified() || a.Is4In6() {
-			d.complain(at("spec.networking.addresses", i), "", "%s cannot be assigned to a machine", show(text))
+			d.complain(at("spec.networking.addresses", i), "", "%s cannot be assigned to a machine", wording.Show(text))
 		}
 	}
 	seen := map[string]int{}
@@ -40,9 +41,9 @@ func checkNetworking(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		switch first, twice := seen[r.To]; {
 		case twice:
-			d.complain(join(p, "to"), "", "%s is given twice, first in %s", show(r.To), at("spec.networking.routes", first))
+			d.complain(join(p, "to"), "", "%s is given twice, first in %s", wording.Show(r.To), at("spec.networking.routes", first))
 		case via.Zone() != "" || via.IsLoopback() || via.IsUnspecified() || via.IsMulticast() || via.Is4In6():
-			d.complain(join(p, "via"), "", "%s is not the address of a router", show(r.Via))
+			d.complain(join(p, "via"), "", "%s is not the address of a router", wording.Show(r.Via))
 		case to.Addr().Is4() != via.Is4():
 			d.complain(join(p, "via"), "", "%s needs a next hop of the same address family, not %s", r.To, r.Via)
 		case to.Bits() == 0:
@@ -78,16 +79,16 @@ func checkVpn(d *document, v *provisionrv1.VpnSpec) {
 	case err != nil || prefix.Masked() != prefix:
 		return // left to the annotated rule
 	case prefix.Addr().Is4In6():
-		d.complain("spec.cidr", "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", show(v.Cidr))
+		d.complain("spec.cidr", "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", wording.Show(v.Cidr))
 	case prefix.Addr().BitLen()-prefix.Bits() < 2:
-		d.complain("spec.cidr", "for example 10.90.0.0/16", "%s has no room for machines", show(v.Cidr))
+		d.complain("spec.cidr", "for example 10.90.0.0/16", "%s has no room for machines", wording.Show(v.Cidr))
 	case prefix.Addr().IsLoopback() || prefix.Addr().IsMulticast() || prefix.Bits() == 0:
-		d.complain("spec.cidr", "for example 10.90.0.0/16", "%s is not a usable address range", show(v.Cidr))
+		d.complain("spec.cidr", "for example 10.90.0.0/16", "%s is not a usable address range", wording.Show(v.Cidr))
 	}
 	checkRoutes(d, v.GetRoutes(), prefix, "the vpn's own range")
 	switch networks := v.GetNetworks(); {
 	case len(networks) == 1:
-		d.complain("spec.networks", "list at least two, or remove the field", "joins %s with no other network", show(networks[0]))
+		d.complain("spec.networks", "list at least two, or remove the field", "joins %s with no other network", wording.Show(networks[0]))
 	case len(networks) > 1 && prefix.Addr().Is6():
 		d.complain("spec.networks", "give the vpn an IPv4 range", "only IPv4 networks can be joined")
 	}
@@ -100,7 +101,7 @@ func checkRoutes(d *document, routes []string, own netip.Prefix, what string) {
 		switch {
 		case err != nil:
 		case route.Addr().Is4In6():
-			d.complain(at("spec.routes", i), "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", show(text))
+			d.complain(at("spec.routes", i), "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", wording.Show(text))
 		case own.IsValid() && route.Overlaps(own) && route.Bits() >= own.Bits():
 			d.complain(at("spec.routes", i), "", "%s lies within %s %s", text, what, own)
 		}
@@ -177,29 +178,29 @@ func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
 	}
 	for i, s := range n.GetNtpServers() {
 		if !isHost(s) {
-			d.complain(at("spec.ntpServers", i), "", "%s is not a host name or address", show(s))
+			d.complain(at("spec.ntpServers", i), "", "%s is not a host name or address", wording.Show(s))
 		}
 	}
 	for i, s := range n.GetDnsServers() {
 		if _, err := netip.ParseAddr(s); err != nil {
 			if _, err := netip.ParseAddrPort(s); err != nil {
-				d.complain(at("spec.dnsServers", i), `for example "10.88.0.1" or "10.88.0.1:53"`, "%s is not an address", show(s))
+				d.complain(at("spec.dnsServers", i), `for example "10.88.0.1" or "10.88.0.1:53"`, "%s is not an address", wording.Show(s))
 			}
 		}
 	}
 	p := n.GetHttpProxy()
 	if p != "" && !strings.HasPrefix(p, "http://") && !strings.HasPrefix(p, "https://") || strings.ContainsAny(p, " \";") || hasControl(p) {
-		d.complain("spec.httpProxy", "for example http://10.88.0.1:3142", "%s is not an http or https URL", show(p))
+		d.complain("spec.httpProxy", "for example http://10.88.0.1:3142", "%s is not an http or https URL", wording.Show(p))
 	}
 }
 
 func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
 	if masked := prefix.Masked(); masked != prefix {
-		d.complain("spec.cidr", "for example "+masked.String(), "%s has host bits set", show(n.Cidr))
+		d.complain("spec.cidr", "for example "+masked.String(), "%s has host bits set", wording.Show(n.Cidr))
 		return
 	}
 	if room := prefix.Addr().BitLen() - prefix.Bits(); room < 2 {
-		d.complain("spec.cidr", "use /30 or shorter", "%s has no room for machines", show(n.Cidr))
+		d.complain("spec.cidr", "use /30 or shorter", "%s has no room for machines", wording.Show(n.Cidr))
 		return
 	}
 	gateway := n.GetGateway()
@@ -209,7 +210,7 @@ func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
 	address, err := netip.ParseAddr(gateway)
 	switch {
 	case err != nil:
-		d.complain("spec.gateway", "", "%s is not an address", show(gateway))
+		d.complain("spec.gateway", "", "%s is not an address", wording.Show(gateway))
 	case !prefix.Contains(address):
 		d.complain("spec.gateway", "", "%s is not in %s", gateway, prefix)
 	case address == prefix.Addr():

@@ -5,13 +5,14 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 var (
 	parameterUse = regexp.MustCompile(`\.Params\.(\w+)`)
-	secretName   = regexp.MustCompile(labelPattern)
+	secretName   = regexp.MustCompile(wording.LabelPattern)
 	// takesSecret matches the paths of the fields in which a secret parameter may stand for its secret.
 	takesSecret = regexp.MustCompile(`\.(secrets|workflow\.parameters)\W`)
 )
@@ -37,11 +38,11 @@ func (f *flow) value(path string, p *provisionrv1.WorkflowParameter, value strin
 	_, notNumber := strconv.ParseFloat(value, 64)
 	switch _, boolean := text.Truth(value); {
 	case len(p.GetChoices()) > 0 && !slices.Contains(p.GetChoices(), value):
-		f.complain(path, "one of "+list(p.GetChoices()), "%s is not one of the choices", show(value))
+		f.complain(path, "one of "+wording.List(p.GetChoices()), "%s is not one of the choices", wording.Show(value))
 	case p.GetType() == "number" && notNumber != nil:
-		f.complain(path, "", "%s is not a number", show(value))
+		f.complain(path, "", "%s is not a number", wording.Show(value))
 	case p.GetType() == "boolean" && (!boolean || value == ""):
-		f.complain(path, "", "%s is neither true nor false", show(value))
+		f.complain(path, "", "%s is neither true nor false", wording.Show(value))
 	case p.GetType() == "secret" && value != "" && !secretName.MatchString(value):
 		f.complain(path, "store the value with `provisionr secret set NAME`, and give that name", "is not the name of a secret")
 	}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -65,7 +66,7 @@ func checkParts(d *document, spec *provisionrv1.PoolSpec) {
 		p, name := at("spec.files", i), [2]string{f.Path, PartName(f)}
 		if other, twice := first[name]; twice {
 			d.complain(p, "give each line its own match, and each block its own marker",
-				"%s of %s is given twice, first in %s", name[1], show(f.Path), other.where)
+				"%s of %s is given twice, first in %s", name[1], wording.Show(f.Path), other.where)
 		}
 		first[name] = given{where: p}
 		for _, field := range [][2]string{{"mode", f.Mode}, {"owner", f.Owner}, {"group", f.Group}, {"validate", f.Validate}} {
@@ -82,7 +83,7 @@ func checkParts(d *document, spec *provisionrv1.PoolSpec) {
 		mode, _ := strconv.ParseUint(cmp.Or(first[[2]string{f.Path, "mode"}].value, defaultMode), 8, 12)
 		if f.Render && mode&0o004 != 0 && len(tmpl.Secrets(f.Line+f.Block)) > 0 {
 			d.complain(at("spec.files", i), `give a mode such as "0640", and the group that reads the file`,
-				"a secret goes into %s, which everybody may be able to read", show(f.Path))
+				"a secret goes into %s, which everybody may be able to read", wording.Show(f.Path))
 		}
 	}
 }

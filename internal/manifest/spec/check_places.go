@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -73,8 +74,8 @@ func (s *set) checkSettingsKeys(d *document, spec *provisionrv1.PoolSpec) {
 		if s.objects["Provider/"+name] != nil || s.options.Known("Provider", name) {
 			continue
 		}
-		if hint := didYouMean(name, bare); hint != "" {
-			d.complain(under(perProviderPath, name), hint, "there is no Provider %s", show(name))
+		if hint := wording.DidYouMean(name, bare); hint != "" {
+			d.complain(under(perProviderPath, name), hint, "there is no Provider %s", wording.Show(name))
 		}
 	}
 }
@@ -122,7 +123,7 @@ func (s *set) skipsInContainers(d *document, spec *provisionrv1.PoolSpec) bool {
 func checkBalancers(d *document, path string, groups []*provisionrv1.LoadBalancer) {
 	for i, group := range groups {
 		if GroupIndex(groups, group) < i {
-			d.complain(at(path, i), "remove one, or give it another port", "%s is listed twice", show(group.GetName()))
+			d.complain(at(path, i), "remove one, or give it another port", "%s is listed twice", wording.Show(group.GetName()))
 		}
 	}
 }

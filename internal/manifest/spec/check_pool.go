@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/machine/distro"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -27,7 +28,7 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 		d.complain("spec.minSize", "", "is %d, which exceeds the pool's size of %d", spec.GetMinSize(), maxSize(spec))
 	}
 	if spec.Extends != "" {
-		d.complain("spec.extends", "pass the file with that pool too, with -f or --base", "cannot inherit from %s", show(spec.Extends))
+		d.complain("spec.extends", "pass the file with that pool too, with -f or --base", "cannot inherit from %s", wording.Show(spec.Extends))
 	}
 	for i, f := range spec.Files {
 		if f.Source != "" {
@@ -58,12 +59,12 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	checkSSH(d, spec.Ssh)
 	for i, s := range spec.GetNtp().GetServers() {
 		if !isHost(s) {
-			d.complain(at("spec.ntp.servers", i), "", "%s is not a host name or address", show(s))
+			d.complain(at("spec.ntp.servers", i), "", "%s is not a host name or address", wording.Show(s))
 		}
 	}
 	for i, s := range spec.GetNtp().GetPools() {
 		if _, err := netip.ParseAddr(s); err == nil || !isHost(s) {
-			d.complain(at("spec.ntp.pools", i), "for example 2.debian.pool.ntp.org; addresses go into servers", "%s is not a host name", show(s))
+			d.complain(at("spec.ntp.pools", i), "for example 2.debian.pool.ntp.org; addresses go into servers", "%s is not a host name", wording.Show(s))
 		}
 	}
 	checkFirewall(d, spec)
@@ -85,8 +86,8 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	checkScaling(d, name, spec)
 	for i, a := range spec.GetVerify().GetUnprovable() {
 		if !slices.Contains(Assumptions(), a) {
-			hint := cmp.Or(didYouMean(a, Assumptions()), "one of "+list(Assumptions()))
-			d.complain(at("spec.verify.unprovable", i), hint, "there is no assumption %s", show(a))
+			hint := cmp.Or(wording.DidYouMean(a, Assumptions()), "one of "+wording.List(Assumptions()))
+			d.complain(at("spec.verify.unprovable", i), hint, "there is no assumption %s", wording.Show(a))
 		}
 	}
 }
@@ -107,9 +108,9 @@ func maxSize(s *provisionrv1.PoolSpec) uint32 {
 
 func checkRelease(d *document, os *provisionrv1.OperatingSystem) {
 	if strings.ContainsFunc(os.GetRelease(), func(r rune) bool { return r <= ' ' || r > '~' }) {
-		d.complain("spec.os.release", `for example "12"`, "%s is not a release", show(os.GetRelease()))
+		d.complain("spec.os.release", `for example "12"`, "%s is not a release", wording.Show(os.GetRelease()))
 	} else if known := distro.Releases(os.GetDistribution()); known != nil && os.Release != "" && !slices.Contains(known, os.Release) {
-		d.complain("spec.os.release", "use a major release: "+strings.Join(known, ", "), "%s is not supported", show(os.Release))
+		d.complain("spec.os.release", "use a major release: "+strings.Join(known, ", "), "%s is not supported", wording.Show(os.Release))
 	}
 }
 
@@ -118,9 +119,9 @@ func checkAliases(d *document, pool string, aliases []string) {
 	for i, a := range aliases {
 		switch {
 		case a == pool:
-			d.complain(at("spec.aliases", i), "remove it", "%s is the pool's own name, which is always an alias", show(a))
+			d.complain(at("spec.aliases", i), "remove it", "%s is the pool's own name, which is always an alias", wording.Show(a))
 		case looksLikeSlot.MatchString(a):
-			d.complain(at("spec.aliases", i), "names ending in a hyphen and a number are reserved for machines", "%s looks like the name of a machine", show(a))
+			d.complain(at("spec.aliases", i), "names ending in a hyphen and a number are reserved for machines", "%s looks like the name of a machine", wording.Show(a))
 		}
 	}
 }

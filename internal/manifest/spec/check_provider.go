@@ -13,12 +13,13 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func checkProvider(d *document, p *provisionrv1.Provider) {
-	if owner := Owner(p); owner != "" && toLabel(owner) != owner {
-		d.complain(fmt.Sprintf("spec.%s.owner", ProviderKind(p)), "`provisionr cluster members` lists them", "%s is not the name of a member", show(owner))
+	if owner := Owner(p); owner != "" && wording.ToLabel(owner) != owner {
+		d.complain(fmt.Sprintf("spec.%s.owner", ProviderKind(p)), "`provisionr cluster members` lists them", "%s is not the name of a member", wording.Show(owner))
 	}
 	for f, value := range Settings(p) {
 		path, setting := "spec."+ProviderKind(p)+"."+f.JSONName(), SettingOf(f)
@@ -57,9 +58,9 @@ func checkRegion(d *document, path, region string, traits *provisionrv1.Provider
 	regionOrZone := regexp.MustCompile("^(" + traits.GetRegions() + ")(?:" + traits.GetZoneSeparator() + "[a-z])?$")
 	switch match := regionOrZone.FindStringSubmatch(region); {
 	case match == nil:
-		d.complain(path, hint, "%s is not a region", show(region))
+		d.complain(path, hint, "%s is not a region", wording.Show(region))
 	case match[1] != region:
-		d.complain(path, "write "+match[1]+", and put the zone in each pool's spec.placement.zones", "%s is a zone, not a region", show(region))
+		d.complain(path, "write "+match[1]+", and put the zone in each pool's spec.placement.zones", "%s is a zone, not a region", wording.Show(region))
 	}
 }
 
@@ -72,12 +73,12 @@ func checkEndpoint(d *document, path string, e *provisionrv1.Endpoint) {
 	switch {
 	case e.GetUrl() == "":
 	case err != nil || u.Hostname() == "" || !isHost(u.Hostname()):
-		d.complain(path+".url", example, "%s is not an http or https URL", show(e.GetUrl()))
+		d.complain(path+".url", example, "%s is not an http or https URL", wording.Show(e.GetUrl()))
 	case u.User != nil:
 		// The value is not shown: it holds a password.
 		d.complain(path+".url", "credentials stay on the servers: see docs/providers.md", "contains a user name or password")
 	case u.RawQuery != "" || u.Fragment != "":
-		d.complain(path+".url", example, "%s has a query or fragment", show(e.GetUrl()))
+		d.complain(path+".url", example, "%s has a query or fragment", wording.Show(e.GetUrl()))
 	case u.Scheme == "http" && e.GetCa() != "":
 		d.complain(path+".ca", "use https, or remove ca", "has no effect with an http URL")
 	}
@@ -103,7 +104,7 @@ func checkCertificates(d *document, path, text string) {
 			d.complain(path, "remove it, and treat the key as compromised", "holds a private key")
 			return
 		case block.Type != "CERTIFICATE":
-			d.complain(path, hint, "holds %s, not a certificate", show(block.Type))
+			d.complain(path, hint, "holds %s, not a certificate", wording.Show(block.Type))
 			return
 		}
 		if _, err := x509.ParseCertificate(block.Bytes); err != nil {

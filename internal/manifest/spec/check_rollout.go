@@ -9,6 +9,7 @@ import (
 	// A time zone exists wherever a manifest is read, also where the system has none.
 	_ "time/tzdata"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -25,7 +26,7 @@ func checkRollout(d *document, p *provisionrv1.RolloutPolicy) {
 
 func checkWindow(d *document, path string, w *provisionrv1.Window) {
 	if zone := w.GetTimezone(); zone != "" && !timezoneExists(zone) {
-		d.complain(join(path, "timezone"), timezoneHint, "there is no time zone %s", show(zone))
+		d.complain(join(path, "timezone"), wording.TimezoneHint, "there is no time zone %s", wording.Show(zone))
 	}
 }
 
@@ -41,7 +42,7 @@ func checkCommand(d *document, path string, command []string) {
 	case command[0] == "":
 		d.complain(at(path, 0), "for example [systemctl, is-active, nginx]", "must be a program")
 	case len(command) == 1 && strings.ContainsAny(command[0], " |;&<>$"):
-		d.complain(at(path, 0), "make each argument a list item, or use [sh, -c, "+show(command[0])+"]", "is not a program name: commands run without a shell")
+		d.complain(at(path, 0), "make each argument a list item, or use [sh, -c, "+wording.Show(command[0])+"]", "is not a program name: commands run without a shell")
 	}
 	for i, word := range command {
 		if strings.ContainsRune(word, 0) {
@@ -59,7 +60,7 @@ func checkChecks(d *document, checks []*provisionrv1.Check) {
 		checkExpected(d, p, c)
 		if c.Http != "" {
 			if u, err := url.Parse(c.Http); err != nil || u.Hostname() == "" || hasControl(c.Http) {
-				d.complain(join(p, "http"), "for example http://localhost:8080/health", "%s is not an http or https URL", show(c.Http))
+				d.complain(join(p, "http"), "for example http://localhost:8080/health", "%s is not an http or https URL", wording.Show(c.Http))
 			}
 		}
 		timeout := checkTimeout
@@ -99,7 +100,7 @@ func checkExpected(d *document, p string, c *provisionrv1.Check) {
 		d.complain(join(p, "expect"), "remove it, or use a command check", "a tcp check has no output to match")
 	case c.Dns != "":
 		if _, err := netip.ParseAddr(c.Expect); err != nil {
-			d.complain(join(p, "expect"), "for example 10.88.0.7", "%s is not an IP address, which a dns check requires", show(c.Expect))
+			d.complain(join(p, "expect"), "for example 10.88.0.7", "%s is not an IP address, which a dns check requires", wording.Show(c.Expect))
 		}
 	}
 }

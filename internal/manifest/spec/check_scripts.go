@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/machine/job"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	"github.com/provisionr/provisionr/internal/manifest/shebang"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -47,7 +47,7 @@ func checkCommandOrder(d *document, p string, commands []*provisionrv1.Command, 
 		i := slices.IndexFunc(services, func(s *provisionrv1.Service) bool { return UnitName(s.Name) == UnitName(name) })
 		if i < 0 {
 			d.complain(where, "list it in spec.services; commands follow each other in the order of their list",
-				"%s is not a service of this pool", show(name))
+				"%s is not a service of this pool", wording.Show(name))
 			return nil
 		}
 		return services[i]
@@ -55,7 +55,7 @@ func checkCommandOrder(d *document, p string, commands []*provisionrv1.Command, 
 	for j, name := range c.After {
 		where := at(join(p, "after"), j)
 		if s := find(where, name); s != nil && (s.State == "stopped" || strings.Contains(UnitName(name), "@.")) {
-			d.complain(where, "name a service that runs", "%s is never started", show(name))
+			d.complain(where, "name a service that runs", "%s is never started", wording.Show(name))
 		}
 	}
 	for j, name := range c.Before {
@@ -91,9 +91,8 @@ func checkTimers(d *document, spec *provisionrv1.PoolSpec) {
 	for i, t := range spec.Timers {
 		p := at("spec.timers", i)
 		checkShebang(d, join(p, "run"), t.Run)
-		if _, err := schedule.Calendar(t.Schedule); err != nil {
-			d.complain(join(p, "schedule"), errs.HintOf(err), "%v", err)
-		}
+		_, err := schedule.Calendar(t.Schedule)
+		d.accept(join(p, "schedule"), err)
 		for _, unit := range []string{job.Name(t.Name).Service(), job.Name(t.Name).Timer()} {
 			listed := slices.ContainsFunc(spec.Services, func(s *provisionrv1.Service) bool { return UnitName(s.Name) == unit })
 			written := slices.ContainsFunc(spec.Files, func(f *provisionrv1.File) bool { return f.Path == "/etc/systemd/system/"+unit })

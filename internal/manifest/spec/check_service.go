@@ -4,6 +4,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -95,7 +96,7 @@ func checkStartup(d *document, p string, s *provisionrv1.Service, spec *provisio
 		checkLabel(d, join(at(join(p, "waitFor"), i), "pool"), w.Pool, "pool")
 	}
 	if strings.Contains(UnitName(s.Name), "@.") && (len(s.WaitFor) > 0 || s.Initialize != nil) {
-		d.complain(join(p, "name"), "move waitFor and initialize to its instances", "%s is a template unit, which is never started", show(s.Name))
+		d.complain(join(p, "name"), "move waitFor and initialize to its instances", "%s is a template unit, which is never started", wording.Show(s.Name))
 	}
 	init := s.Initialize
 	if init == nil {

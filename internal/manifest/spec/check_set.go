@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -72,11 +73,11 @@ func (s *set) checkReferences(d *document) {
 		}
 		hint := "apply it first, or in the same manifest"
 		if kind == "Provider" {
-			if guess := didYouMean(name, s.providerNames()); guess != "" {
+			if guess := wording.DidYouMean(name, s.providerNames()); guess != "" {
 				hint = guess + " If not, " + hint
 			}
 		}
-		d.complain(path, hint, "there is no %s %s", kind, show(name))
+		d.complain(path, hint, "there is no %s %s", kind, wording.Show(name))
 	}
 	switch o := d.object.Kind.(type) {
 	case *provisionrv1.Object_Pool:
@@ -150,7 +151,7 @@ func (s *set) claim(d *document, zone, owner, path, name string) {
 	}
 	key := zone + "/" + name
 	if first, ok := s.names[key]; ok {
-		d.complain(path, "names are unique within a zone", "%s is taken by %s", show(name), first)
+		d.complain(path, "names are unique within a zone", "%s is taken by %s", wording.Show(name), first)
 		return
 	}
 	s.names[key] = owner
@@ -169,6 +170,6 @@ func (s *set) checkSlotNames(d *document, p *provisionrv1.Pool) {
 		return
 	}
 	if index >= 1 && uint32(index) <= other.object.GetPool().GetSpec().GetSize() {
-		d.complain("metadata.name", "use another name", "%s is the name of a machine of pool %s", show(name), name[:i])
+		d.complain("metadata.name", "use another name", "%s is the name of a machine of pool %s", wording.Show(name), name[:i])
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/machine/distro"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -31,7 +32,7 @@ func checkRepositories(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		for j, suite := range r.Suites {
 			if strings.HasSuffix(suite, "/") && len(r.Components) > 0 {
-				d.complain(at(join(p, "suites"), j), "remove the slash, or components", "%s is a directory, which has no components", show(suite))
+				d.complain(at(join(p, "suites"), j), "remove the slash, or components", "%s is a directory, which has no components", wording.Show(suite))
 			}
 		}
 	}
@@ -55,8 +56,8 @@ func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
 			d.complain(join(at, "repository"), "remove repository or absent", "an absent package cannot have a repository")
 		}
 		if p.Repository != "" && !slices.Contains(repositories, p.Repository) {
-			hint := cmp.Or(didYouMean(p.Repository, repositories), "declare it in spec.repositories")
-			d.complain(join(at, "repository"), hint, "%s is not a repository of this pool", show(p.Repository))
+			hint := cmp.Or(wording.DidYouMean(p.Repository, repositories), "declare it in spec.repositories")
+			d.complain(join(at, "repository"), hint, "%s is not a repository of this pool", wording.Show(p.Repository))
 		}
 	}
 }
@@ -72,7 +73,7 @@ func checkDownloads(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		switch {
 		case v.Sha256 == "" && v.Sha512 == "" && !d.misspelt[p] && !d.hasProblem(join(p, "sha512")):
-			d.complain(join(p, "sha256"), sha256Hint+"; or set sha512", "is missing")
+			d.complain(join(p, "sha256"), wording.SHA256Hint+"; or set sha512", "is missing")
 		case v.Sha256 != "" && v.Sha512 != "":
 			d.complain(join(p, "sha512"), "remove one of them", "cannot be combined with sha256")
 		}

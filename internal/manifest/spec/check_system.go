@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -33,20 +34,20 @@ func checkSystem(d *document, spec *provisionrv1.PoolSpec) {
 	switch zone := spec.Timezone; {
 	case zone == "":
 	case zoneOffset.MatchString(zone):
-		d.complain("spec.timezone", timezoneHint, "%s is an offset, not a time zone", show(zone))
+		d.complain("spec.timezone", wording.TimezoneHint, "%s is an offset, not a time zone", wording.Show(zone))
 	case slices.ContainsFunc(strings.Split(zone, "/"), func(part string) bool { return !zonePart.MatchString(part) }):
-		d.complain("spec.timezone", timezoneHint, "%s is not a time zone", show(zone))
+		d.complain("spec.timezone", wording.TimezoneHint, "%s is not a time zone", wording.Show(zone))
 	}
 	switch locale := spec.Locale; {
 	case locale == "":
 	case !localeShape.MatchString(locale):
-		d.complain("spec.locale", localeHint, "%s is not a locale", show(locale))
+		d.complain("spec.locale", wording.LocaleHint, "%s is not a locale", wording.Show(locale))
 	case locale != "C" && locale != "POSIX" && !strings.Contains(locale, "."):
 		language, modifier, ok := strings.Cut(locale, "@")
 		if ok {
 			modifier = "@" + modifier
 		}
-		d.complain("spec.locale", "for example "+language+".UTF-8"+modifier, "%s has no character set", show(locale))
+		d.complain("spec.locale", "for example "+language+".UTF-8"+modifier, "%s has no character set", wording.Show(locale))
 	}
 	if swap := spec.Swap; swap != nil {
 		switch {
@@ -75,11 +76,11 @@ func checkSysctl(d *document, spec *provisionrv1.PoolSpec) {
 		file := sysctlPath(name)
 		switch before, twice := first[file]; {
 		case path.Clean("/"+file) != "/"+file || strings.Contains(name, "..") || strings.Contains(name, "./") || strings.Contains(name, "/."):
-			d.complain(p, "for example vm.swappiness or net/ipv4/conf/eth0.100/forwarding", "%s is not the name of a kernel parameter", show(name))
+			d.complain(p, "for example vm.swappiness or net/ipv4/conf/eth0.100/forwarding", "%s is not the name of a kernel parameter", wording.Show(name))
 		case !strings.Contains(file, "/"):
-			d.complain(p, "for example vm.swappiness", "%s is a directory of kernel parameters", show(name))
+			d.complain(p, "for example vm.swappiness", "%s is a directory of kernel parameters", wording.Show(name))
 		case twice:
-			d.complain(p, "", "%s is given twice, first as %s", show(name), before)
+			d.complain(p, "", "%s is given twice, first as %s", wording.Show(name), before)
 		case file == "net/ipv4/ip_forward" && spec.Sysctl[name] == "0" && (spec.GetVpn().GetGateway() || spec.GetVpn().GetRelay()):
 			d.complain(p, "remove it", "a VPN gateway or relay needs IP forwarding")
 		default:
@@ -109,7 +110,7 @@ func checkFilesystems(d *document, spec *provisionrv1.PoolSpec) {
 				continue
 			}
 			if clean := path.Clean(file.is); hasControl(file.is) || clean != file.is {
-				d.complain(join(p, file.field), "write "+clean, "%s is not a clean path", show(file.is))
+				d.complain(join(p, file.field), "write "+clean, "%s is not a clean path", wording.Show(file.is))
 			}
 		}
 		if systemDirectory(f.Path) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -57,7 +58,7 @@ func (f *flow) one(path, what string, fields map[string]bool) {
 	slices.Sort(given)
 	switch {
 	case len(given) == 0 && !f.failed[path] && !f.misspelt[path]:
-		f.complain(path, "give one of "+list(slices.Sorted(maps.Keys(fields))), "%s does nothing", what)
+		f.complain(path, "give one of "+wording.List(slices.Sorted(maps.Keys(fields))), "%s does nothing", what)
 	case len(given) > 1:
 		f.complain(join(path, given[1]), "use a separate entry for each", "cannot be given together with %s", given[0])
 	}
@@ -115,7 +116,7 @@ func (f *flow) step(path string, s *provisionrv1.WorkflowStep) {
 	for field, address := range map[string]string{"call.url": s.GetCall().GetUrl(), "rundeck.url": s.GetRundeck().GetUrl()} {
 		if address != "" && !strings.Contains(address, "{{") {
 			if u, err := url.Parse(address); err != nil || u.Hostname() == "" || hasControl(address) {
-				f.complain(join(path, field), "for example https://example.org/hook", "%s is not an http or https URL", show(address))
+				f.complain(join(path, field), "for example https://example.org/hook", "%s is not an http or https URL", wording.Show(address))
 			}
 		}
 	}
@@ -207,12 +208,11 @@ var triggerEvents = []string{
 func (f *flow) trigger(path string, t *provisionrv1.WorkflowTrigger, parameters []*provisionrv1.WorkflowParameter) {
 	f.one(path, "the trigger", map[string]bool{"schedule": t.GetSchedule() != "", "event": t.GetEvent() != ""})
 	if event := t.GetEvent(); event != "" && !slices.Contains(triggerEvents, event) {
-		f.complain(join(path, "event"), cmp.Or(didYouMean(event, triggerEvents), "docs/workflows.md lists them"), "%s is not an event that can start a run", show(event))
+		f.complain(join(path, "event"), cmp.Or(wording.DidYouMean(event, triggerEvents), "docs/workflows.md lists them"), "%s is not an event that can start a run", wording.Show(event))
 	}
 	if t.GetSchedule() != "" {
-		if _, err := schedule.Parse(t.GetSchedule(), t.GetTimezone()); err != nil {
-			f.complain(join(path, "schedule"), errs.HintOf(err), "%s", err)
-		}
+		_, err := schedule.Parse(t.GetSchedule(), t.GetTimezone())
+		f.accept(join(path, "schedule"), err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.GetParameters())) {
 		if _, known := f.data.Params[name]; !known {

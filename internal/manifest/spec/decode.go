@@ -10,20 +10,11 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/compose"
 	"github.com/provisionr/provisionr/internal/manifest/spec/foreign"
+	"github.com/provisionr/provisionr/internal/manifest/spec/scalar"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/manifest/tree"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-)
-
-const (
-	nullTag  = "!!null"
-	strTag   = "!!str"
-	intTag   = "!!int"
-	floatTag = "!!float"
-	boolTag  = "!!bool"
-	mergeTag = "!!merge"
-
-	timestampTag = "!!timestamp"
 )
 
 // decoder walks one document.
@@ -42,7 +33,7 @@ func decode(d *document, root *yaml.Node) {
 		return
 	}
 	if root.Kind != yaml.MappingNode {
-		d.complain("", "a manifest begins with apiVersion: "+APIVersion, "must be an object with fields, not %s", describe(root))
+		d.complain("", "a manifest begins with apiVersion: "+APIVersion, "must be an object with fields, not %s", wording.Describe(root))
 		return
 	}
 	if !dec.identify(root) {
@@ -67,7 +58,7 @@ func (d *decoder) identify(root *yaml.Node) bool {
 		}
 	}
 	if kindNode == nil {
-		d.complain("kind", "one of "+list(Kinds()), "is missing")
+		d.complain("kind", "one of "+wording.List(Kinds()), "is missing")
 		return false
 	}
 	d.places["kind"] = place{key: where(kindNode), value: where(kindNode)}
@@ -84,11 +75,11 @@ func (d *decoder) identify(root *yaml.Node) bool {
 
 func (d *decoder) unknownKind(name string) {
 	if instead, ok := generatedKind(name); ok {
-		d.complain("kind", instead, "%s cannot be declared in a manifest", show(name))
+		d.complain("kind", instead, "%s cannot be declared in a manifest", wording.Show(name))
 		return
 	}
-	hint := cmp.Or(didYouMean(name, Kinds()), "one of "+list(Kinds()))
-	d.complain("kind", hint, "unknown kind %s", show(name))
+	hint := cmp.Or(wording.DidYouMean(name, Kinds()), "one of "+wording.List(Kinds()))
+	d.complain("kind", hint, "unknown kind %s", wording.Show(name))
 }
 
 // resolveAlias resolves YAML aliases and counts nodes. If a limit is exceeded, it records a problem and returns nil.
@@ -154,10 +145,10 @@ func conflictingField(m protoreflect.Message, field protoreflect.FieldDescriptor
 func (d *decoder) freshKey(key *yaml.Node, path, p string, seen map[string]position) bool {
 	first, twice := seen[key.Value]
 	switch {
-	case key.ShortTag() == mergeTag:
+	case key.ShortTag() == tree.MergeTag:
 		d.complainAt(where(key), path, "write the fields out, or use an alias for a whole value", "merge keys are not supported")
 	case key.Kind != yaml.ScalarNode:
-		d.complainAt(where(key), path, "", "a field name must be a string, not %s", describe(key))
+		d.complainAt(where(key), path, "", "a field name must be a string, not %s", wording.Describe(key))
 	case twice:
 		d.complainAt(where(key), p, "", "is given twice, first on line %d", first.line)
 	default:
@@ -195,7 +186,7 @@ func (d *decoder) unknownField(key *yaml.Node, m protoreflect.MessageDescriptor,
 	if meant != "" {
 		d.failed[join(path, meant)] = true // Do not also report it as missing.
 	}
-	d.complainAt(where(key), join(path, key.Value), cmp.Or(hint, "valid fields: "+list(names)), "there is no such field")
+	d.complainAt(where(key), join(path, key.Value), cmp.Or(hint, "valid fields: "+wording.List(names)), "there is no such field")
 }
 
 // field sets one field of m.
@@ -204,7 +195,7 @@ func (d *decoder) field(node *yaml.Node, m protoreflect.Message, f protoreflect.
 		return
 	}
 	composite := f.IsList() || f.IsMap() || f.Message() != nil
-	if node.Kind == yaml.ScalarNode && node.ShortTag() == nullTag && composite {
+	if node.Kind == yaml.ScalarNode && node.ShortTag() == tree.NullTag && composite {
 		return // `packages:` with every item commented out is an empty list
 	}
 	switch {
@@ -221,7 +212,7 @@ func (d *decoder) field(node *yaml.Node, m protoreflect.Message, f protoreflect.
 
 func (d *decoder) list(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
 	if node.Kind != yaml.SequenceNode {
-		d.complain(path, "begin each item with a dash", "must be a list, not %s", describe(node))
+		d.complain(path, "begin each item with a dash", "must be a list, not %s", wording.Describe(node))
 		return
 	}
 	items := m.Mutable(f).List()
@@ -232,7 +223,7 @@ func (d *decoder) list(node *yaml.Node, m protoreflect.Message, f protoreflect.F
 		if item = d.resolveAlias(item, p); item == nil {
 			return
 		}
-		if item.Kind == yaml.ScalarNode && item.ShortTag() != nullTag && TakesNames(f) {
+		if item.Kind == yaml.ScalarNode && item.ShortTag() != tree.NullTag && TakesNames(f) {
 			item = tree.Wrap("name", item)
 		}
 		v, ok := d.value(item, element, f, p, depth+1)
@@ -250,7 +241,7 @@ func TakesNames(f protoreflect.FieldDescriptor) bool {
 
 func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
 	if node.Kind != yaml.MappingNode {
-		d.complain(path, "", "must be a map, not %s", describe(node))
+		d.complain(path, "", "must be a map, not %s", wording.Describe(node))
 		return
 	}
 	entries, seen := m.Mutable(f).Map(), map[string]position{}
@@ -289,12 +280,13 @@ func (d *decoder) value(node *yaml.Node, empty func(protoreflect.FieldDescriptor
 	if f.Message() == nil {
 		return d.scalar(node, f, path)
 	}
-	v := empty(f)
 	if f.Message().FullName() == "google.protobuf.Duration" {
-		return v, d.duration(node, v.Message(), path)
+		v, err := scalar.Duration(node)
+		return v, d.accept(path, err)
 	}
+	v := empty(f)
 	if node.Kind != yaml.MappingNode {
-		d.complain(path, foreign.Shape(string(f.FullName())), "must be an object with fields, not %s", describe(node))
+		d.complain(path, foreign.Shape(string(f.FullName())), "must be an object with fields, not %s", wording.Describe(node))
 		return v, false
 	}
 	d.message(node, v.Message(), path, depth)

@@ -8,6 +8,9 @@
 // Checks run in a fixed order: YAML syntax, structure and types, protovalidate annotations, the rules in this package, and
 // references between objects. A field that fails one step is not reported again by a later one.
 //
+// What needs no knowledge of objects is in the packages below: syntax reads a file, scalar reads one value, wording and foreign word
+// problems, and compare finds differences.
+//
 // The package does no I/O and reads no clock. A manifest that exceeds one of the [Limits], or a field's limit of items or bytes, is
 // checked no further.
 package spec

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -46,6 +47,14 @@ func (d *document) complain(path, hint, format string, args ...any) {
 		return
 	}
 	d.complainAt(d.find(path), path, hint, format, args...)
+}
+
+// accept reports whether err is nil, and otherwise complains with its message and hint.
+func (d *document) accept(path string, err error) bool {
+	if err != nil {
+		d.complain(path, errs.HintOf(err), "%v", err)
+	}
+	return err == nil
 }
 
 func (d *document) complainAt(at position, path, hint, format string, args ...any) {

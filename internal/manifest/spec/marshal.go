@@ -49,7 +49,7 @@ func encodeYAML[M proto.Message](objects []M, writableOnly bool) ([]byte, error)
 // MarshalJSON writes a message as JSON with the same content as Marshal, indented by two spaces, ending in a newline.
 func MarshalJSON(m proto.Message) ([]byte, error) {
 	var compact, out bytes.Buffer
-	writeJSON(&compact, node(unwrap(m).ProtoReflect(), false))
+	tree.WriteJSON(&compact, node(unwrap(m).ProtoReflect(), false))
 	if err := json.Indent(&out, compact.Bytes(), "", "  "); err != nil {
 		return nil, err
 	}
@@ -66,7 +66,9 @@ func unwrap(m proto.Message) proto.Message {
 
 func mapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map"} }
 
-func word(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: strTag, Value: s} }
+func word(s string) *yaml.Node {
+	return &yaml.Node{Kind: yaml.ScalarNode, Tag: tree.StringTag, Value: s}
+}
 
 // explicitZero reports whether a field is written even if it is 0. An omitted pool size would mean "keep the current size".
 func explicitZero(m protoreflect.Message, f protoreflect.FieldDescriptor) bool {
@@ -131,16 +133,16 @@ func valueNode(v protoreflect.Value, f protoreflect.FieldDescriptor, writableOnl
 	case protoreflect.BytesKind:
 		return word(base64.StdEncoding.EncodeToString(v.Bytes()))
 	case protoreflect.BoolKind:
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: boolTag, Value: strconv.FormatBool(v.Bool())}
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: tree.BoolTag, Value: strconv.FormatBool(v.Bool())}
 	case protoreflect.EnumKind:
 		if e := f.Enum().Values().ByNumber(v.Enum()); e != nil {
 			return word(EnumName(e))
 		}
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: intTag, Value: strconv.Itoa(int(v.Enum()))}
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: tree.IntTag, Value: strconv.Itoa(int(v.Enum()))}
 	case protoreflect.DoubleKind, protoreflect.FloatKind:
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: floatTag, Value: strconv.FormatFloat(v.Float(), 'g', -1, 64)}
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: tree.FloatTag, Value: strconv.FormatFloat(v.Float(), 'g', -1, 64)}
 	}
-	return &yaml.Node{Kind: yaml.ScalarNode, Tag: intTag, Value: v.String()}
+	return &yaml.Node{Kind: yaml.ScalarNode, Tag: tree.IntTag, Value: v.String()}
 }
 
 // FormatDuration writes a duration without parts that are zero: 2m, not 2m0s.
@@ -153,38 +155,4 @@ func FormatDuration(d time.Duration) string {
 		s = strings.TrimSuffix(s, "0m")
 	}
 	return s
-}
-
-// writeJSON writes a tree that node made.
-func writeJSON(out *bytes.Buffer, n *yaml.Node) {
-	switch n.Kind {
-	case yaml.MappingNode:
-		out.WriteByte('{')
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			if i > 0 {
-				out.WriteByte(',')
-			}
-			writeJSON(out, n.Content[i])
-			out.WriteByte(':')
-			writeJSON(out, n.Content[i+1])
-		}
-		out.WriteByte('}')
-		return
-	case yaml.SequenceNode:
-		out.WriteByte('[')
-		for i, c := range n.Content {
-			if i > 0 {
-				out.WriteByte(',')
-			}
-			writeJSON(out, c)
-		}
-		out.WriteByte(']')
-		return
-	}
-	if n.Tag != strTag {
-		out.WriteString(n.Value)
-		return
-	}
-	text, _ := json.Marshal(n.Value) // Strings always encode.
-	out.Write(text)
 }

@@ -2,17 +2,14 @@ package spec
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"io"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/provisionr/provisionr/internal/manifest/compose"
+	"github.com/provisionr/provisionr/internal/manifest/spec/syntax"
 	"github.com/provisionr/provisionr/internal/manifest/tree"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -145,75 +142,32 @@ func documents(sources []Source, inputs compose.Inputs, left *allowance) (docs [
 }
 
 // roots returns the YAML documents of a file, up to its first syntax error.
-func roots(s Source, limit int, left *allowance) (found []*yaml.Node, _ Problems) {
+func roots(s Source, limit int, left *allowance) ([]*yaml.Node, Problems) {
 	if len(s.Data) > limit {
 		tooLarge := fmt.Sprintf("the file is larger than %d MiB", limit>>20)
 		return nil, Problems{{File: s.Name, Message: tooLarge, Hint: "split it, or move large content to spec.downloads"}}
 	}
-	data, problem := normalizeEncoding(s)
-	if problem != nil {
-		return nil, Problems{*problem}
-	}
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	for len(found) <= maxObjects && !left.stopped() {
-		var node yaml.Node
-		err := decoder.Decode(&node)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return found, Problems{syntaxProblem(s, err)}
-		}
-		if len(node.Content) == 0 || node.Content[0].ShortTag() == nullTag {
-			continue // an empty document, as after a final "---"
-		}
-		found = append(found, tree.Stamp(node.Content[0], s.Name))
+	found, fault := syntax.Documents(s.Name, s.Data, func(count int) bool { return count <= maxObjects && !left.stopped() })
+	if fault != nil {
+		return found, Problems{{File: s.Name, Line: fault.Line, Column: fault.Column, Message: fault.Message, Hint: fault.Hint}}
 	}
 	return found, nil
 }
 
-var (
-	yamlLine      = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?s:(.*))$`)
-	unknownAnchor = regexp.MustCompile(`^unknown anchor '(.*)' referenced$`)
-)
-
-// syntaxProblem converts a YAML parser error, which has no column, into a Problem.
-func syntaxProblem(s Source, err error) Problem {
-	p := Problem{File: s.Name, Line: 1, Column: 1, Message: err.Error()}
-	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
-		p.Message = m[2]
-		if m[1] != "" {
-			p.Line, _ = strconv.Atoi(m[1])
+// explainSpaces adds a hint to problems on lines with a no-break space, which editors do not show.
+func explainSpaces(s Source, problems Problems) {
+	const noBreakSpace = "\u00a0"
+	if !bytes.Contains(s.Data, []byte(noBreakSpace)) {
+		return
+	}
+	lines := strings.Split(string(s.Data), "\n")
+	for i := range problems {
+		// The parser may report the line after the faulty one.
+		for _, n := range []int{problems[i].Line, problems[i].Line - 1} {
+			if problems[i].File == s.Name && n > 0 && n <= len(lines) && strings.Contains(lines[n-1], noBreakSpace) {
+				problems[i].Hint = "the line contains a no-break space, probably from a web page or word processor: replace it with a normal space"
+				break
+			}
 		}
 	}
-	line := lineOf(s.Data, p.Line)
-	switch {
-	case strings.HasPrefix(line, "```"):
-		p.Hint = "remove the Markdown fence lines (```)"
-	case strings.HasPrefix(strings.TrimLeft(line, " "), "\t"):
-		p.Hint = "the line is indented with a tab: use spaces"
-	case strings.Contains(p.Message, "cannot start any token"):
-		p.Hint = "quote a value that begins with a special character"
-	case strings.Contains(p.Message, "mapping values are not allowed"):
-		p.Hint = "check the indentation, and quote a value that has a colon and a space in it"
-	case strings.Contains(p.Message, "did not find expected"):
-		p.Hint = "check the indentation: the fields of an object must line up"
-	}
-	if m := unknownAnchor.FindStringSubmatch(p.Message); m != nil {
-		before, _, _ := bytes.Cut(s.Data, []byte("*"+m[1]))
-		p.Line = 1 + bytes.Count(before, []byte("\n"))
-		p.Column = len(before) - bytes.LastIndexByte(before, '\n')
-	}
-	p.Message = "this is not YAML: " + p.Message
-	return p
-}
-
-// lineOf returns a line by its number, from 1, or "".
-func lineOf(data []byte, number int) string {
-	for line := range bytes.Lines(data) {
-		if number--; number == 0 {
-			return string(bytes.TrimRight(line, "\r\n"))
-		}
-	}
-	return ""
 }

@@ -1,10 +1,8 @@
 package spec
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"net/netip"
 	"strings"
 	"time"
 
@@ -14,8 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/provisionr/provisionr/internal/manifest/spec/foreign"
-	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 )
 
 // checkAnnotations checks the protovalidate rules annotated on the messages.
@@ -87,11 +84,6 @@ func ValueOf(f protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
 	return f
 }
 
-const (
-	labelPattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
-	namePattern  = "^[a-z_][a-z0-9_.-]{0,31}$"
-)
-
 // explain describes a violation to the user, preferring a message specific to the field over the rule's general one.
 func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (message, hint string) {
 	rule := v.Proto.GetRuleId()
@@ -101,59 +93,15 @@ func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (me
 		}
 		return v.Proto.GetMessage(), ""
 	}
-	value := fmt.Sprint(v.FieldValue.Interface())
 	if d, ok := v.FieldValue.Interface().(protoreflect.Message); ok {
 		if d, ok := d.Interface().(*durationpb.Duration); ok {
 			return durationWords(d.AsDuration(), field), ""
 		}
 	}
-	if value == "" && (rule == "string.in" || rule == "string.min_len") && !field.IsList() {
-		return "is missing", requiredHint(field)
+	if s := SettingOf(field); s.GetFault() != "" && strings.HasSuffix(rule, ".pattern") {
+		return wording.Show(v.FieldValue.String()) + " " + s.GetFault(), s.GetHint()
 	}
-	if strings.HasSuffix(rule, ".pattern") {
-		if message, hint, ok := patternWords(field, value, v.RuleValue.String(), v.Proto.GetForKey()); ok {
-			return message, hint
-		}
-	}
-	switch limit := v.RuleValue; rule {
-	case "required":
-		return "is missing", requiredHint(field)
-	case "string.const":
-		return fmt.Sprintf("must be %s, not %s", limit.String(), show(value)), ""
-	case "string.in":
-		hint := cmp.Or(foreign.Value(string(field.FullName()), value), didYouMean(value, choices(limit)))
-		return fmt.Sprintf("must be %s, not %s", oneOf(choices(limit)), show(value)), hint
-	case "string.max_len", "string.max_bytes":
-		return fmt.Sprintf("is %d bytes long, but at most %s are allowed", len(value), limit), ""
-	case "bytes.max_len":
-		return fmt.Sprintf("is %d bytes long, but at most %s are allowed", len(v.FieldValue.Bytes()), limit), "use spec.downloads"
-	case "string.min_len":
-		return "must not be empty", ""
-	case "string.ip_prefix":
-		if p, err := netip.ParsePrefix(value); err == nil {
-			return show(value) + " has host bits set", "for example " + p.Masked().String()
-		}
-		return fmt.Sprintf("must be a CIDR range, not %s", show(value)), `for example "10.88.0.0/24"`
-	case "string.ip":
-		return fmt.Sprintf("must be an IPv4 or IPv6 address, not %s", show(value)), ""
-	case "string.ip_with_prefixlen":
-		return fmt.Sprintf("must be an address with a prefix length, not %s", show(value)), `for example "192.0.2.7/24"`
-	case "repeated.min_items":
-		return fmt.Sprintf("needs at least %s item", limit), requiredHint(field)
-	case "repeated.max_items", "map.max_pairs":
-		return fmt.Sprintf("has more than %s items", limit), ""
-	case "repeated.unique":
-		return "contains a duplicate item", ""
-	case "uint32.gte_lte", "uint32.gte":
-		if r, err := protovalidate.ResolveFieldRules(field); err == nil {
-			return fmt.Sprintf("is %s, but must be %d to %d", value, r.GetUint32().GetGte(), r.GetUint32().GetLte()), ""
-		}
-	case "uint32.lte":
-		return fmt.Sprintf("is %s, but the maximum is %s", value, limit), ""
-	case "enum.not_in":
-		return "is missing", requiredHint(field)
-	}
-	return strings.TrimPrefix(v.Proto.GetMessage(), "value "), ""
+	return wording.Violation(v, field)
 }
 
 // durationWords describes the bounds of a duration field.
@@ -172,22 +120,4 @@ func durationWords(d time.Duration, field protoreflect.FieldDescriptor) string {
 		}
 	}
 	return fmt.Sprintf("is %s, but must be %s", FormatDuration(d), strings.Join(bounds, " and "))
-}
-
-// choices returns the values of an `in` rule, except the empty one that selects the default.
-func choices(v protoreflect.Value) []string {
-	var out []string
-	for i := range v.List().Len() {
-		if s := v.List().Get(i).String(); s != "" {
-			out = append(out, s)
-		}
-	}
-	return out
-}
-
-func didYouMean(value string, names []string) string {
-	if n := text.Nearest(value, names); n != "" {
-		return "did you mean " + n + "?"
-	}
-	return ""
 }

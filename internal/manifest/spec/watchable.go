@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -87,12 +88,12 @@ func (w *Watchable) check(d *document, p, file string) {
 	switch same, below := w.find(file); {
 	case len(same)+len(below) > 0:
 	case w.excluded[file] != "":
-		d.complain(p, "name the files that the service reads", "%s %s", show(file), w.excluded[file])
+		d.complain(p, "name the files that the service reads", "%s %s", wording.Show(file), w.excluded[file])
 	default:
 		hint := "declare it in spec.files"
 		if d.left.searches++; d.left.searches <= maxSearches {
-			hint = cmp.Or(didYouMean(file, w.paths), hint)
+			hint = cmp.Or(wording.DidYouMean(file, w.paths), hint)
 		}
-		d.complain(p, hint, "%s is not a file of this pool", show(file))
+		d.complain(p, hint, "%s is not a file of this pool", wording.Show(file))
 	}
 }

@@ -3,11 +3,24 @@
 package tree
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+)
+
+// The tags of YAML's scalars.
+const (
+	NullTag      = "!!null"
+	StringTag    = "!!str"
+	IntTag       = "!!int"
+	FloatTag     = "!!float"
+	BoolTag      = "!!bool"
+	MergeTag     = "!!merge"
+	TimestampTag = "!!timestamp"
 )
 
 // Stamp records in a node and all below it which file they come from, and returns the node.
@@ -24,7 +37,7 @@ func File(node *yaml.Node) string { return node.FootComment }
 
 // Text returns a string that has the position of another node.
 func Text(value string, at *yaml.Node) *yaml.Node {
-	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value, Line: at.Line, Column: at.Column, FootComment: at.FootComment}
+	return &yaml.Node{Kind: yaml.ScalarNode, Tag: StringTag, Value: value, Line: at.Line, Column: at.Column, FootComment: at.FootComment}
 }
 
 // Wrap returns a mapping with one key, at the position of its value.
@@ -109,4 +122,38 @@ func Unaliased(node *yaml.Node) *yaml.Node {
 // Structured reports whether a node is a list or a mapping.
 func Structured(node *yaml.Node) bool {
 	return node.Kind == yaml.SequenceNode || node.Kind == yaml.MappingNode
+}
+
+// WriteJSON writes a tree without aliases in its own order. A scalar that is not tagged as a string must be JSON already.
+func WriteJSON(out *bytes.Buffer, n *yaml.Node) {
+	switch n.Kind {
+	case yaml.MappingNode:
+		out.WriteByte('{')
+		for i := 0; i+1 < len(n.Content); i += 2 {
+			if i > 0 {
+				out.WriteByte(',')
+			}
+			WriteJSON(out, n.Content[i])
+			out.WriteByte(':')
+			WriteJSON(out, n.Content[i+1])
+		}
+		out.WriteByte('}')
+		return
+	case yaml.SequenceNode:
+		out.WriteByte('[')
+		for i, c := range n.Content {
+			if i > 0 {
+				out.WriteByte(',')
+			}
+			WriteJSON(out, c)
+		}
+		out.WriteByte(']')
+		return
+	}
+	if n.Tag != StringTag {
+		out.WriteString(n.Value)
+		return
+	}
+	text, _ := json.Marshal(n.Value) // Strings always encode.
+	out.Write(text)
 }

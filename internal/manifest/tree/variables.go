@@ -15,11 +15,11 @@ import (
 // 0x1f, is a string.
 func Scalar(n *yaml.Node) any {
 	switch n.ShortTag() {
-	case "!!null":
+	case NullTag:
 		return nil
-	case "!!bool":
+	case BoolTag:
 		return strings.EqualFold(n.Value, "true")
-	case "!!int", "!!float":
+	case IntTag, FloatTag:
 		if _, err := json.Marshal(json.Number(n.Value)); err == nil && n.Value != "" {
 			return json.Number(n.Value)
 		}

@@ -1,8 +1,7 @@
-package spec
+package wording
 
 import (
 	"fmt"
-	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -11,9 +10,9 @@ import (
 
 // Hints that several rules give.
 const (
-	sha256Hint   = "64 lower-case hexadecimal digits, from `sha256sum FILE`"
-	timezoneHint = "for example Europe/Berlin or Etc/UTC"
-	localeHint   = "for example de_DE.UTF-8 or C.UTF-8"
+	SHA256Hint   = "64 lower-case hexadecimal digits, from `sha256sum FILE`"
+	TimezoneHint = "for example Europe/Berlin or Etc/UTC"
+	LocaleHint   = "for example de_DE.UTF-8 or C.UTF-8"
 )
 
 func requiredHint(f protoreflect.FieldDescriptor) string {
@@ -53,9 +52,6 @@ func requiredHint(f protoreflect.FieldDescriptor) string {
 
 // patternWords describes a pattern violation without quoting the pattern.
 func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key bool) (message, hint string, ok bool) {
-	if s := SettingOf(f); s.GetFault() != "" {
-		return show(value) + " " + s.GetFault(), s.GetHint(), true
-	}
 	words := map[protoreflect.FullName][2]string{
 		"Repository.uris":              {"is not an http or https URL", ""},
 		"Package.name":                 {"is not a package name", `lower-case letters, digits, "+", "-" and "."; a version goes into version:`},
@@ -78,13 +74,13 @@ func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key boo
 		"Endpoint.url":                 {"is not an http or https URL", "for example https://cloud.example.com:8443"},
 		"Image.parameter":              {"is not the name of a parameter", "for example /aws/service/debian/release/12/latest/amd64"},
 		"Image.url":                    {"is neither an http or https URL nor an absolute path", "for example https://images.example.com/debian-12.qcow2"},
-		"Image.sha256":                 {"is not a SHA-256 hash", sha256Hint},
+		"Image.sha256":                 {"is not a SHA-256 hash", SHA256Hint},
 		"Repository.signed_by":         {"is not an ASCII-armoured public key", "paste the output of gpg --armor --export, starting with -----BEGIN PGP PUBLIC KEY BLOCK-----"},
 		"Repository.signed_by_url":     {"is not an http or https URL", ""},
-		"Repository.signed_by_sha256":  {"is not a SHA-256 hash", sha256Hint},
+		"Repository.signed_by_sha256":  {"is not a SHA-256 hash", SHA256Hint},
 		"Download.path":                {"is not an absolute path", "for example /usr/local/bin/tool"},
 		"Download.urls":                {"is not an http or https URL", ""},
-		"Download.sha256":              {"is not a SHA-256 hash", sha256Hint},
+		"Download.sha256":              {"is not a SHA-256 hash", SHA256Hint},
 		"Download.sha512":              {"is not a SHA-512 hash", "128 lower-case hexadecimal digits, from `sha512sum FILE`"},
 		"ServiceInitializer.user":      {"is not an account name", ""},
 		"Download.mode":                {"is not an octal mode", `for example "0755"`},
@@ -96,8 +92,8 @@ func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key boo
 		"Ssh.settings=":                {"must be a single line", ""},
 		"PoolSpec.sysctl":              {"is not the name of a kernel parameter", "for example vm.swappiness"},
 		"PoolSpec.sysctl=":             {"must be a single line", ""},
-		"PoolSpec.timezone":            {"is not a time zone", timezoneHint},
-		"PoolSpec.locale":              {"is not a locale", localeHint},
+		"PoolSpec.timezone":            {"is not a time zone", TimezoneHint},
+		"PoolSpec.locale":              {"is not a locale", LocaleHint},
 		"KernelModule.name":            {"is not the name of a kernel module", "for example br_netfilter"},
 		"KernelModule.options":         {"must be a single line", "see modprobe.d(5)"},
 		"Swap.path":                    {"is not an absolute path", "for example /swapfile"},
@@ -116,7 +112,7 @@ func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key boo
 		"RolloutPolicy.waves":          {"is neither a number of machines nor a percentage", "for example 1 or 10%"},
 		"Window.from":                  {"is not a time of day", `for example "22:00"`},
 		"Window.to":                    {"is not a time of day", `for example "04:00"`},
-		"Window.timezone":              {"is not a time zone", timezoneHint},
+		"Window.timezone":              {"is not a time zone", TimezoneHint},
 		"Check.http":                   {"is not an http or https URL", "for example http://localhost:8080/health"},
 		"Check.dns":                    {"is not a DNS name", "for example db.example.org"},
 		"Spot.max_price":               {"is not an hourly price", `for example "0.045", without a currency symbol`},
@@ -127,35 +123,19 @@ func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key boo
 		w, ok = words[name]
 	}
 	if ok {
-		return show(value) + " " + w[0], w[1], true
+		return Show(value) + " " + w[0], w[1], true
 	}
 	switch {
-	case pattern == labelPattern:
+	case pattern == LabelPattern:
 		hint := "lower-case letters, digits and hyphens, beginning and ending with a letter or digit"
-		if label := toLabel(value); label != "" {
+		if label := ToLabel(value); label != "" {
 			hint = "for example " + label
 		}
-		return fmt.Sprintf("%s is not a DNS label", show(value)), hint, true
+		return fmt.Sprintf("%s is not a DNS label", Show(value)), hint, true
 	case key && f.Name() == "structured_variables":
 		return patternWords(f.ContainingMessage().Fields().ByName("variables"), value, pattern, key)
 	case pattern == namePattern, f.Name() == "owner", f.Name() == "group":
-		return fmt.Sprintf("%s is not an account name", show(value)), "lower-case letters, digits, dots, _ and -, beginning with a letter", true
+		return fmt.Sprintf("%s is not an account name", Show(value)), "lower-case letters, digits, dots, _ and -, beginning with a letter", true
 	}
 	return "", "", false
-}
-
-// toLabel converts s to a DNS label. It returns "" if s has no usable characters.
-func toLabel(s string) string {
-	mapped := strings.Map(func(r rune) rune {
-		switch {
-		case r >= 'a' && r <= 'z', r >= '0' && r <= '9':
-			return r
-		case r >= 'A' && r <= 'Z':
-			return r - 'A' + 'a'
-		case r == '_' || r == '.' || r == ' ' || r == '-':
-			return '-'
-		}
-		return -1
-	}, s)
-	return strings.Trim(mapped[:min(len(mapped), 63)], "-")
 }

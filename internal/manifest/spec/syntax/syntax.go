@@ -1,0 +1,123 @@
+// Package syntax reads the YAML documents of a file, and explains why a file is not YAML.
+package syntax
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/internal/manifest/tree"
+)
+
+// Fault is a mistake in a file's encoding or syntax.
+type Fault struct {
+	// Line and Column count from 1.
+	Line, Column  int
+	Message, Hint string
+}
+
+// Documents returns the documents that are not empty, up to the first fault, stamped with the file's name. It goes on for as long as
+// more, which is given their number so far, returns true.
+func Documents(file string, data []byte, more func(count int) bool) (found []*yaml.Node, _ *Fault) {
+	normal, fault := normalizeEncoding(data)
+	if fault != nil {
+		return nil, fault
+	}
+	decoder := yaml.NewDecoder(bytes.NewReader(normal))
+	for more(len(found)) {
+		var node yaml.Node
+		err := decoder.Decode(&node)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return found, explain(data, err)
+		}
+		if len(node.Content) == 0 || node.Content[0].ShortTag() == tree.NullTag {
+			continue // an empty document, as after a final "---"
+		}
+		found = append(found, tree.Stamp(node.Content[0], file))
+	}
+	return found, nil
+}
+
+var (
+	yamlLine      = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?s:(.*))$`)
+	unknownAnchor = regexp.MustCompile(`^unknown anchor '(.*)' referenced$`)
+)
+
+// explain converts a YAML parser error, which has no column, into a Fault.
+func explain(data []byte, err error) *Fault {
+	f := &Fault{Line: 1, Column: 1, Message: err.Error()}
+	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
+		f.Message = m[2]
+		if m[1] != "" {
+			f.Line, _ = strconv.Atoi(m[1])
+		}
+	}
+	line := lineOf(data, f.Line)
+	switch {
+	case strings.HasPrefix(line, "```"):
+		f.Hint = "remove the Markdown fence lines (```)"
+	case strings.HasPrefix(strings.TrimLeft(line, " "), "\t"):
+		f.Hint = "the line is indented with a tab: use spaces"
+	case strings.Contains(f.Message, "cannot start any token"):
+		f.Hint = "quote a value that begins with a special character"
+	case strings.Contains(f.Message, "mapping values are not allowed"):
+		f.Hint = "check the indentation, and quote a value that has a colon and a space in it"
+	case strings.Contains(f.Message, "did not find expected"):
+		f.Hint = "check the indentation: the fields of an object must line up"
+	}
+	if m := unknownAnchor.FindStringSubmatch(f.Message); m != nil {
+		before, _, _ := bytes.Cut(data, []byte("*"+m[1]))
+		f.Line = 1 + bytes.Count(before, []byte("\n"))
+		f.Column = len(before) - bytes.LastIndexByte(before, '\n')
+	}
+	f.Message = "this is not YAML: " + f.Message
+	return f
+}
+
+// lineOf returns a line by its number, from 1, or "".
+func lineOf(data []byte, number int) string {
+	for line := range bytes.Lines(data) {
+		if number--; number == 0 {
+			return string(bytes.TrimRight(line, "\r\n"))
+		}
+	}
+	return ""
+}
+
+const byteOrderMark = "\ufeff"
+
+// normalizeEncoding removes the byte-order marks inside concatenated files, and rejects invalid UTF-8. UTF-16 with a byte-order mark is
+// left to the parser.
+func normalizeEncoding(data []byte) ([]byte, *Fault) {
+	if bytes.HasPrefix(data, []byte{0xff, 0xfe}) || bytes.HasPrefix(data, []byte{0xfe, 0xff}) {
+		return data, nil
+	}
+	if at := invalidAt(data); at >= 0 {
+		before := data[:at]
+		return nil, &Fault{
+			Line: 1 + bytes.Count(before, []byte("\n")), Column: at - bytes.LastIndexByte(before, '\n'),
+			Message: "the file is not saved as UTF-8", Hint: "convert it to UTF-8; it may be Windows-1252 or Latin-1",
+		}
+	}
+	return bytes.ReplaceAll(data, []byte("\n"+byteOrderMark), []byte("\n")), nil
+}
+
+func invalidAt(data []byte) int {
+	for i := 0; i < len(data); {
+		r, size := utf8.DecodeRune(data[i:])
+		if r == utf8.RuneError && size == 1 {
+			return i
+		}
+		i += size
+	}
+	return -1
+}

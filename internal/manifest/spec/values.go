@@ -1,0 +1,90 @@
+package spec
+
+import (
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec/scalar"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
+	"github.com/provisionr/provisionr/internal/manifest/tree"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func (d *decoder) scalar(n *yaml.Node, f protoreflect.FieldDescriptor, path string) (protoreflect.Value, bool) {
+	if f.Enum() != nil {
+		return d.enum(n, f, path)
+	}
+	v, err := scalar.Decode(n, f)
+	return v, d.accept(path, err)
+}
+
+func (d *decoder) enum(n *yaml.Node, f protoreflect.FieldDescriptor, path string) (protoreflect.Value, bool) {
+	values := f.Enum().Values()
+	for i := range values.Len() {
+		if v := values.Get(i); v.Number() != 0 && EnumName(v) == n.Value {
+			return protoreflect.ValueOfEnum(v.Number()), true
+		}
+	}
+	names := EnumNames(f.Enum())
+	d.complain(path, wording.DidYouMean(n.Value, names), "must be %s, not %s", wording.OneOf(names), wording.Describe(n))
+	return protoreflect.Value{}, false
+}
+
+// EnumName returns an enum value as manifests write it: in lower case, without the enum's prefix.
+func EnumName(v protoreflect.EnumValueDescriptor) string {
+	values := v.Parent().(protoreflect.EnumDescriptor).Values()
+	prefix := strings.TrimSuffix(string(values.ByNumber(0).Name()), "UNSPECIFIED")
+	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(string(v.Name()), prefix), "_", "-"))
+}
+
+// EnumNames returns the names of an enum's values, except the unspecified one.
+func EnumNames(e protoreflect.EnumDescriptor) []string {
+	var names []string
+	for i := range e.Values().Len() {
+		if v := e.Values().Get(i); v.Number() != 0 {
+			names = append(names, EnumName(v))
+		}
+	}
+	return names
+}
+
+// structuredVariable decodes a list or map that is written under variables.
+func (d *decoder) structuredVariable(s *provisionrv1.PoolSpec, name string, node *yaml.Node, path string) {
+	if s.StructuredVariables == nil {
+		s.StructuredVariables = map[string]string{}
+	}
+	s.StructuredVariables[name] = tree.JSON(d.anything(node, path, 0))
+	d.places[under("spec.structuredVariables", name)] = d.places[path]
+}
+
+// anything decodes a value that has no schema.
+func (d *decoder) anything(node *yaml.Node, path string, depth int) any {
+	if node = d.resolveAlias(node, path); node == nil || !d.withinDepth(depth, path) || !d.expand(where(node), path, 0, len(node.Value)) {
+		return nil
+	}
+	switch node.Kind {
+	case yaml.SequenceNode:
+		items := []any{}
+		for _, item := range node.Content {
+			items = append(items, d.anything(item, path, depth+1))
+		}
+		return items
+	case yaml.MappingNode:
+		entries, seen := map[string]any{}, map[string]position{}
+		for pair := range slices.Chunk(node.Content, 2) {
+			name := pair[0].Value
+			if d.expand(where(pair[0]), path, 0, len(name)) && d.freshKey(pair[0], path, path, seen) {
+				entries[name] = d.anything(pair[1], path, depth+1)
+			}
+		}
+		return entries
+	}
+	if node.ShortTag() != tree.NullTag {
+		_, err := scalar.Text(node) // It refuses NUL and unknown tags.
+		d.accept(path, err)
+	}
+	return tree.Scalar(node)
+}

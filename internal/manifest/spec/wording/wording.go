@@ -1,0 +1,81 @@
+// Package wording words the problems of manifests: values, choices, and the violations of the rules in the .proto files.
+package wording
+
+import (
+	"fmt"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/internal/manifest/tree"
+	"github.com/provisionr/provisionr/internal/text"
+)
+
+// List writes words as "a, b and c".
+func List(words []string) string { return series(words, " and ") }
+
+// OneOf writes words as "a, b or c".
+func OneOf(words []string) string { return series(words, " or ") }
+
+func series(words []string, conjunction string) string {
+	if len(words) < 2 {
+		return strings.Join(words, "")
+	}
+	return strings.Join(words[:len(words)-1], ", ") + conjunction + words[len(words)-1]
+}
+
+// Show quotes a value for a message, at most 60 bytes of it.
+func Show(value string) string {
+	const most = 60
+	if len(value) > most {
+		return fmt.Sprintf("%q...", strings.ToValidUTF8(value[:most], ""))
+	}
+	return fmt.Sprintf("%q", value)
+}
+
+// Describe says what a node is, for "must be X, not Y".
+func Describe(n *yaml.Node) string {
+	switch n.Kind {
+	case yaml.MappingNode:
+		return "an object"
+	case yaml.SequenceNode:
+		return "a list"
+	}
+	switch n.ShortTag() {
+	case tree.NullTag:
+		return "nothing"
+	case tree.StringTag:
+		return "the string " + Show(n.Value)
+	case tree.IntTag, tree.FloatTag:
+		return "the number " + n.Value
+	case tree.BoolTag:
+		return "the boolean " + n.Value
+	case tree.TimestampTag:
+		return "the date " + n.Value
+	}
+	return "a value with the tag " + n.ShortTag()
+}
+
+// DidYouMean returns a hint with the name that is most like a value, or "" if none is.
+func DidYouMean(value string, names []string) string {
+	if n := text.Nearest(value, names); n != "" {
+		return "did you mean " + n + "?"
+	}
+	return ""
+}
+
+// ToLabel converts s to a DNS label. It returns "" if s has no usable characters.
+func ToLabel(s string) string {
+	mapped := strings.Map(func(r rune) rune {
+		switch {
+		case r >= 'a' && r <= 'z', r >= '0' && r <= '9':
+			return r
+		case r >= 'A' && r <= 'Z':
+			return r - 'A' + 'a'
+		case r == '_' || r == '.' || r == ' ' || r == '-':
+			return '-'
+		}
+		return -1
+	}, s)
+	return strings.Trim(mapped[:min(len(mapped), 63)], "-")
+}
