@@ -25,5 +25,5 @@
 //   - A reload or restart that a change requires is recorded on disk before the change, so a crash cannot lose it.
 //   - A diff never shows content that is not world-readable.
 //   - A proof reads the machine with code of its own, so that a mistake in Check cannot prove itself.
-//   - Kinds do not import each other. Shared code lives under internal.
+//   - Kinds do not import each other. Shared code lives here and under internal.
 package resource

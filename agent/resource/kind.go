@@ -42,3 +42,11 @@ func BeforeServices(kinds []Kind) (names []string) {
 	}
 	return names
 }
+
+// OnFiles returns the triggers for changes of files or directories.
+func OnFiles(paths ...string) (triggers []converge.Trigger) {
+	for _, path := range paths {
+		triggers = append(triggers, converge.Trigger{Kind: converge.OnFile, Name: path})
+	}
+	return triggers
+}

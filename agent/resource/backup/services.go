@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
-	"github.com/provisionr/provisionr/agent/resource/internal/writers"
 	"github.com/provisionr/provisionr/internal/times"
 )
 
@@ -44,7 +44,7 @@ func (j *Job) stop(ctx context.Context, units []string) error {
 
 func (j *Job) checkQuiet() error {
 	for _, path := range j.want().Paths {
-		for file, writer := range writers.Of(j.Host, path) {
+		for file, writer := range starts.Writers(j.Host, path) {
 			return fmt.Errorf("%s still writes to %s: end it, or list it in services and any backups.stop", writer, filepath.Join(path, file))
 		}
 	}

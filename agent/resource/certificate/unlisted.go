@@ -7,8 +7,8 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/managed"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -21,7 +21,7 @@ func left(h *host.Host, pool *agentv1.PoolComponent, services *starts.Pool) (lis
 		r, err := load(h, recordsDir+"/"+file)
 		listed := slices.ContainsFunc(pool.GetCertificates(), func(c *agentv1.Certificate) bool { return c.Path == r.Path })
 		if err == nil && !listed && recordPath(r.Path) == recordsDir+"/"+file {
-			list = append(list, &unlisted{host: h, dir: r.Path, services: services, places: managed.Places(pool)})
+			list = append(list, &unlisted{host: h, dir: r.Path, services: services, places: resource.Places(pool)})
 		}
 	}
 	return list

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
-	"github.com/provisionr/provisionr/agent/resource/internal/script"
+	"github.com/provisionr/provisionr/agent/resource/internal/render"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -54,17 +54,17 @@ func (j *job) done(note string) bool { return note == completed+j.inputs && !j.m
 
 func (c *command) prepare(ctx context.Context) (j *job, err error) {
 	j = &job{directory: cmp.Or(c.want.Directory, "/")}
-	if j.script, err = script.Text(ctx, c.renderer, c.want, c.want.Run); err != nil {
+	if j.script, err = c.renderer.Text(ctx, c.want, c.want.Run); err != nil {
 		return nil, err
 	}
-	if j.test, err = script.Text(ctx, c.renderer, c.want, c.want.Test); err != nil {
+	if j.test, err = c.renderer.Text(ctx, c.want, c.want.Test); err != nil {
 		return nil, err
 	}
-	own, err := script.Environment(ctx, c.renderer, c.want)
+	own, err := c.renderer.Environment(ctx, c.want)
 	if err != nil {
 		return nil, err
 	}
-	if j.user, j.missing = script.Account(c.accounts, c.want); j.missing != nil && !errs.Is(j.missing, errs.NotFound) {
+	if j.user, j.missing = render.ScriptAccount(c.accounts, c.want); j.missing != nil && !errs.Is(j.missing, errs.NotFound) {
 		return nil, j.missing
 	}
 	login := []string{"HOME=" + j.user.Home, "USER=" + j.user.Name, "LOGNAME=" + j.user.Name, "LANG=" + cmp.Or(c.state.Pool.GetLocale(), "C.UTF-8")}
@@ -87,7 +87,7 @@ func (j *job) shell(source string) (argv []string, input *strings.Reader) {
 	}
 	var b strings.Builder
 	for _, variable := range j.environment {
-		fmt.Fprintf(&b, "export %s\n", script.Assignment(variable))
+		fmt.Fprintf(&b, "export %s\n", render.Assignment(variable))
 	}
 	fmt.Fprintf(&b, "cd %s || exit %d\n", text.ShellQuote(j.directory), cannotExecute)
 	// No text contains its own hash.

@@ -12,7 +12,6 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/once"
 	"github.com/provisionr/provisionr/agent/resource/internal/render"
-	"github.com/provisionr/provisionr/agent/resource/internal/script"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -31,7 +30,7 @@ var proofs = []prove.Proof{{
 
 func validate(s *desired.State, v *desired.Validator) {
 	for _, c := range s.Pool.Commands {
-		script.Validate(v, "command", c)
+		render.ValidateScript(v, "command", c)
 		v.Require((c.Creates == "") != (c.Test == ""), "guard of command %s", c.Name)
 		v.Optional("path that command "+c.Name+" creates", desired.IsPath, c.Creates)
 		v.Each("path that command "+c.Name+" depends on", desired.IsPath, slices.Concat(c.RunOn, c.AlsoRunOn)...)

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/writers"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 )
 
 // merge moves a newly unpacked tree into the installed one, entry by entry. Exchanging the two would take the working directory and
@@ -22,7 +22,7 @@ type merge struct {
 	nested      nestedPaths
 	// archived has the entries of the installed archive, and live those of either archive as they are now.
 	archived, live map[string]entry
-	open           map[string]writers.Writer
+	open           map[string]starts.Writer
 	// repair means that the archive is the same. Intact files then keep their inodes, so that no service restarts for them.
 	repair bool
 }
@@ -31,7 +31,7 @@ type merge struct {
 func (d *download) mergeTree(dir *os.Root, fresh, base string, n *note, entries []entry) (err error) {
 	m := &merge{
 		aside: &aside{dir: dir, base: base}, nested: d.nested, archived: byName(n.Entries),
-		open: writers.Of(d.host, d.want.Path), repair: d.installed(n),
+		open: starts.Writers(d.host, d.want.Path), repair: d.installed(n),
 	}
 	wanted := byName(entries)
 	live, err := listWithSums(dir, base, func(name string) bool { return !has(m.archived, name) && !has(wanted, name) })

@@ -9,8 +9,8 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/managed"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -23,7 +23,7 @@ func unlistedDownloads(h *host.Host, pool *agentv1.PoolComponent, services *star
 	if err != nil {
 		return nil // each download's Check reports the error
 	}
-	listed, places := make(map[string]bool), managed.Places(pool)
+	listed, places := make(map[string]bool), resource.Places(pool)
 	for _, d := range pool.GetDownloads() {
 		listed[notePath(d.Path)] = true
 	}

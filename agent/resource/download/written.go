@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/agent/converge"
-	"github.com/provisionr/provisionr/agent/resource/internal/writers"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -71,7 +71,7 @@ func (d *download) checkUnwritten(dir *os.Root, base string) error {
 		return err
 	}
 	written := maps.Collect(maps.All(n.Written))
-	for name, w := range writers.Of(d.host, d.want.Path) {
+	for name, w := range starts.Writers(d.host, d.want.Path) {
 		if w.Service != "" {
 			written[name] = w.Service
 		}

@@ -14,13 +14,12 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource"
+	"github.com/provisionr/provisionr/agent/resource/file/internal/parts"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/parts"
 	"github.com/provisionr/provisionr/agent/resource/internal/render"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
-	"github.com/provisionr/provisionr/agent/resource/internal/writers"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -201,7 +200,7 @@ func (f *file) compare(ctx context.Context) (converge.Diff, error) {
 
 // Opponent implements converge.Opposed.
 func (f *file) Opponent(ctx context.Context) string {
-	if w, ok := writers.Of(f.host, f.want.Path)["."]; ok {
+	if w, ok := starts.Writers(f.host, f.want.Path)["."]; ok {
 		return w.String()
 	}
 	if units, err := f.pool.StartedWith(ctx, f.want.Path); err == nil && len(units) > 0 {

@@ -8,9 +8,8 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/file/internal/parts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/managed"
-	"github.com/provisionr/provisionr/agent/resource/internal/parts"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -27,7 +26,7 @@ type edits struct {
 
 func readEdits(h *host.Host) (map[string]edits, error) {
 	all := map[string]edits{}
-	err := conffile.LoadJSON(h, managed.EditsPath, managed.MaxRecord, &all)
+	err := conffile.LoadJSON(h, conffile.EditsPath, conffile.MaxRecord, &all)
 	return all, err
 }
 
@@ -40,7 +39,7 @@ func saveEdits(h *host.Host, path string, e *edits) error {
 	if delete(all, path); e != nil {
 		all[path] = *e
 	}
-	return conffile.SaveJSON(h, managed.EditsPath, all)
+	return conffile.SaveJSON(h, conffile.EditsPath, all)
 }
 
 // editing is a file as it will be with other parts.

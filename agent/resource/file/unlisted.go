@@ -9,8 +9,8 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/managed"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -37,7 +37,7 @@ func (n *notes) recordParents(to string) error {
 
 // read returns the recorded paths. A corrupt record counts as empty, so its files are left alone.
 func (n *notes) read() (paths []string, err error) {
-	err = conffile.LoadJSON(n.host, managed.NotesPath, managed.MaxRecord, &paths)
+	err = conffile.LoadJSON(n.host, conffile.NotesPath, conffile.MaxRecord, &paths)
 	return paths, err
 }
 
@@ -54,7 +54,7 @@ func (n *notes) set(name string, ours bool) error {
 	} else {
 		paths = slices.DeleteFunc(paths, func(p string) bool { return p == name })
 	}
-	return conffile.SaveJSON(n.host, managed.NotesPath, paths)
+	return conffile.SaveJSON(n.host, conffile.NotesPath, paths)
 }
 
 // has reports whether a path is recorded. The next write reports an error.
@@ -86,7 +86,7 @@ func left(h *host.Host, n *notes, pool *agentv1.PoolComponent, services *starts.
 			paths = append(paths, path)
 		}
 	}
-	places := managed.Places(pool)
+	places := resource.Places(pool)
 	paths = slices.DeleteFunc(paths, func(path string) bool { return places[path] })
 	for _, path := range paths {
 		one := &unlisted{host: h, path: path, notes: n, pool: services, after: []string{"service/left"}}

@@ -14,7 +14,6 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fstab"
-	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
@@ -58,8 +57,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	pool := starts.Of(s, h)
 	made, mounts := &records{host: h}, &unlisted{host: h, pool: pool, wanted: make(map[string]bool)}
 	for _, want := range s.Pool.GetFilesystems() {
-		if sharedkernel.Of(s) {
-			list = append(list, sharedkernel.Refused("filesystem/"+want.Path, "file system "+want.Path))
+		if s.Machine.GetSharedKernel() {
+			list = append(list, resource.NeedsOwnKernel("filesystem/"+want.Path, "file system "+want.Path))
 			continue
 		}
 		f := &filesystem{host: h, want: want, pool: pool, records: made, kind: cmp.Or(want.Type, defaultType), label: labelFor(want), all: s.Pool.GetFilesystems(), unit: host.UnitForPath(want.Path, "mount"), identify: identifyController}

@@ -14,7 +14,6 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 )
 
@@ -43,8 +42,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	case mode == "" && !conffile.Exists(h, bootPath):
 		return nil
 	case mode == "":
-	case sharedkernel.Of(s):
-		return []converge.Resource{sharedkernel.Refused(name, "transparentHugePages")}
+	case s.Machine.GetSharedKernel():
+		return []converge.Resource{resource.NeedsOwnKernel(name, "transparentHugePages")}
 	case mode == "never":
 		r.settings = []string{kernelDir + "enabled", kernelDir + "defrag"}
 	default: // defrag=always would stall allocations, so it stays as it is.

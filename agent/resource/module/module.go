@@ -13,8 +13,6 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
-	"github.com/provisionr/provisionr/agent/resource/internal/strays"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -46,15 +44,16 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	listed := make(map[string]bool)
 	for _, m := range s.Pool.GetModules() {
-		if sharedkernel.Of(s) {
-			list = append(list, sharedkernel.Refused("module/"+m.Name, "module "+m.Name))
+		if s.Machine.GetSharedKernel() {
+			list = append(list, resource.NeedsOwnKernel("module/"+m.Name, "module "+m.Name))
 			continue
 		}
 		list = append(list, newModule(m, h))
 		listed[prefix+m.Name+".conf"] = true
 	}
-	return append(list, strays.New(h, "module/strays", "files of modules", listed,
-		strays.Place{Dir: loadDir, Pattern: prefix + "*.conf"}, strays.Place{Dir: probeDir, Pattern: prefix + "*.conf"}))
+	return append(list, &resource.Strays{
+		Host: h, Kind: "module", What: "files of modules", Dirs: []string{loadDir, probeDir}, Pattern: prefix + "*.conf", Listed: listed,
+	})
 }
 
 func newModule(m *agentv1.KernelModule, h *host.Host) *module {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -55,7 +55,7 @@ func (s *selinux) Triggers() []converge.Trigger {
 // read returns the running mode, the configured mode and the configuration's text.
 func (s *selinux) read() (running, configured, text string, err error) {
 	if s.shared {
-		return "", "", "", sharedkernel.Error("osPolicy.selinux")
+		return "", "", "", resource.SharedKernelError("osPolicy.selinux")
 	}
 	enforce, err := readValue(s.host, selinuxEnforce)
 	if err != nil {
@@ -158,7 +158,7 @@ func (a *apparmor) file() *conffile.File {
 
 func (a *apparmor) running() (bool, error) {
 	if a.shared {
-		return false, sharedkernel.Error("osPolicy.apparmor")
+		return false, resource.SharedKernelError("osPolicy.apparmor")
 	}
 	param, err := readValue(a.host, apparmorParam)
 	if err != nil {

@@ -18,7 +18,6 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fstab"
-	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -49,11 +48,11 @@ func validate(s *desired.State, v *desired.Validator) {
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	want := s.Pool.GetSwap()
 	switch {
-	case sharedkernel.Of(s):
+	case s.Machine.GetSharedKernel():
 		if want == nil {
 			return nil
 		}
-		return []converge.Resource{sharedkernel.Refused("swap/all", "swap")}
+		return []converge.Resource{resource.NeedsOwnKernel("swap/all", "swap")}
 	case want == nil:
 		return []converge.Resource{&unlisted{host: h}}
 	case want.SizeMib == 0:

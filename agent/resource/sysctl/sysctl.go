@@ -19,7 +19,6 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
 )
@@ -51,8 +50,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	r := &parameters{host: h}
 	var list []converge.Resource
 	for _, name := range slices.Sorted(maps.Keys(s.Pool.GetSysctl())) {
-		if p := (parameter{name, s.Pool.Sysctl[name]}); sharedkernel.Of(s) && !strings.HasPrefix(p.path()+"/", "net/") {
-			list = append(list, sharedkernel.Refused("sysctl/"+name, "sysctl."+name))
+		if p := (parameter{name, s.Pool.Sysctl[name]}); s.Machine.GetSharedKernel() && !strings.HasPrefix(p.path()+"/", "net/") {
+			list = append(list, resource.NeedsOwnKernel("sysctl/"+name, "sysctl."+name))
 		} else {
 			r.want = append(r.want, p)
 		}

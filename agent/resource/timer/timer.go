@@ -16,7 +16,6 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/render"
-	"github.com/provisionr/provisionr/agent/resource/internal/script"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/machine/job"
@@ -31,7 +30,7 @@ var Kind = resource.Kind{Name: "timer", Field: "timers", BeforeServices: true, N
 
 func validate(s *desired.State, v *desired.Validator) {
 	for _, t := range s.Pool.Timers {
-		script.Validate(v, "timer", t)
+		render.ValidateScript(v, "timer", t)
 	}
 }
 
@@ -73,21 +72,21 @@ func (t *timer) schedule() conffile.File {
 
 // files returns the timer's files. The schedule is first, so that their directory does not come to belong to the script's owner.
 func (t *timer) files(ctx context.Context) ([]conffile.File, error) {
-	user, err := script.Account(t.accounts, t.want)
+	user, err := render.ScriptAccount(t.accounts, t.want)
 	if err != nil {
 		return nil, err
 	}
-	run, err := script.Text(ctx, t.renderer, t.want, t.want.Run)
+	run, err := t.renderer.Text(ctx, t.want, t.want.Run)
 	if err != nil {
 		return nil, err
 	}
-	vars, err := script.Environment(ctx, t.renderer, t.want)
+	vars, err := t.renderer.Environment(ctx, t.want)
 	if err != nil {
 		return nil, err
 	}
 	var environment []byte
 	for _, variable := range vars {
-		environment = append(environment, script.Assignment(variable)+"\n"...)
+		environment = append(environment, render.Assignment(variable)+"\n"...)
 	}
 	name := job.Name(t.want.Name)
 	return []conffile.File{
@@ -99,7 +98,7 @@ func (t *timer) files(ctx context.Context) ([]conffile.File, error) {
 
 // Check implements converge.Resource.
 func (t *timer) Check(ctx context.Context) (converge.Diff, error) {
-	if _, err := script.Account(t.accounts, t.want); errs.Is(err, errs.NotFound) {
+	if _, err := render.ScriptAccount(t.accounts, t.want); errs.Is(err, errs.NotFound) {
 		return converge.Diff{Text: err.Error()}, nil
 	}
 	files, err := t.files(ctx)

@@ -17,7 +17,6 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
-	"github.com/provisionr/provisionr/agent/resource/internal/strays"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -80,7 +79,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		list = append(list, a)
 		listed[sudoersName(u.Name)] = true
 	}
-	list = append(list, origins, strays.New(h, "user/strays", "sudo rules of accounts", listed, strays.Place{Dir: sudoersDir, Pattern: sudoersPrefix + "*"}), given)
+	strays := &resource.Strays{
+		Host: h, Kind: "user", What: "sudo rules of accounts", Dirs: []string{sudoersDir}, Pattern: sudoersPrefix + "*", Listed: listed,
+	}
+	list = append(list, origins, strays, given)
 	return append(list, origins.unlisted(h, running)...)
 }
 

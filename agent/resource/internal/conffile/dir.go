@@ -207,3 +207,11 @@ func Read(h *host.Host, name string, max int64) ([]byte, error) {
 	defer file.Close()
 	return host.ReadAtMost(file, name, max+1)
 }
+
+// label gives a file its SELinux label, unless only the agent reads it.
+func label(h *host.Host, name string) error {
+	if strings.HasPrefix(name, StateDir+"/") {
+		return nil
+	}
+	return h.Label(name)
+}

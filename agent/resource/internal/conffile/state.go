@@ -79,3 +79,6 @@ func WithLine(text, line string) []byte {
 	}
 	return []byte(text + line + "\n")
 }
+
+// UpstreamsPath lists the DNS servers that the machine used before ours, one address a line.
+const UpstreamsPath = StateDir + "/upstreams"

@@ -1,4 +1,4 @@
-// Package render fills in the templates and secrets of a desired state.
+// Package render fills in the templates and secrets of a desired state, and prepares the scripts of commands and timers.
 package render
 
 import (

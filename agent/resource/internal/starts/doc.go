@@ -8,4 +8,6 @@
 // because somebody may have reloaded the unit in between.
 //
 // While a change is on [Trial], the unit's previous files are kept, so that it can have them back.
+//
+// [Replaced] and [Writers] tell from /proc what running processes do with files.
 package starts

@@ -15,7 +15,6 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/managed"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
@@ -30,10 +29,10 @@ const (
 // Trial is the latest change of the files of a unit that served. The zero value is none.
 type Trial struct {
 	// Accepted holds what the change has replaced. Started and Loaded are the unit's records of that time, and Run is its run.
-	Accepted map[string]managed.Snapshot `json:"accepted,omitempty"`
-	Started  map[string]string           `json:"started,omitempty"`
-	Loaded   map[string]string           `json:"loaded,omitempty"`
-	Run      string                      `json:"run,omitempty"`
+	Accepted map[string]conffile.Snapshot `json:"accepted,omitempty"`
+	Started  map[string]string            `json:"started,omitempty"`
+	Loaded   map[string]string            `json:"loaded,omitempty"`
+	Run      string                       `json:"run,omitempty"`
 	// Given is when the unit was first started or reloaded with the change.
 	Given time.Time `json:"given,omitzero"`
 
@@ -70,7 +69,7 @@ func (t *Trial) Open() bool {
 }
 
 // Replaced returns the accepted files that are not in place.
-func (t *Trial) Replaced(h *host.Host) (list []managed.Snapshot) {
+func (t *Trial) Replaced(h *host.Host) (list []conffile.Snapshot) {
 	for _, snapshot := range t.Accepted {
 		if snapshot.Differs(h) {
 			list = append(list, snapshot)
@@ -109,7 +108,7 @@ func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 		if !watches || !want.Running || !Serves(want.Name) || host.IsTemplate(want.Name) {
 			continue
 		}
-		snapshot, ok := managed.Take(p.host, path)
+		snapshot, ok := conffile.TakeSnapshot(p.host, path)
 		if !ok || drifted(snapshot.File, had) {
 			continue
 		}
@@ -145,7 +144,7 @@ func drifted(f converge.SavedFile, had string) bool {
 }
 
 // keep adds a snapshot to a unit's trial, or to the fresh one if the unit has accepted its present files.
-func (p *Pool) keep(ctx context.Context, unit string, snapshot managed.Snapshot, fresh Trial) error {
+func (p *Pool) keep(ctx context.Context, unit string, snapshot conffile.Snapshot, fresh Trial) error {
 	if u, err := p.host.Units.Unit(ctx, unit); err != nil || u.Load == "not-found" && !u.Runs() {
 		return err
 	}
@@ -160,7 +159,7 @@ func (p *Pool) keep(ctx context.Context, unit string, snapshot managed.Snapshot,
 	case t.Open() && (t.Given.IsZero() || !status.Sound()):
 		t.Given = time.Time{}
 	case status.Sound(), t.Rejection != nil:
-		fresh.Accepted, fresh.Run, fresh.Suspects = map[string]managed.Snapshot{}, status.Run, t.Suspects
+		fresh.Accepted, fresh.Run, fresh.Suspects = map[string]conffile.Snapshot{}, status.Run, t.Suspects
 		t = fresh
 	default:
 		return nil

@@ -1,5 +1,4 @@
-// Package managed tells which paths a pool manages, and takes snapshots of them.
-package managed
+package resource
 
 import (
 	"path"

@@ -1,4 +1,4 @@
-package managed
+package conffile
 
 import (
 	"bytes"
@@ -8,14 +8,13 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
 const (
 	// NotesPath lists the paths that the agent has written for a pool's files.
-	NotesPath = conffile.StateDir + "/files.json"
+	NotesPath = StateDir + "/files.json"
 	// EditsPath holds, by path, what the agent did to each file of which it has only parts.
-	EditsPath = conffile.StateDir + "/parts.json"
+	EditsPath = StateDir + "/parts.json"
 	// MaxRecord bounds each of them.
 	MaxRecord = 16 << 20
 )
@@ -28,18 +27,18 @@ type Snapshot struct {
 	Edits    json.RawMessage    `json:"edits,omitempty"`
 }
 
-// Take returns the snapshot of a file, a link or an absent path. It reports false for anything else, and for a file over 1 MiB.
-func Take(h *host.Host, path string) (Snapshot, bool) {
+// TakeSnapshot returns the snapshot of a file, a link or an absent path. It reports false for anything else, and for a file over 1 MiB.
+func TakeSnapshot(h *host.Host, path string) (Snapshot, bool) {
 	notes, edits, recordErr := records(h)
-	file, fileErr := conffile.Save(h, path)
-	original, originalErr := conffile.Save(h, conffile.KeptPath(path))
-	ok := errors.Join(recordErr, fileErr, originalErr) == nil && conffile.Restorable(file) && conffile.Restorable(original)
+	file, fileErr := Save(h, path)
+	original, originalErr := Save(h, KeptPath(path))
+	ok := errors.Join(recordErr, fileErr, originalErr) == nil && Restorable(file) && Restorable(original)
 	return Snapshot{File: file, Original: original, Noted: slices.Contains(notes, path), Edits: edits[path]}, ok
 }
 
 // Differs reports whether the path has another content, mode or owner now.
 func (s Snapshot) Differs(h *host.Host) bool {
-	now, err := conffile.Save(h, s.File.Path)
+	now, err := Save(h, s.File.Path)
 	sameAccess := now.Mode == s.File.Mode && now.UID == s.File.UID && now.GID == s.File.GID
 	return err != nil || !sameAccess || now.Link != s.File.Link || !bytes.Equal(now.Content, s.File.Content)
 }
@@ -57,15 +56,15 @@ func (s Snapshot) Restore(h *host.Host) error {
 	if delete(edits, path); s.Edits != nil {
 		edits[path] = s.Edits
 	}
-	err = errors.Join(conffile.SaveJSON(h, NotesPath, notes), conffile.SaveJSON(h, EditsPath, edits), conffile.Restore(h, s.Original))
+	err = errors.Join(SaveJSON(h, NotesPath, notes), SaveJSON(h, EditsPath, edits), Restore(h, s.Original))
 	if err != nil {
 		return err
 	}
-	return conffile.Restore(h, s.File)
+	return Restore(h, s.File)
 }
 
 func records(h *host.Host) (notes []string, edits map[string]json.RawMessage, err error) {
 	edits = map[string]json.RawMessage{}
-	err = errors.Join(conffile.LoadJSON(h, NotesPath, MaxRecord, &notes), conffile.LoadJSON(h, EditsPath, MaxRecord, &edits))
+	err = errors.Join(LoadJSON(h, NotesPath, MaxRecord, &notes), LoadJSON(h, EditsPath, MaxRecord, &edits))
 	return notes, edits, err
 }

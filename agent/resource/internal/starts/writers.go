@@ -1,5 +1,4 @@
-// Package writers finds the processes that have files open for writing.
-package writers
+package starts
 
 import (
 	"io/fs"
@@ -27,9 +26,9 @@ func (w Writer) String() string {
 	return w.Service + " (" + w.Program + ")"
 }
 
-// Of returns a writer for each open file at or below a path, by its name relative to that path. It skips processes that end meanwhile
+// Writers returns a writer for each open file at or below a path, by its name relative to that path. It skips processes that end meanwhile
 // or cannot be inspected.
-func Of(h *host.Host, name string) map[string]Writer {
+func Writers(h *host.Host, name string) map[string]Writer {
 	found, place := make(map[string]Writer), h.Resolve(name)
 	descriptors, _ := filepath.Glob(filepath.Join(h.Root, "proc/[0-9]*/fd/*"))
 	for _, fd := range descriptors {
@@ -42,14 +41,14 @@ func Of(h *host.Host, name string) map[string]Writer {
 			continue
 		}
 		if rel := path.Join(".", strings.TrimPrefix(target, place)); found[rel].Service == "" {
-			found[rel] = describe(filepath.Dir(filepath.Dir(fd)))
+			found[rel] = describeWriter(filepath.Dir(filepath.Dir(fd)))
 		}
 	}
 	return found
 }
 
-// describe reads a process's directory in /proc.
-func describe(dir string) Writer {
+// describeWriter reads a process's directory in /proc.
+func describeWriter(dir string) Writer {
 	program, _ := os.ReadFile(dir + "/comm")
 	groups, _ := os.ReadFile(dir + "/cgroup")
 	w := Writer{Program: strings.ToValidUTF8(strings.TrimSpace(string(program)), "?")}

@@ -1,5 +1,4 @@
-// Package script prepares the scripts of commands and timers: their templates, their environment and their account.
-package script
+package render
 
 import (
 	"cmp"
@@ -10,28 +9,27 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
-	"github.com/provisionr/provisionr/agent/resource/internal/render"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Entry is what a command and a timer have in common.
-type Entry interface {
+// Script is what a command and a timer have in common.
+type Script interface {
 	GetName() string
 	GetUser() string
 	GetEnvironment() map[string]string
 	GetRender() bool
 }
 
-// Validate checks the values that become paths and variable names.
-func Validate(v *desired.Validator, kind string, e Entry) {
+// ValidateScript checks the values that become paths and variable names.
+func ValidateScript(v *desired.Validator, kind string, e Script) {
 	v.Each(kind, desired.Name("-"), e.GetName())
 	v.Once(kind, e.GetName())
 	v.Optional("user of "+kind+" "+e.GetName(), desired.IsAccount, e.GetUser())
 	v.Each("variable of "+kind+" "+e.GetName(), desired.Made("_"), slices.Collect(maps.Keys(e.GetEnvironment()))...)
 }
 
-// Text returns one of an entry's texts as the machine gets it.
-func Text(ctx context.Context, r *render.Renderer, e Entry, text string) (string, error) {
+// Text returns one of a script's texts as the machine gets it.
+func (r *Renderer) Text(ctx context.Context, e Script, text string) (string, error) {
 	if !e.GetRender() {
 		return text, nil
 	}
@@ -42,10 +40,10 @@ func Text(ctx context.Context, r *render.Renderer, e Entry, text string) (string
 	return string(rendered), err
 }
 
-// Environment returns an entry's variables as NAME=VALUE, sorted by name.
-func Environment(ctx context.Context, r *render.Renderer, e Entry) (vars []string, err error) {
+// Environment returns a script's variables as NAME=VALUE, sorted by name.
+func (r *Renderer) Environment(ctx context.Context, e Script) (vars []string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(e.GetEnvironment())) {
-		value, err := Text(ctx, r, e, e.GetEnvironment()[name])
+		value, err := r.Text(ctx, e, e.GetEnvironment()[name])
 		if err != nil {
 			return nil, err
 		}
@@ -62,8 +60,8 @@ func Assignment(variable string) string {
 	return name + `="` + doubleQuoted.Replace(value) + `"`
 }
 
-// Account returns the account that runs an entry's scripts. A missing one is errs.NotFound.
-func Account(r *accounts.Reader, e Entry) (accounts.User, error) {
+// ScriptAccount returns the account that runs a script. A missing one is errs.NotFound.
+func ScriptAccount(r *accounts.Reader, e Script) (accounts.User, error) {
 	name := cmp.Or(e.GetUser(), "root")
 	db, err := r.Load()
 	if err != nil {
