@@ -87,11 +87,8 @@ func (c *certificate) Name() string { return "certificate/" + c.spec.Path }
 func (c *certificate) After() []string { return c.after }
 
 // Triggers implements converge.Triggered.
-func (c *certificate) Triggers() (triggers []converge.Trigger) {
-	for _, file := range pki.ServiceFiles(c.spec.Path) {
-		triggers = append(triggers, converge.Trigger{Kind: converge.OnFile, Name: file})
-	}
-	return triggers
+func (c *certificate) Triggers() []converge.Trigger {
+	return resource.OnFiles(pki.ServiceFiles(c.spec.Path)...)
 }
 
 // Check implements converge.Resource.
@@ -119,15 +116,10 @@ func (c *certificate) compare() (converge.Diff, error) {
 		// An owner that does not exist yet is a difference, until Apply finds it still missing.
 		return converge.Diff{Text: err.Error()}, nil
 	}
-	var diffs []string
-	for i := range files {
-		diff, err := conffile.Check(c.host, &files[i])
-		if err != nil {
-			return converge.Diff{}, err
-		}
-		diffs = append(diffs, diff)
+	text, err := conffile.CheckAll(c.host, files...)
+	if err != nil {
+		return converge.Diff{}, err
 	}
-	text := textdiff.Join(diffs...)
 	if text == "" {
 		c.reason = ""
 	} else if c.reason != "" {

@@ -105,9 +105,7 @@ func (d *download) Before() []string {
 }
 
 // Triggers implements converge.Triggered.
-func (d *download) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: d.want.Path}}
-}
+func (d *download) Triggers() []converge.Trigger { return resource.OnFiles(d.want.Path) }
 
 func (d *download) digest() desired.Digest { return desired.DigestOf(d.want) }
 

@@ -149,9 +149,7 @@ func (f *file) After() []string {
 }
 
 // Triggers implements converge.Triggered.
-func (f *file) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: f.want.Path}}
-}
+func (f *file) Triggers() []converge.Trigger { return resource.OnFiles(f.want.Path) }
 
 // Check implements converge.Resource.
 func (f *file) Check(ctx context.Context) (converge.Diff, error) {

@@ -236,10 +236,8 @@ func (f *firewall) Apply(ctx context.Context) error {
 		return err
 	}
 	// Write the files last, so that a boot loads only rules that nft has accepted.
-	for i := range f.files {
-		if err := conffile.Apply(f.host, &f.files[i]); err != nil {
-			return err
-		}
+	if err := conffile.ApplyAll(f.host, f.files...); err != nil {
+		return err
 	}
 	// The unit runs only at boot, so the running systemd need not learn of it. On a busy machine, its reload takes longer than an
 	// unconfirmed change may.
@@ -279,12 +277,7 @@ func (f *firewall) disable(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, file := range append(f.files, conffile.File{Path: recordPath, Absent: true}) {
-		if err := conffile.Apply(f.host, &file); err != nil {
-			return err
-		}
-	}
-	return nil
+	return conffile.ApplyAll(f.host, append(f.files, conffile.File{Path: recordPath, Absent: true})...)
 }
 
 func (f *firewall) nft(ctx context.Context, rules string) error {

@@ -59,18 +59,15 @@ func (f *firewall) isSource(r *agentv1.FirewallRule, source netip.Addr) bool {
 
 // Undo implements converge.Guarded. It restores the previous policy, or removes the table if there was none.
 func (f *firewall) Undo(ctx context.Context) (converge.Undo, error) {
-	var u converge.Undo
 	paths := []string{rulesPath, recordPath, unitPath, wantsPath}
 	if conffile.Exists(f.host, firewalldConf) {
 		paths = append(paths, inputPolicy, forwardPolicy)
 	}
-	for _, path := range paths {
-		saved, err := conffile.Save(f.host, path)
-		if err != nil {
-			return converge.Undo{}, err
-		}
-		u.Files = append(u.Files, saved)
+	saved, err := conffile.SaveAll(f.host, paths...)
+	if err != nil {
+		return converge.Undo{}, err
 	}
+	u := converge.Undo{Files: saved}
 	if u.Files[0].Absent {
 		u.Commands = [][]string{{"nft", "add", "table", "inet", table}, {"nft", "delete", "table", "inet", table}}
 	} else {

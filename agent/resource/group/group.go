@@ -62,9 +62,7 @@ func (g *group) Name() string { return "group/" + g.want.Name }
 func (g *group) After() []string { return g.after }
 
 // Triggers implements converge.Triggered.
-func (g *group) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: "/etc/group"}}
-}
+func (g *group) Triggers() []converge.Trigger { return resource.OnFiles("/etc/group") }
 
 // Check implements converge.Resource.
 func (g *group) Check(context.Context) (converge.Diff, error) {

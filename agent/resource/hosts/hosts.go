@@ -58,9 +58,7 @@ type hostname struct {
 func (r *hostname) Name() string { return "hosts/hostname" }
 
 // Triggers implements converge.Triggered. The kernel's host name raises no inotify event, so the full check covers it.
-func (r *hostname) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: r.file.Path}}
-}
+func (r *hostname) Triggers() []converge.Trigger { return resource.OnFiles(r.file.Path) }
 
 func (r *hostname) Check(context.Context) (converge.Diff, error) {
 	text, err := conffile.Check(r.host, &r.file)
@@ -113,9 +111,7 @@ type table struct {
 func (r *table) Name() string { return "hosts/" + hostsPath }
 
 // Triggers implements converge.Triggered.
-func (r *table) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: hostsPath}}
-}
+func (r *table) Triggers() []converge.Trigger { return resource.OnFiles(hostsPath) }
 
 func (r *table) Check(context.Context) (converge.Diff, error) {
 	f, err := r.want()

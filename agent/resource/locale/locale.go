@@ -63,9 +63,7 @@ func (r *locale) Name() string { return "locale/" + r.name }
 func (r *locale) After() []string { return []string{"package/locale"} }
 
 // Triggers implements converge.Triggered.
-func (r *locale) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: r.path()}}
-}
+func (r *locale) Triggers() []converge.Trigger { return resource.OnFiles(r.path()) }
 
 // path is where the system reads the locale from. Newer Debians make the old place a link to the new one.
 func (r *locale) path() string {
@@ -110,13 +108,9 @@ func (r *locale) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	var text string
-	for i := range files {
-		d, err := conffile.Check(r.host, &files[i])
-		if err != nil {
-			return converge.Diff{}, err
-		}
-		text = textdiff.Join(text, d)
+	text, err := conffile.CheckAll(r.host, files...)
+	if err != nil {
+		return converge.Diff{}, err
 	}
 	there, err := Generated(r.host, r.name)
 	if err == nil && !there {

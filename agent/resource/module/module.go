@@ -68,13 +68,13 @@ func newModule(m *agentv1.KernelModule, h *host.Host) *module {
 	default:
 		probe.Absent = true
 	}
-	return &module{host: h, want: m, files: [2]conffile.File{load, probe}}
+	return &module{host: h, want: m, files: []conffile.File{load, probe}}
 }
 
 type module struct {
 	host  *host.Host
 	want  *agentv1.KernelModule
-	files [2]conffile.File
+	files []conffile.File
 }
 
 // Name implements converge.Resource.
@@ -85,18 +85,14 @@ func (m *module) After() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
 func (m *module) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: m.files[0].Path}, {Kind: converge.OnFile, Name: m.files[1].Path}}
+	return resource.OnFiles(m.files[0].Path, m.files[1].Path)
 }
 
 // Check implements converge.Resource.
 func (m *module) Check(context.Context) (converge.Diff, error) {
-	var diffs []string
-	for i := range m.files {
-		d, err := conffile.Check(m.host, &m.files[i])
-		if err != nil {
-			return converge.Diff{}, err
-		}
-		diffs = append(diffs, d)
+	text, err := conffile.CheckAll(m.host, m.files...)
+	if err != nil {
+		return converge.Diff{}, err
 	}
 	now, err := m.state()
 	if err != nil {
@@ -104,38 +100,33 @@ func (m *module) Check(context.Context) (converge.Diff, error) {
 	}
 	switch {
 	case m.want.Absent && now == idle:
-		diffs = append(diffs, "is loaded and unused, wanted absent")
+		text = textdiff.Join(text, "is loaded and unused, wanted absent")
 	case !m.want.Absent && now == unloaded:
-		diffs = append(diffs, "is not loaded")
+		text = textdiff.Join(text, "is not loaded")
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
+	return converge.Diff{Text: text}, nil
 }
 
 // Apply implements converge.Resource.
 func (m *module) Apply(ctx context.Context) error {
-	for i := range m.files {
-		if err := conffile.Apply(m.host, &m.files[i]); err != nil {
-			return err
-		}
+	if err := conffile.ApplyAll(m.host, m.files...); err != nil {
+		return err
 	}
 	now, err := m.state()
 	if err != nil {
 		return err
 	}
+	var verb string
 	var args []string
 	switch {
 	case m.want.Absent && now == idle:
-		args = []string{"-r", m.want.Name}
+		verb, args = "unload", []string{"-r", m.want.Name}
 	case !m.want.Absent && now == unloaded:
-		args = []string{m.want.Name}
+		verb, args = "load", []string{m.want.Name}
 	default:
 		return nil
 	}
 	if _, err := command.Run(ctx, m.host, host.Command{Path: "modprobe", Args: args, Timeout: timeout}); err != nil {
-		verb := "load"
-		if m.want.Absent {
-			verb = "unload"
-		}
 		return errs.New(errs.Unavailable, "cannot %s kernel module %s: %w", verb, m.want.Name, err).
 			WithHint("check that the running kernel %s has the module, and see dmesg on the machine", m.release())
 	}

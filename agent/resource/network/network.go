@@ -254,7 +254,6 @@ func (n *network) Undo(context.Context) (converge.Undo, error) {
 	if err != nil {
 		return converge.Undo{}, err
 	}
-	u := converge.Undo{Commands: s.change.undo(s.now)}
 	paths := []string{notePath}
 	if s.file != nil {
 		paths = append(paths, s.file.Path)
@@ -262,12 +261,6 @@ func (n *network) Undo(context.Context) (converge.Undo, error) {
 	if s.stray() {
 		paths = append(paths, s.before.File)
 	}
-	for _, path := range paths {
-		saved, err := conffile.Save(n.host, path)
-		if err != nil {
-			return converge.Undo{}, err
-		}
-		u.Files = append(u.Files, saved)
-	}
-	return u, nil
+	saved, err := conffile.SaveAll(n.host, paths...)
+	return converge.Undo{Files: saved, Commands: s.change.undo(s.now)}, err
 }

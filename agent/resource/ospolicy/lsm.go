@@ -48,9 +48,7 @@ func (s *selinux) Name() string { return "ospolicy/selinux" }
 func (s *selinux) After() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
-func (s *selinux) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: selinuxConf}}
-}
+func (s *selinux) Triggers() []converge.Trigger { return resource.OnFiles(selinuxConf) }
 
 // read returns the running mode, the configured mode and the configuration's text.
 func (s *selinux) read() (running, configured, text string, err error) {
@@ -141,9 +139,7 @@ func (a *apparmor) Name() string { return "ospolicy/apparmor" }
 func (a *apparmor) After() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
-func (a *apparmor) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: apparmorGrub}}
-}
+func (a *apparmor) Triggers() []converge.Trigger { return resource.OnFiles(apparmorGrub) }
 
 func (a *apparmor) file() *conffile.File {
 	if a.unlisted {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
@@ -78,9 +79,7 @@ func (p *pending) After() []string { return []string{"ospolicy/upgrades", "packa
 func (p *pending) Regardless() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
-func (p *pending) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: answerPath}}
-}
+func (p *pending) Triggers() []converge.Trigger { return resource.OnFiles(answerPath) }
 
 // Check implements converge.Resource.
 func (p *pending) Check(ctx context.Context) (converge.Diff, error) {

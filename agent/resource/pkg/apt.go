@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
 	"github.com/provisionr/provisionr/cloudinit"
@@ -32,9 +33,7 @@ type apt struct {
 	status status
 }
 
-func (a *apt) triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: statusPath}}
-}
+func (a *apt) triggers() []converge.Trigger { return resource.OnFiles(statusPath) }
 
 func (a *apt) matches(want, have string) bool { return want == have }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -22,11 +23,7 @@ type dnf struct {
 }
 
 func (d *dnf) triggers() []converge.Trigger {
-	var list []converge.Trigger
-	for _, dir := range rpmDirs {
-		list = append(list, converge.Trigger{Kind: converge.OnFile, Name: dir})
-	}
-	return append(list, converge.Trigger{Kind: converge.OnFile, Name: dnfConf})
+	return append(resource.OnFiles(rpmDirs...), resource.OnFiles(dnfConf)...)
 }
 
 // matches compares versions. The wanted one may omit the release or spell out epoch 0.

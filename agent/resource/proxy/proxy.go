@@ -108,10 +108,7 @@ func (p *proxy) Name() string { return "proxy/http" }
 
 // Triggers implements converge.Triggered.
 func (p *proxy) Triggers() []converge.Trigger {
-	var list []converge.Trigger
-	for _, path := range []string{aptPath, userPath, profilePath, systemPath} {
-		list = append(list, converge.Trigger{Kind: converge.OnFile, Name: path})
-	}
+	list := resource.OnFiles(aptPath, userPath, profilePath, systemPath)
 	if p.dnf {
 		list = append(list, converge.Trigger{Kind: converge.OnFile, Name: dnfPath})
 	}

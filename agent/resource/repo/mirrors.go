@@ -13,8 +13,8 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -42,22 +42,16 @@ type mirrors struct {
 func (m *mirrors) Name() string { return "proxy/mirrors" }
 
 // Triggers implements converge.Triggered.
-func (m *mirrors) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: m.layout.sources}, {Kind: converge.OnFile, Name: aptList}}
-}
+func (m *mirrors) Triggers() []converge.Trigger { return resource.OnFiles(m.layout.sources, aptList) }
 
 // Check implements converge.Resource.
 func (m *mirrors) Check(context.Context) (converge.Diff, error) {
 	edits, _, err := m.plan()
-	var diffs []string
-	for _, e := range edits {
-		diff, err := conffile.Check(m.host, &e)
-		if err != nil {
-			return converge.Diff{}, err
-		}
-		diffs = append(diffs, diff)
+	if err != nil {
+		return converge.Diff{}, err
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, err
+	text, err := conffile.CheckAll(m.host, edits...)
+	return converge.Diff{Text: text}, err
 }
 
 // Apply implements converge.Resource. It saves the originals first. It changes nothing if apt would reject the result, as when two
@@ -75,13 +69,8 @@ func (m *mirrors) Apply(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, f := range files {
-		if err := conffile.Apply(m.host, &f); err != nil {
-			return err
-		}
-	}
-	if len(keep) > 0 {
-		return nil
+	if err := conffile.ApplyAll(m.host, files...); err != nil || len(keep) > 0 {
+		return err
 	}
 	return conffile.Remove(m.host, savedPath)
 }

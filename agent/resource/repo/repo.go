@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
@@ -109,7 +110,7 @@ func (r *sources) After() []string { return []string{"proxy", "resolver"} }
 
 // Triggers implements converge.Triggered.
 func (r *sources) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: r.layout.sources}, {Kind: converge.OnFile, Name: r.layout.keys}}
+	return resource.OnFiles(r.layout.sources, r.layout.keys)
 }
 
 // Check implements converge.Resource.

@@ -67,10 +67,7 @@ func (r *resolver) Name() string { return "resolver/system" }
 
 // Triggers implements converge.Triggered.
 func (r *resolver) Triggers() []converge.Trigger {
-	var all []converge.Trigger
-	for _, path := range []string{confPath, uplinkPath, dropInPath, UpstreamsPath, managerConf, headPath, settingsPath} {
-		all = append(all, converge.Trigger{Kind: converge.OnFile, Name: path})
-	}
+	all := resource.OnFiles(confPath, uplinkPath, dropInPath, UpstreamsPath, managerConf, headPath, settingsPath)
 	return append(all, converge.Trigger{Kind: converge.OnUnit, Name: unit})
 }
 

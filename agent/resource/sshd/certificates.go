@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -88,7 +89,7 @@ func (c *certificates) After() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
 func (c *certificates) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: authoritiesPath}, {Kind: converge.OnFile, Name: principalsDir}, {Kind: converge.OnFile, Name: sshDir}}
+	return resource.OnFiles(authoritiesPath, principalsDir, sshDir)
 }
 
 // due returns the reason to request certificates, or "".

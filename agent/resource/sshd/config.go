@@ -273,19 +273,11 @@ func (c *config) apply(ctx context.Context) error {
 }
 
 func (c *config) save() ([]converge.SavedFile, error) {
-	var saved []converge.SavedFile
 	paths := []string{dropInPath, mainPath}
 	for _, f := range c.portFiles() {
 		paths = append(paths, f.Path)
 	}
-	for _, path := range paths {
-		f, err := conffile.Save(c.host, path)
-		if err != nil {
-			return nil, err
-		}
-		saved = append(saved, f)
-	}
-	return saved, nil
+	return conffile.SaveAll(c.host, paths...)
 }
 
 func (c *config) restore(saved []converge.SavedFile) error {

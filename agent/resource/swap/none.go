@@ -58,19 +58,15 @@ func (n *none) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	var diffs []string
-	for i := range files {
-		d, err := conffile.Check(n.host, &files[i])
-		if err != nil {
-			return converge.Diff{}, err
-		}
-		diffs = append(diffs, d)
+	table, err := conffile.CheckAll(n.host, files...)
+	if err != nil {
+		return converge.Diff{}, err
 	}
 	ours, err := n.own().text()
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	diffs = append(diffs, ours)
+	diffs := []string{table, ours}
 	used, err := active(n.host)
 	if len(used) > 0 {
 		diffs = append(diffs, "swaps to "+strings.Join(slices.Sorted(maps.Keys(used)), ", ")+", wanted none")
@@ -91,9 +87,7 @@ func (n *none) Apply(ctx context.Context) error {
 	for _, path := range slices.Sorted(maps.Keys(used)) {
 		err = errors.Join(err, swapOff(ctx, n.host, path))
 	}
-	for i := range files {
-		err = errors.Join(err, conffile.Apply(n.host, &files[i]))
-	}
+	err = errors.Join(err, conffile.ApplyAll(n.host, files...))
 	if err == nil && len(files) > 0 {
 		err = n.host.Units.DaemonReload(ctx)
 	}

@@ -109,14 +109,8 @@ func (t *timer) Check(ctx context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	files = append(files, clock)
-	diffs := make([]string, len(files))
-	for i := range files {
-		if diffs[i], err = conffile.Check(t.host, &files[i]); err != nil {
-			return converge.Diff{}, err
-		}
-	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
+	text, err := conffile.CheckAll(t.host, append(files, clock)...)
+	return converge.Diff{Text: text}, err
 }
 
 // Apply implements converge.Resource.
@@ -128,10 +122,8 @@ func (t *timer) Apply(ctx context.Context) error {
 	if err := t.forgetLastRun(ctx); err != nil {
 		return err
 	}
-	for i := range files {
-		if err := conffile.Apply(t.host, &files[i]); err != nil {
-			return err
-		}
+	if err := conffile.ApplyAll(t.host, files...); err != nil {
+		return err
 	}
 	clock, err := t.clockChanges()
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
@@ -43,9 +44,7 @@ func newMemberships(h *host.Host, db *accounts.Reader, users []*agentv1.User) *m
 func (m *memberships) Name() string { return "user/memberships" }
 
 // Triggers implements converge.Triggered.
-func (m *memberships) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: "/etc/group"}}
-}
+func (m *memberships) Triggers() []converge.Trigger { return resource.OnFiles("/etc/group") }
 
 // recordGroups records memberships before they are granted.
 func (m *memberships) recordGroups(user string, groups []string) error {

@@ -120,11 +120,7 @@ func (a *account) Triggers() []converge.Trigger {
 	if !a.want.Absent && len(a.want.SshKeys) > 0 {
 		files = append(files, a.home()+"/.ssh/authorized_keys")
 	}
-	var triggers []converge.Trigger
-	for _, f := range files {
-		triggers = append(triggers, converge.Trigger{Kind: converge.OnFile, Name: f})
-	}
-	return triggers
+	return resource.OnFiles(files...)
 }
 
 // Check implements converge.Resource.

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
@@ -66,9 +67,7 @@ func (k *keyPair) Apply(context.Context) error {
 }
 
 // Triggers implements converge.Triggered.
-func (k *keyPair) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: keyPath}}
-}
+func (k *keyPair) Triggers() []converge.Trigger { return resource.OnFiles(keyPath) }
 
 // tunnel is the interface.
 type tunnel struct {

@@ -176,6 +176,17 @@ func Save(h *host.Host, name string) (converge.SavedFile, error) {
 	return saved, err
 }
 
+// SaveAll is Save for several paths.
+func SaveAll(h *host.Host, names ...string) (saved []converge.SavedFile, err error) {
+	saved = make([]converge.SavedFile, len(names))
+	for i, name := range names {
+		if saved[i], err = Save(h, name); err != nil {
+			return nil, err
+		}
+	}
+	return saved, nil
+}
+
 // Restorable reports whether Restore would give exactly what Save found. A file without any permission would get the default ones.
 func Restorable(f converge.SavedFile) bool {
 	return len(f.Content) <= maxRead && (f.Absent || f.Link != "" || f.Mode != 0)

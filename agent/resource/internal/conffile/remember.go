@@ -17,13 +17,9 @@ func Remember(h *host.Host, note string, paths ...string) error {
 	if Exists(h, note) {
 		return nil
 	}
-	saved := make([]converge.SavedFile, 0, len(paths))
-	for _, path := range paths {
-		f, err := Save(h, path)
-		if err != nil {
-			return err
-		}
-		saved = append(saved, f)
+	saved, err := SaveAll(h, paths...)
+	if err != nil {
+		return err
 	}
 	return SaveJSON(h, note, saved)
 }

@@ -30,58 +30,66 @@ func NewSet(h *host.Host, pending string, files ...File) *Set {
 
 // Check returns what is different in any of the files, or "".
 func (s *Set) Check() (string, error) {
-	var diffs []string
-	for i := range s.files {
-		d, err := Check(s.host, &s.files[i])
-		if err != nil {
-			return "", err
-		}
-		diffs = append(diffs, d)
+	diff, err := CheckAll(s.host, s.files...)
+	if err == nil && len(s.files) > 0 && s.interrupted() {
+		diff = textdiff.Join(diff, "the last change of "+s.files[0].Path+" is not in effect yet")
 	}
-	if len(s.files) > 0 && s.interrupted() {
-		diffs = append(diffs, "the last change of "+s.files[0].Path+" is not in effect yet")
-	}
-	return textdiff.Join(diffs...), nil
+	return diff, err
 }
 
 // Apply writes the files that differ and then calls reload, which may be nil. A marker on disk makes Check report a difference until
 // the reload has succeeded, even after a crash.
 func (s *Set) Apply(reload func() error) error {
-	var differ []*File
+	var differ []File
 	for i := range s.files {
 		d, err := Check(s.host, &s.files[i])
 		if err != nil {
 			return err
 		}
 		if d != "" {
-			differ = append(differ, &s.files[i])
+			differ = append(differ, s.files[i])
 		}
 	}
 	if len(differ) == 0 && !s.interrupted() {
 		return nil
 	}
-	note := File{Path: s.pending, Mode: 0o600}
-	if reload != nil {
-		if err := Apply(s.host, &note); err != nil {
-			return err
-		}
-	}
-	for _, f := range differ {
-		if err := Apply(s.host, f); err != nil {
-			return err
-		}
-	}
 	if reload == nil {
-		return nil
+		return ApplyAll(s.host, differ...)
+	}
+	if err := Apply(s.host, &File{Path: s.pending, Mode: 0o600}); err != nil {
+		return err
+	}
+	if err := ApplyAll(s.host, differ...); err != nil {
+		return err
 	}
 	if err := reload(); err != nil {
 		return err
 	}
-	note.Absent = true
-	return Apply(s.host, &note)
+	return Remove(s.host, s.pending)
 }
 
 func (s *Set) interrupted() bool { return Exists(s.host, s.pending) }
+
+// CheckAll returns what is different in any of the files, or "".
+func CheckAll(h *host.Host, files ...File) (_ string, err error) {
+	diffs := make([]string, len(files))
+	for i := range files {
+		if diffs[i], err = Check(h, &files[i]); err != nil {
+			return "", err
+		}
+	}
+	return textdiff.Join(diffs...), nil
+}
+
+// ApplyAll applies files in order, up to the first failure.
+func ApplyAll(h *host.Host, files ...File) error {
+	for i := range files {
+		if err := Apply(h, &files[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // Exists reports whether a path exists. A dangling link does.
 func Exists(h *host.Host, name string) bool {
