@@ -58,12 +58,7 @@ var virtual = []string{"loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd", "d
 var system = []string{"/", "/boot", "/boot/efi", "/efi", "/usr", "/var"}
 
 // disks returns the non-system disks, sorted.
-func disks(h *host.Host, own map[string]bool, identify func(*os.File) ([]byte, error)) ([]disk, error) {
-	root, err := h.Open()
-	if err != nil {
-		return nil, err
-	}
-	defer root.Close()
+func disks(root *os.Root, own map[string]bool, identify func(*os.File) ([]byte, error)) ([]disk, error) {
 	entries, err := fs.ReadDir(root.FS(), "sys/block")
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot list the disks: %w", err)
@@ -100,10 +95,7 @@ func disks(h *host.Host, own map[string]bool, identify func(*os.File) ([]byte, e
 
 // serialOf returns a disk's serial number, or "". Virtio stores it in a different file than other drivers.
 func serialOf(root *os.Root, name string) string {
-	if s := attribute(root, name, "serial"); s != "" {
-		return s
-	}
-	return attribute(root, name, "device/serial")
+	return cmp.Or(attribute(root, name, "serial"), attribute(root, name, "device/serial"))
 }
 
 func attribute(root *os.Root, name, file string) string {
@@ -145,12 +137,7 @@ func sortDisks(list []disk) {
 }
 
 // systemDisks returns the names of the disks that the system is on.
-func systemDisks(h *host.Host, mounted []mount) (map[string]bool, error) {
-	root, err := h.Open()
-	if err != nil {
-		return nil, err
-	}
-	defer root.Close()
+func systemDisks(root *os.Root, mounted []mount) map[string]bool {
 	set := make(map[string]bool)
 	for _, m := range mounted {
 		if !slices.Contains(system, m.target) {
@@ -163,7 +150,7 @@ func systemDisks(h *host.Host, mounted []mount) (map[string]bool, error) {
 		}
 		addUnderlyingDisks(root, name, set, 0)
 	}
-	return set, nil
+	return set
 }
 
 // deviceName returns the kernel's name for a MAJOR:MINOR number, or "".
@@ -207,12 +194,7 @@ func wholeOf(root *os.Root, name string) string {
 }
 
 // partitions returns the names of a disk's partitions.
-func partitions(h *host.Host, name string) ([]string, error) {
-	root, err := h.Open()
-	if err != nil {
-		return nil, err
-	}
-	defer root.Close()
+func partitions(root *os.Root, name string) ([]string, error) {
 	entries, err := fs.ReadDir(root.FS(), "sys/block/"+name)
 	if err != nil {
 		return nil, err
@@ -227,22 +209,15 @@ func partitions(h *host.Host, name string) ([]string, error) {
 }
 
 // resolve returns the kernel's name of a device file, through the links that udev makes.
-func resolve(h *host.Host, device string) (string, error) {
-	root, err := h.Open()
-	if err != nil {
-		return "", err
-	}
-	defer root.Close()
+func resolve(root *os.Root, device string) (string, error) {
 	for range maxDepth {
 		target, err := root.Readlink(strings.TrimPrefix(device, "/"))
 		if err != nil {
-			if _, err := root.Lstat(strings.TrimPrefix(device, "/")); err != nil {
-				if errors.Is(err, fs.ErrNotExist) {
-					return "", nil
-				}
-				return "", err
+			_, err := root.Lstat(strings.TrimPrefix(device, "/"))
+			if errors.Is(err, fs.ErrNotExist) {
+				return "", nil
 			}
-			return path.Base(device), nil
+			return path.Base(device), err
 		}
 		if !path.IsAbs(target) {
 			target = path.Join(path.Dir(device), target)

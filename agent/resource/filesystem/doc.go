@@ -14,7 +14,7 @@
 // A disk given by number is identified by the first of these rules that applies:
 //
 //   - The disk that already holds the file system, by UUID or by type and label. This finds a kept disk on a new machine.
-//   - On EC2, Compute Engine and Hetzner, the disk that the server attached under that number.
+//   - On EC2, Compute Engine, Azure, Hetzner and vSphere, the disk that the server attached under that number.
 //   - The n-th remaining non-system disk, ordered by the number that ends its serial if all have one, otherwise by kernel
 //     name. The ephemeral and swap disks of an OpenStack flavor do not count.
 package filesystem

@@ -61,7 +61,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 			list = append(list, resource.NeedsOwnKernel("filesystem/"+want.Path, "file system "+want.Path))
 			continue
 		}
-		f := &filesystem{host: h, want: want, pool: pool, records: made, kind: cmp.Or(want.Type, defaultType), label: labelFor(want), all: s.Pool.GetFilesystems(), unit: host.UnitForPath(want.Path, "mount"), identify: identifyController}
+		f := &filesystem{
+			host: h, want: want, pool: pool, records: made, kind: cmp.Or(want.Type, defaultType), label: labelFor(want),
+			all: s.Pool.GetFilesystems(), unit: host.UnitForPath(want.Path, "mount"), identify: identifyController,
+		}
 		f.mayBeFrozen = s.Machine.GetCopy().GetFinal() != 0
 		f.mayBeMissing = f.mayBeFrozen && !s.Machine.Copy.Receives && !slices.Contains(s.Machine.Copy.Paths, want.Path)
 		mounts.wanted[f.unit] = true

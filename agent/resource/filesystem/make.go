@@ -4,12 +4,14 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 )
 
 const (
@@ -26,6 +28,11 @@ const (
 
 // make creates the file system, and a partition table if requested. It records the UUID before writing to the disk.
 func (f *filesystem) make(ctx context.Context, p *plan) error {
+	root, err := f.host.Open()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
 	if p.uuid == "" {
 		p.uuid = newUUID(f.kind)
 	}
@@ -33,14 +40,14 @@ func (f *filesystem) make(ctx context.Context, p *plan) error {
 		return err
 	}
 	if p.partition {
-		if err := f.partition(ctx, p); err != nil {
+		if err := f.partition(ctx, root, p); err != nil {
 			return errs.New(errs.Internal, "cannot partition /dev/%s for %s: %w", p.device, f.want.Path, err)
 		}
 	}
 	if _, err := command.Run(ctx, f.host, mkfs(f.kind, f.label, p.uuid, "/dev/"+p.device)); err != nil {
 		return errs.New(errs.Internal, "cannot make file system %s: %w", f.want.Path, err)
 	}
-	on, err := f.probe(p.device)
+	on, err := probeDevice(root, p.device)
 	if err != nil {
 		return err
 	}
@@ -78,7 +85,7 @@ func newUUID(kind string) string {
 }
 
 // partition creates one partition that spans the disk, and waits for its device file.
-func (f *filesystem) partition(ctx context.Context, p *plan) error {
+func (f *filesystem) partition(ctx context.Context, root *os.Root, p *plan) error {
 	_, err := command.Run(ctx, f.host, host.Command{
 		Path: "sfdisk", Args: []string{"--quiet", "--label", "gpt", "/dev/" + p.device}, Stdin: strings.NewReader("type=" + linuxData + "\n"), Timeout: tableTimeout,
 	})
@@ -87,23 +94,19 @@ func (f *filesystem) partition(ctx context.Context, p *plan) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	tick := time.NewTicker(nodeEvery)
-	defer tick.Stop()
 	for {
-		parts, err := partitions(f.host, p.device)
+		parts, err := partitions(root, p.device)
 		if err != nil {
 			return err
 		}
 		if len(parts) == 1 {
-			if _, err := f.probe(parts[0]); err == nil {
+			if _, err := probeDevice(root, parts[0]); err == nil {
 				p.device = parts[0]
 				return nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !times.Sleep(ctx, nodeEvery) {
 			return fmt.Errorf("its partition did not appear within %s", nodeTimeout)
-		case <-tick.C:
 		}
 	}
 }

@@ -3,14 +3,14 @@ package filesystem
 import (
 	"cmp"
 	"io"
+	"os"
 
-	"github.com/provisionr/provisionr/agent/host"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // numbered returns the kernel's name for a disk number, or "" if the disk is missing. Names can change at boot and kept disks move
 // between machines, so it follows the rules in the package comment.
-func numbered(h *host.Host, list []disk, wanted []*agentv1.Filesystem, made map[string]record, number uint32) string {
+func numbered(root *os.Root, list []disk, wanted []*agentv1.Filesystem, made map[string]record, number uint32) string {
 	last := len(list)
 	for _, d := range list {
 		last = max(last, d.number)
@@ -31,7 +31,7 @@ func numbered(h *host.Host, list []disk, wanted []*agentv1.Filesystem, made map[
 	}
 	for _, want := range wanted {
 		if want.GetDisk() > 0 {
-			place(int(want.GetDisk()), diskHolding(h, list, want, made[want.GetPath()]))
+			place(int(want.GetDisk()), diskHolding(root, list, want, made[want.GetPath()]))
 		}
 	}
 	for _, d := range list {
@@ -50,18 +50,18 @@ func numbered(h *host.Host, list []disk, wanted []*agentv1.Filesystem, made map[
 }
 
 // diskHolding returns the disk with the recorded UUID, or else the only one with the desired type and label, or "".
-func diskHolding(h *host.Host, list []disk, want *agentv1.Filesystem, made record) (name string) {
+func diskHolding(root *os.Root, list []disk, want *agentv1.Filesystem, made record) (name string) {
 	several := false
 	for _, d := range list {
 		device := d.name
 		if want.GetPartition() {
-			parts, err := partitions(h, d.name)
+			parts, err := partitions(root, d.name)
 			if err != nil || len(parts) != 1 {
 				continue
 			}
 			device = parts[0]
 		}
-		on := probeHeader(h, device)
+		on := probeHeader(root, device)
 		if made.Made && on.UUID != "" && on.UUID == made.UUID {
 			return d.name
 		}
@@ -77,12 +77,7 @@ func diskHolding(h *host.Host, list []disk, want *agentv1.Filesystem, made recor
 }
 
 // probeHeader identifies ext4, xfs and vfat from a device's first block. It ignores errors, because the disk is probed fully before use.
-func probeHeader(h *host.Host, name string) found {
-	root, err := h.Open()
-	if err != nil {
-		return found{}
-	}
-	defer root.Close()
+func probeHeader(root *os.Root, name string) found {
 	dev, err := root.Open("dev/" + name)
 	if err != nil {
 		return found{}

@@ -52,21 +52,18 @@ func (f *filesystem) plan() (*plan, error) {
 		}
 		return &plan{missing: fmt.Sprintf("disk %d is not there", f.want.Disk)}, nil
 	}
-	identity, err := f.identity(name)
+	root, err := f.host.Open()
 	if err != nil {
 		return nil, err
 	}
+	defer root.Close()
+	identity := identityOf(root, name)
 	rec, err := f.records.get(f.want.Path)
 	if err != nil {
 		return nil, err
 	}
 	at := mountAt(mounted, f.want.Path)
 	if at != nil {
-		root, err := f.host.Open()
-		if err != nil {
-			return nil, err
-		}
-		defer root.Close()
 		// A mounted file system that matches its record needs no probe.
 		if wholeOf(root, deviceName(root, at.device)) != wholeOf(root, name) {
 			return nil, errs.New(errs.Conflict, "cannot mount at %s: %s is mounted there", f.want.Path, at.source).WithHint("unmount it on the machine, or mount elsewhere")
@@ -78,7 +75,7 @@ func (f *filesystem) plan() (*plan, error) {
 	if err := f.checkFstab(); err != nil {
 		return nil, err
 	}
-	p, err := f.inspect(name, identity, rec)
+	p, err := f.inspect(root, name, identity, rec)
 	if err == nil {
 		p.mounted = at != nil
 	}
@@ -97,12 +94,14 @@ func mountAt(mounted []mount, path string) *mount {
 
 // disk returns the disk's kernel name, or "" if it is missing. A system disk is an error.
 func (f *filesystem) disk(mounted []mount) (string, error) {
-	system, err := systemDisks(f.host, mounted)
+	root, err := f.host.Open()
 	if err != nil {
 		return "", err
 	}
+	defer root.Close()
+	system := systemDisks(root, mounted)
 	if f.want.Device == "" {
-		list, err := disks(f.host, system, f.identify)
+		list, err := disks(root, system, f.identify)
 		if err != nil {
 			return "", err
 		}
@@ -110,49 +109,39 @@ func (f *filesystem) disk(mounted []mount) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		return numbered(f.host, list, f.all, made, f.want.Disk), nil
+		return numbered(root, list, f.all, made, f.want.Disk), nil
 	}
-	name, err := resolve(f.host, f.want.Device)
+	name, err := resolve(root, f.want.Device)
 	if err != nil || name == "" {
 		return "", err
 	}
-	root, err := f.host.Open()
-	if err != nil {
-		return "", err
-	}
-	defer root.Close()
 	if system[wholeOf(root, name)] {
 		return "", errs.New(errs.Conflict, "cannot make file system %s: %s is on a system disk", f.want.Path, f.want.Device)
 	}
 	return name, nil
 }
 
-// identity identifies a disk, by serial number if possible, because kernel names can change at boot.
-func (f *filesystem) identity(name string) (string, error) {
-	root, err := f.host.Open()
-	if err != nil {
-		return "", err
-	}
-	defer root.Close()
+// identityOf identifies a disk, by serial number if possible, because kernel names can change at boot.
+func identityOf(root *os.Root, name string) string {
 	if serial := serialOf(root, name); serial != "" {
-		return serial + " " + attribute(root, name, "size"), nil
+		return serial + " " + attribute(root, name, "size")
 	}
-	return name + "  " + attribute(root, name, "size"), nil
+	return name + "  " + attribute(root, name, "size")
 }
 
 // inspect decides what to do with a disk from what is on it.
-func (f *filesystem) inspect(name, identity string, rec record) (*plan, error) {
+func (f *filesystem) inspect(root *os.Root, name, identity string, rec record) (*plan, error) {
 	p := &plan{device: name, identity: identity}
 	begun := rec.describes(identity) && rec.UUID != "" && !rec.Made
 	if begun {
 		p.uuid = rec.UUID
 	}
 	if f.want.Partition {
-		on, err := f.probe(name)
+		on, err := probeDevice(root, name)
 		if err != nil {
 			return nil, err
 		}
-		parts, err := partitions(f.host, name)
+		parts, err := partitions(root, name)
 		if err != nil {
 			return nil, err
 		}
@@ -165,7 +154,7 @@ func (f *filesystem) inspect(name, identity string, rec record) (*plan, error) {
 		}
 		p.device = parts[0]
 	}
-	on, err := f.probe(p.device)
+	on, err := probeDevice(root, p.device)
 	if err != nil {
 		return nil, err
 	}
@@ -181,20 +170,12 @@ func (f *filesystem) inspect(name, identity string, rec record) (*plan, error) {
 }
 
 func (f *filesystem) refuse(name string, on found) error {
-	what := on.String()
-	if what == "" {
-		what = "an empty partition"
-	}
+	what := cmp.Or(on.String(), "an empty partition")
 	return errs.New(errs.Conflict, "cannot make file system %s on /dev/%s: there is %s already, and what is on a disk is never overwritten", f.want.Path, name, what).
 		WithHint("to discard the data, zero the beginning and the end of /dev/%s, for example with `blkdiscard --zeroout`; to use it, give it the type %s and the label %s", name, f.kind, f.label)
 }
 
-func (f *filesystem) probe(name string) (found, error) {
-	root, err := f.host.Open()
-	if err != nil {
-		return found{}, err
-	}
-	defer root.Close()
+func probeDevice(root *os.Root, name string) (found, error) {
 	dev, err := root.OpenFile("dev/"+name, os.O_RDONLY, 0)
 	if err != nil {
 		return found{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)

@@ -117,11 +117,16 @@ func TestDisks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	system, err := systemDisks(&m.host, mounted)
-	if err != nil || !system["vdd"] {
-		t.Errorf("own disks %v, %v", system, err)
+	root, err := m.host.Open()
+	if err != nil {
+		t.Fatal(err)
 	}
-	list, err := disks(&m.host, system, identifyController)
+	defer root.Close()
+	system := systemDisks(root, mounted)
+	if !system["vdd"] {
+		t.Errorf("own disks %v", system)
+	}
+	list, err := disks(root, system, identifyController)
 	if err != nil || !slices.Equal(list, []disk{{"vda", "", 0}, {"vdb", "", 0}}) {
 		t.Errorf("disks %v, %v", list, err)
 	}
