@@ -20,7 +20,7 @@
 //
 // Every kind follows these rules:
 //
-//   - Check is cheap, has no side effects and runs no programs but a command's test.
+//   - Check is cheap, changes nothing but the agent's own state, and runs a program only where no file has the answer.
 //   - Apply is idempotent and may be killed at any point.
 //   - A reload or restart that a change requires is recorded on disk before the change, so a crash cannot lose it.
 //   - A diff never shows content that is not world-readable.

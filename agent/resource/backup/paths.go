@@ -82,7 +82,7 @@ func notData(name string) bool { return name == "lost+found" || strings.HasPrefi
 
 // hasData reports whether a path has a file that the pool has not written. What cannot be read counts as data.
 func (j *Job) hasData(path string) bool {
-	return nil != filepath.WalkDir(resolved(path), func(name string, d fs.DirEntry, err error) error {
+	found := filepath.WalkDir(resolved(path), func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
@@ -94,4 +94,5 @@ func (j *Job) hasData(path string) bool {
 		}
 		return nil
 	})
+	return found != nil
 }

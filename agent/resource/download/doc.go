@@ -1,4 +1,4 @@
-// Package download installs files and archives identified by URL and SHA-256.
+// Package download installs files and archives identified by URL and digest.
 //
 // A download is stored next to its target until it is verified, and an interrupted transfer is resumed. A file is replaced by
 // rename, and so is each entry of an unpacked directory; the record is written last, so the next attempt finishes after a crash.
@@ -8,7 +8,7 @@
 // service's initialized data is never replaced.
 //
 // Only content that came from a download is ever deleted. Files added to a directory are not drift, and stay where they are. What
-// others wrote at a path that the download needs moves to a directory beside it (see [AddedSuffix]), except that a repair fails
+// others wrote at a path that the download needs moves to a directory beside it (see [addedSuffix]), except that a repair fails
 // rather than move a file that a service writes.
 //
 // Archives are untrusted even when their hash matches. Absolute paths, paths that escape the target, devices, pipes and sockets are

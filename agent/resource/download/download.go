@@ -109,12 +109,7 @@ func (d *download) Triggers() []converge.Trigger { return resource.OnFiles(d.wan
 
 func (d *download) digest() desired.Digest { return desired.DigestOf(d.want) }
 
-func (d *download) mode() fs.FileMode {
-	if d.want.Mode == 0 {
-		return 0o755
-	}
-	return conffile.Mode(d.want.Mode)
-}
+func (d *download) mode() fs.FileMode { return cmp.Or(conffile.Mode(d.want.Mode), 0o755) }
 
 func (d *download) owner() (host.Owner, error) {
 	db, err := d.accounts.Load()

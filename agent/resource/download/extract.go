@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -84,8 +85,8 @@ func (t *tree) checkFilled() error {
 
 // finish gives the directories their modes.
 func (t *tree) finish() error {
-	for i := len(t.dirs) - 1; i >= 0; i-- {
-		if err := t.root.Chmod(t.dirs[i].name, t.dirs[i].mode); err != nil {
+	for _, dir := range slices.Backward(t.dirs) {
+		if err := t.root.Chmod(dir.name, dir.mode); err != nil {
 			return err
 		}
 	}

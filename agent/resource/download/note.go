@@ -263,7 +263,8 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 	}
 	full := n == nil || time.Since(d.seen.at) >= fullEvery*time.Duration(1+size/slowBytes)
 	if !d.want.Extract {
-		if full || len(n.Entries) != 1 || n.Entries[0].Size != top.Size || n.Entries[0].Time != top.Time || !d.installed(n) {
+		asNoted := d.installed(n) && len(n.Entries) == 1 && n.Entries[0].Size == top.Size && n.Entries[0].Time == top.Time
+		if full || !asNoted {
 			full = true
 			want := fileDigest(d.want, n)
 			sum, err := hashOf(dir, base, want.NewHash())
@@ -300,7 +301,7 @@ func (d *download) diffTree(dir *os.Root, base string, archived map[string]entry
 			e.Sum = old.Sum
 		}
 		if e != old {
-			lines = append(lines, e.Name+": changed; repair keeps any other content in "+d.want.Path+AddedSuffix+"*")
+			lines = append(lines, e.Name+": changed; repair keeps any other content in "+d.want.Path+addedSuffix+"*")
 		}
 	}
 	present := byName(is)

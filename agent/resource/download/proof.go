@@ -32,7 +32,7 @@ func observe(p *prove.Round) prove.Verdict {
 	var wrong, aside, dropped []string
 	for _, d := range p.State.Pool.GetDownloads() {
 		place := p.Host.Resolve(d.Path) // A parent directory may be a package's symbolic link.
-		kept, _ := fs.Glob(root.FS(), strings.TrimPrefix(place, "/")+AddedSuffix+"*")
+		kept, _ := fs.Glob(root.FS(), strings.TrimPrefix(place, "/")+addedSuffix+"*")
 		for _, dir := range kept {
 			aside = append(aside, "/"+dir)
 		}

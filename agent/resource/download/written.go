@@ -17,8 +17,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// AddedSuffix and eight random letters name a directory beside a download. It keeps what others wrote at paths that the download needs.
-const AddedSuffix = ".added-"
+// addedSuffix and eight random letters name a directory beside a download. It keeps what others wrote at paths that the download needs.
+const addedSuffix = ".added-"
 
 // aside is such a directory. It is made when it is first needed.
 type aside struct {
@@ -31,7 +31,7 @@ func (a *aside) make() error {
 	if a.name != "" {
 		return nil
 	}
-	a.name = a.base + AddedSuffix + rand.Text()[:8]
+	a.name = a.base + addedSuffix + rand.Text()[:8]
 	return a.dir.Mkdir(a.name, 0o700)
 }
 

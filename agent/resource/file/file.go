@@ -96,11 +96,9 @@ func before(f *agentv1.File, pool *agentv1.PoolComponent) []string {
 		}
 	}
 	for _, other := range pool.GetFiles() {
-		if other.Path == f.Path {
-			continue
-		}
-		switch {
-		case f.GetAbsent() && other.GetAbsent() && below(other.Path, f.Path), !other.GetAbsent() && below(f.Path, other.Path):
+		emptiesIt := f.GetAbsent() && other.GetAbsent() && below(other.Path, f.Path)
+		holdsIt := !other.GetAbsent() && below(f.Path, other.Path)
+		if emptiesIt || holdsIt {
 			names = append(names, "file/"+other.Path)
 		}
 	}
@@ -108,10 +106,7 @@ func before(f *agentv1.File, pool *agentv1.PoolComponent) []string {
 }
 
 // below reports whether a path is inside a directory, at any depth. Both paths are clean.
-func below(name, dir string) bool {
-	rest, ok := strings.CutPrefix(name, dir)
-	return ok && strings.HasPrefix(rest, "/")
-}
+func below(name, dir string) bool { return strings.HasPrefix(name, dir+"/") }
 
 type file struct {
 	host     *host.Host

@@ -53,11 +53,15 @@ const labelRules = "ExecStartPre=-/bin/sh -c '[ ! -e /sys/fs/selinux/enforce ] |
 
 // New returns the resource for the firewall.
 func New(s *desired.State, h *host.Host) []converge.Resource {
-	f := &firewall{host: h, state: s, enabled: s.Pool.GetFirewall().GetEnabled(), kernel: readKernelTable}
+	f := firewallOf(s, h)
 	if sshport.Moving(s, h) {
 		return []converge.Resource{opening{f}, f}
 	}
 	return []converge.Resource{f}
+}
+
+func firewallOf(s *desired.State, h *host.Host) *firewall {
+	return &firewall{host: h, state: s, enabled: s.Pool.GetFirewall().GetEnabled(), kernel: readKernelTable}
 }
 
 type firewall struct {

@@ -209,7 +209,9 @@ func Counters(*host.Host) ([]Counter, error) {
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the firewall's counters: %w", err)
 		}
-		if t := o[attrObjectType]; len(t) != 4 || binary.BigEndian.Uint32(t) != objectCounter || len(data[attrBytes]) != 8 || len(data[attrPackets]) != 8 {
+		kind := o[attrObjectType]
+		isCounter := len(kind) == 4 && binary.BigEndian.Uint32(kind) == objectCounter
+		if !isCounter || len(data[attrBytes]) != 8 || len(data[attrPackets]) != 8 {
 			continue
 		}
 		all = append(all, Counter{

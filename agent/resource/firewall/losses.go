@@ -23,7 +23,7 @@ const (
 
 // losses names the listening ports that the policy would close. It does not know which of them another firewall closes already.
 func losses(_ context.Context, s *desired.State, h *host.Host) (lost []string, err error) {
-	f := &firewall{host: h, state: s, enabled: s.Pool.GetFirewall().GetEnabled(), kernel: readKernelTable}
+	f := firewallOf(s, h)
 	if err := f.render(); err != nil || !f.enabled {
 		return nil, err
 	}

@@ -21,18 +21,16 @@ const (
 // archived reports whether a locale archive contains the name. An invalid archive counts as empty.
 func archived(r io.ReaderAt, name string) (bool, error) {
 	head := make([]byte, headSize)
-	if n, err := r.ReadAt(head, 0); err != nil && (err != io.EOF || n < headSize) {
-		if err == io.EOF {
-			return false, nil
-		}
+	n, err := r.ReadAt(head, 0)
+	if err != nil && err != io.EOF {
 		return false, err
 	}
-	if binary.NativeEndian.Uint32(head) != archiveMagic {
+	if n < headSize || binary.NativeEndian.Uint32(head) != archiveMagic {
 		return false, nil
 	}
 	offset, used := binary.NativeEndian.Uint32(head[offsetAt:]), binary.NativeEndian.Uint32(head[usedAt:])
 	names := make([]byte, min(used, maxNames))
-	n, err := r.ReadAt(names, int64(offset))
+	n, err = r.ReadAt(names, int64(offset))
 	if err != nil && err != io.EOF {
 		return false, err
 	}

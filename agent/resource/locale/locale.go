@@ -112,7 +112,7 @@ func (r *locale) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	there, err := Generated(r.host, r.name)
+	there, err := isGenerated(r.host, r.name)
 	if err == nil && !there {
 		text = textdiff.Join(text, "locale "+r.name+" is not generated")
 	}
@@ -121,7 +121,7 @@ func (r *locale) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource. It generates the locale before selecting it.
 func (r *locale) Apply(ctx context.Context) error {
-	there, err := Generated(r.host, r.name)
+	there, err := isGenerated(r.host, r.name)
 	if err != nil {
 		return err
 	}
@@ -169,8 +169,8 @@ func normalize(name string) string {
 	return head
 }
 
-// Generated reports whether programs can use a locale.
-func Generated(h *host.Host, locale string) (bool, error) {
+// isGenerated reports whether programs can use a locale.
+func isGenerated(h *host.Host, locale string) (bool, error) {
 	name := normalize(locale)
 	if name == "C" || name == "POSIX" || name == "C.utf8" {
 		return true, nil
@@ -211,7 +211,7 @@ func (r *locale) generate(ctx context.Context) error {
 	if _, err := command.Run(ctx, r.host, host.Command{Path: "locale-gen", Timeout: genTimeout}); err != nil {
 		return errs.New(errs.Internal, "cannot generate locale %s: %w", r.name, err)
 	}
-	there, err := Generated(r.host, r.name)
+	there, err := isGenerated(r.host, r.name)
 	if err == nil && !there {
 		err = errs.New(errs.Internal, "cannot generate locale %s: locale-gen did not make it", r.name)
 	}

@@ -30,7 +30,7 @@ func observe(p *prove.Round) prove.Verdict {
 	if found != want {
 		return prove.Failed(want, cmp.Or(found, "none"), prove.Repairs)
 	}
-	switch generated, err := Generated(p.Host, want); {
+	switch generated, err := isGenerated(p.Host, want); {
 	case err != nil:
 		return prove.Blind(want, err)
 	case !generated:

@@ -28,7 +28,7 @@ type facts struct {
 	networkManager string
 	// interfaces is the concatenation of /etc/network/interfaces and interfaces.d.
 	interfaces string
-	// ifstate is the content of /run/network/ifstate or /run/network/ifstate.NAME.
+	// ifstate is the content of /run/network/ifstate.
 	ifstate string
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
+	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/machine/distro"
 )
 
@@ -158,7 +159,8 @@ func (u *upgrades) Check(ctx context.Context) (converge.Diff, error) {
 		return converge.Diff{}, err
 	}
 	if running := unit.Active == "active" && unit.File == "enabled"; running != u.enabled && (u.enabled || unit.Load != "not-found") {
-		text = strings.TrimPrefix(text+"\n"+u.timer+":\n-"+unit.Active+", "+unit.File+"\n+"+map[bool]string{true: "active, enabled", false: "inactive, disabled"}[u.enabled], "\n")
+		wanted := map[bool]string{true: "active, enabled", false: "inactive, disabled"}[u.enabled]
+		text = textdiff.Join(text, u.timer+":\n-"+unit.Active+", "+unit.File+"\n+"+wanted)
 	}
 	return converge.Diff{Text: text}, nil
 }

@@ -1,6 +1,7 @@
 package ospolicy
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -107,10 +108,7 @@ func flavour(release string) string {
 func compare(a, b string) int {
 	return slices.CompareFunc(numbers(a), numbers(b), func(x, y string) int {
 		x, y = strings.TrimLeft(x, "0"), strings.TrimLeft(y, "0")
-		if len(x) != len(y) {
-			return len(x) - len(y)
-		}
-		return strings.Compare(x, y)
+		return cmp.Or(len(x)-len(y), strings.Compare(x, y))
 	})
 }
 

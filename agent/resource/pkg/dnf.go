@@ -158,14 +158,11 @@ func (d *dnf) offers(ctx context.Context, repository *agentv1.Repository, names 
 	found := make(map[string][]string)
 	args := d.args(append([]string{"repoquery", "--disablerepo=*", "--enablerepo=" + repository.Name, "--setopt=excludepkgs=",
 		"--qf", "%{name} %{evr} %{arch}\n"}, names...)...)
-	r, err := d.host.Commands.Run(ctx, host.Command{Path: "dnf", Args: args, Timeout: d.limits.update})
+	said, err := packager.Output(ctx, d.host, "ask repository "+repository.Name, host.Command{Path: "dnf", Args: args, Timeout: d.limits.update})
 	if err != nil {
-		return nil, errs.New(errs.Unavailable, "cannot ask repository %s: %w", repository.Name, err)
+		return nil, err
 	}
-	if r.Exit != 0 {
-		return nil, packager.Classify("ask repository "+repository.Name, r)
-	}
-	for line := range strings.Lines(string(r.Stdout)) {
+	for line := range strings.Lines(said) {
 		if f := strings.Fields(line); len(f) == 3 && f[2] != "src" {
 			found[f[0]] = append(found[f[0]], strings.TrimPrefix(f[1], "0:"))
 		}

@@ -93,14 +93,9 @@ func (c *change) additions() *change {
 
 // sideEffects simulates the transaction with apt-get.
 func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
-	r, err := a.host.Commands.Run(ctx, host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update})
-	if err != nil {
-		return nil, errs.New(errs.Unavailable, "cannot ask apt-get what it would change: %w", err)
-	}
-	if r.Exit != 0 {
-		return nil, packager.Classify("ask apt-get what it would change", r)
-	}
-	return parseSimulation(string(r.Stdout)), nil
+	simulate := host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update}
+	said, err := packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
+	return parseSimulation(said), err
 }
 
 // parseSimulation describes the replacements and removals in apt-get's output. Lines have the form "Remv NAME [OLD]" or "Inst NAME [OLD]

@@ -127,15 +127,17 @@ func parseRPM(content []byte) *installed {
 	in := &installed{versions: make(map[string]string), provided: make(map[string]bool)}
 	for line := range strings.Lines(string(content)) {
 		f := strings.SplitN(strings.TrimRight(line, "\n"), "\t", 3)
-		if len(f) == 3 && f[0] != "" && f[0] != "gpg-pubkey" {
-			if old, twice := in.versions[f[0]]; !twice || compareRPM(strings.TrimPrefix(f[1], "0:"), old) > 0 {
-				in.versions[f[0]] = strings.TrimPrefix(f[1], "0:")
-			}
-			for name := range strings.FieldsSeq(f[2]) {
-				// Skip provided files, libraries and modules.
-				if !strings.ContainsAny(name, "/()") {
-					in.provided[name] = true
-				}
+		if len(f) != 3 || f[0] == "" || f[0] == "gpg-pubkey" {
+			continue
+		}
+		version := strings.TrimPrefix(f[1], "0:")
+		if old, twice := in.versions[f[0]]; !twice || compareRPM(version, old) > 0 {
+			in.versions[f[0]] = version
+		}
+		for name := range strings.FieldsSeq(f[2]) {
+			// Skip provided files, libraries and modules.
+			if !strings.ContainsAny(name, "/()") {
+				in.provided[name] = true
 			}
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"strings"
 	"syscall"
 
@@ -59,7 +58,7 @@ func unchanged(a, b *syscall.Stat_t) bool {
 // interrupted reports whether dpkg stopped in mid-transaction: its journal holds numbered files then.
 func (s *status) interrupted() (bool, error) {
 	names, err := conffile.List(s.host, updatesPath, "[0-9]*")
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+	if errors.Is(err, fs.ErrPermission) {
 		return false, nil
 	}
 	return len(names) > 0, err

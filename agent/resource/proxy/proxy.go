@@ -88,7 +88,10 @@ func aptConf(url string, none []string) string {
 	var b strings.Builder
 	b.WriteString("// Managed by provisionr-agent.\nAcquire::http::Proxy " + strconv.Quote(url) + ";\n")
 	for _, n := range none {
-		if _, err := netip.ParseAddr(n); err != nil && strings.ContainsAny(n, "/*:") || strings.HasPrefix(n, ".") || n == "localhost" || n == "127.0.0.1" || n == "::1" {
+		_, err := netip.ParseAddr(n)
+		noHost := err != nil && strings.ContainsAny(n, "/*:") || strings.HasPrefix(n, ".")
+		loopback := n == "localhost" || n == "127.0.0.1" || n == "::1"
+		if noHost || loopback {
 			continue
 		}
 		b.WriteString("Acquire::http::Proxy::" + n + " \"DIRECT\";\n")

@@ -133,17 +133,15 @@ func (m *mirrors) saved() (map[string]saved, error) {
 		return nil, err
 	}
 	var was map[string]saved
-	if err := json.Unmarshal(content, &was); err != nil {
-		return nil, err
-	}
-	return was, nil
+	err = json.Unmarshal(content, &was)
+	return was, err
 }
 
 // files are the system's sources; /etc/apt/mirrors has lists that sources of Debian's cloud images refer to.
 func (m *mirrors) files() ([]string, error) {
 	var paths []string
 	places := [][2]string{{m.layout.sources, "*" + m.layout.ending}}
-	if m.layout.name == "apt" {
+	if m.layout == aptLayout {
 		paths = append(paths, aptList)
 		places = append(places, [2]string{m.layout.sources, "*.list"}, [2]string{"/etc/apt/mirrors", "*.list"})
 	}

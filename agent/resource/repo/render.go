@@ -98,7 +98,7 @@ func covered(p *part, others []aptsources.Entry) bool {
 
 // foreignSources returns the sources that are not ours.
 func (r *sources) foreignSources() ([]aptsources.Entry, error) {
-	paths, err := (&mirrors{host: r.host, layout: r.layout}).files()
+	paths, err := r.mirrors.files()
 	if err != nil {
 		return nil, err
 	}

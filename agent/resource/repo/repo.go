@@ -58,7 +58,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	m := &mirrors{host: h, layout: l, prefixes: s.Machine.GetPackageMirrors()}
 	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, broken: err, keys: make(map[string][]byte)}
 	list := []converge.Resource{r, m}
-	if len(r.repos) > 0 && l.name == aptLayout.name {
+	if len(r.repos) > 0 && l == aptLayout {
 		list = append(list, newArchives(s, h))
 	}
 	return list
@@ -80,10 +80,9 @@ type sources struct {
 	broken  error
 	// keys caches keys by repository. Those given by URL are absent until read from disk or fetched.
 	keys map[string][]byte
-	// wanted are the repositories whose keys are known; set has their files, and those to be removed.
+	// wanted are the repositories whose keys are known; files has their files, and those to be removed.
 	wanted []*wanted
 	files  []conffile.File
-	set    *conffile.Set
 }
 
 // wanted is the desired state of a repository.
@@ -129,7 +128,7 @@ func (r *sources) Check(context.Context) (converge.Diff, error) {
 			lines = append(lines, "repository "+w.repo.Name+": "+w.err.Error())
 		}
 	}
-	text, err := r.set.Check()
+	text, err := conffile.CheckAll(r.host, r.files...)
 	return converge.Diff{Text: textdiff.Join(append(lines, text)...)}, err
 }
 
@@ -188,12 +187,7 @@ func (r *sources) refresh() error {
 	for _, path := range stale {
 		files = append(files, conffile.File{Path: path, Absent: true})
 	}
-	same := func(a, b conffile.File) bool {
-		return a.Path == b.Path && a.Absent == b.Absent && bytes.Equal(a.Content, b.Content)
-	}
-	if r.set == nil || !slices.EqualFunc(files, r.files, same) {
-		r.files, r.set = files, conffile.NewSet(r.host, "repository", files...)
-	}
+	r.files = files
 	return nil
 }
 
@@ -201,7 +195,7 @@ func (r *sources) refresh() error {
 func (r *sources) renderWanted() error {
 	r.wanted = nil
 	var others []aptsources.Entry
-	if len(r.repos) > 0 && r.layout.name == aptLayout.name {
+	if len(r.repos) > 0 && r.layout == aptLayout {
 		var err error
 		if others, err = r.foreignSources(); err != nil {
 			return err
@@ -217,7 +211,7 @@ func (r *sources) renderWanted() error {
 		}
 		w := &wanted{repo: repo, key: conffile.File{Path: r.keyPath(repo.Name, key), Content: key}}
 		w.source.Path = r.layout.sources + "/" + repo.Name + r.layout.ending
-		if r.layout.name == aptLayout.name {
+		if r.layout == aptLayout {
 			r.renderApt(w, others)
 			others = append(others, aptsources.Entry{Path: w.source.Path, URIs: repo.Uris, Suites: repo.Suites, Components: repo.Components, SignedBy: " " + w.key.Path})
 		} else {

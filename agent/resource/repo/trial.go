@@ -87,7 +87,7 @@ func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
 		return err
 	}
 	dir := trialDir
-	if r.layout.name == dnfLayout.name {
+	if r.layout == dnfLayout {
 		dir = trialDirDnf
 	}
 	defer func() { err = errors.Join(err, conffile.RemoveAll(r.host, dir)) }()
@@ -96,7 +96,7 @@ func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
 	if err := errors.Join(conffile.RemoveAll(r.host, dir), conffile.Apply(r.host, &key)); err != nil {
 		return err
 	}
-	if r.layout.name == dnfLayout.name {
+	if r.layout == dnfLayout {
 		return r.tryDnf(ctx, w, source, key.Path)
 	}
 	source.Content = []byte(header + stanza(w.repo.Uris, w.repo.Suites, w.repo.Components, " "+key.Path))
@@ -127,7 +127,7 @@ func (r *sources) isInstalled(w *wanted) (bool, error) {
 		return false, err
 	}
 	source, err := conffile.ReadOptional(r.host, w.source.Path, maxFile)
-	if err != nil || len(source) == 0 || bytes.Equal(source, w.source.Content) || r.layout.name == dnfLayout.name {
+	if err != nil || len(source) == 0 || bytes.Equal(source, w.source.Content) || r.layout == dnfLayout {
 		return err == nil && bytes.Equal(source, w.source.Content), err
 	}
 	others, err := r.foreignSources()
@@ -163,7 +163,7 @@ func (r *sources) testTogether(ctx context.Context, files []file) error {
 
 // testTogether tests whether apt would accept its sources with the files in place. If two conflict, apt reads none.
 func testTogether(ctx context.Context, h *host.Host, l layout, files []file) (err error) {
-	if l.name == dnfLayout.name || len(files) == 0 {
+	if l == dnfLayout || len(files) == 0 {
 		return nil
 	}
 	defer func() { err = errors.Join(err, conffile.RemoveAll(h, trialDir)) }()

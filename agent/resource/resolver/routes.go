@@ -2,8 +2,6 @@ package resolver
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"net/netip"
 	"slices"
 	"strings"
@@ -54,10 +52,7 @@ func (r *resolver) routedZones(f facts) (zones []string, ok bool, err error) {
 
 // read returns a file's text, which is empty if the file is missing.
 func (r *resolver) read(path string) (string, error) {
-	b, err := conffile.Read(r.host, path, maxDropIn)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
+	b, err := conffile.ReadOptional(r.host, path, maxDropIn)
 	return string(b), err
 }
 

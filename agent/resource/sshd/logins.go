@@ -93,8 +93,8 @@ func (l login) keys(h *host.Host, e effective) (keys []string) {
 	return keys
 }
 
-// ways reports whether sshd lets the account in with its password, and with a key (sshd_config(5)).
-func (l login) ways(e effective, hasKey bool) (password, key bool) {
+// admitted reports whether sshd lets the account in with its password, and with a key (sshd_config(5)).
+func (l login) admitted(e effective, hasKey bool) (password, key bool) {
 	denied := e.lists("denyusers", l.Name) || e.lists("denygroups", l.groups...) || l.UID == 0 && e.value("permitrootlogin") == "no"
 	userAllowed := e["allowusers"] == nil || e.lists("allowusers", l.Name)
 	groupAllowed := e["allowgroups"] == nil || e.lists("allowgroups", l.groups...)
@@ -135,8 +135,8 @@ func (l login) loss(h *host.Host, before, after effective, listed []*agentv1.Use
 	for _, key := range want.GetSshKeys() {
 		has = append(has, strings.TrimSpace(key))
 	}
-	hadPassword, hadKey := l.ways(before, len(had) > 0)
-	password, key := l.ways(after, len(has) > 0)
+	hadPassword, hadKey := l.admitted(before, len(had) > 0)
+	password, key := l.admitted(after, len(has) > 0)
 	if want.GetAbsent() || refusesLogin(want.GetShell()) && !refusesLogin(l.Shell) {
 		password, key = false, false
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 )
 
 // maxBanner is the longest first line of a server (RFC 4253 section 4.2).
@@ -72,8 +73,7 @@ func (l *listening) Guard() converge.Guard {
 func awaitBanner(ctx context.Context, address string) error {
 	dialer := net.Dialer{Timeout: bannerTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
-	for began := time.Now(); err != nil && time.Since(began) < bannerTimeout && ctx.Err() == nil; {
-		time.Sleep(reloading / 10)
+	for began := time.Now(); err != nil && time.Since(began) < bannerTimeout && times.Sleep(ctx, reloading/10); {
 		conn, err = dialer.DialContext(ctx, "tcp", address)
 	}
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -40,10 +41,8 @@ func banner(ctx context.Context, p *prove.Round) prove.Verdict {
 	began := time.Now()
 	reply, line := p.Connect(ctx, address, port, bannerTimeout)
 	for reply == prove.Refused && time.Since(began) < reloading {
-		select {
-		case <-ctx.Done():
-			return prove.Failed(expected, "nothing listens", remedy)
-		case <-time.After(reloading / 10):
+		if !times.Sleep(ctx, reloading/10) {
+			break
 		}
 		reply, line = p.Connect(ctx, address, port, bannerTimeout)
 	}

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -73,24 +71,19 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	}, gone}
 }
 
-// active returns the sizes of the active swap areas in bytes, by path (proc_swaps(5)).
-func active(h *host.Host) (map[string]int64, error) {
+// active returns the paths of the active swap areas (proc_swaps(5)).
+func active(h *host.Host) (map[string]bool, error) {
 	b, err := conffile.ReadOptional(h, "/proc/swaps", maxTable)
 	if err != nil {
 		return nil, fmt.Errorf("cannot list the swap areas: %w", err)
 	}
-	list := make(map[string]int64)
+	used := make(map[string]bool)
 	for line := range strings.Lines(string(b)) {
-		f := strings.Fields(line)
-		if len(f) < 3 || !strings.HasPrefix(f[0], "/") {
-			continue
-		}
-		kib, err := strconv.ParseInt(f[2], 10, 53)
-		if err == nil {
-			list[fstab.Unescape(f[0])] = kib << 10
+		if f := strings.Fields(line); len(f) >= 3 && strings.HasPrefix(f[0], "/") {
+			used[fstab.Unescape(f[0])] = true
 		}
 	}
-	return list, nil
+	return used, nil
 }
 
 type swap struct {
@@ -146,7 +139,7 @@ func (s *swap) Check(ctx context.Context) (converge.Diff, error) {
 	case found.mode != 0o600:
 		diffs = append(diffs, fmt.Sprintf("%s: mode %#o, wanted 0600", s.path, found.mode))
 	}
-	if _, ok := used[s.path]; !ok {
+	if !used[s.path] {
 		diffs = append(diffs, "is not active")
 	}
 	if u.File != "enabled" {
@@ -184,12 +177,8 @@ func (s *swap) Apply(ctx context.Context) error {
 	if err := systemdunit.Enable(ctx, s.host, s.unit); err != nil {
 		return err
 	}
-	used, err := active(s.host)
-	if err != nil {
+	if used, err := active(s.host); err != nil || used[s.path] {
 		return err
-	}
-	if _, ok := used[s.path]; ok {
-		return nil
 	}
 	return s.host.Units.Start(ctx, s.unit)
 }
@@ -205,14 +194,8 @@ func (s *swap) restrictMode() error {
 
 // remake deactivates and removes the old swap file, and builds a new one.
 func (s *swap) remake(ctx context.Context) error {
-	used, err := active(s.host)
-	if err != nil {
+	if err := deactivate(ctx, s.host, s.path); err != nil {
 		return err
-	}
-	if _, ok := used[s.path]; ok {
-		if err := swapOff(ctx, s.host, s.path); err != nil {
-			return err
-		}
 	}
 	dir, base, err := conffile.Parent(s.host, s.path, true)
 	if err != nil {
@@ -239,13 +222,17 @@ func (s *swap) remake(ctx context.Context) error {
 		err = dir.Rename(temp, base)
 	}
 	if err != nil {
-		rm := dir.Remove(temp)
-		if errors.Is(rm, os.ErrNotExist) {
-			rm = nil
-		}
-		return errors.Join(errs.New(errs.KindOf(err), "cannot make swap file %s: %w", s.path, err), rm)
+		return errors.Join(errs.New(errs.KindOf(err), "cannot make swap file %s: %w", s.path, err), conffile.Remove(s.host, tempPath))
 	}
 	return nil
+}
+
+// deactivate stops swapping to a file, if it is in use.
+func deactivate(ctx context.Context, h *host.Host, path string) error {
+	if used, err := active(h); err != nil || !used[path] {
+		return err
+	}
+	return swapOff(ctx, h, path)
 }
 
 func swapOff(ctx context.Context, h *host.Host, path string) error {

@@ -125,10 +125,6 @@ func (l *unlisted) remove(ctx context.Context, unit string) error {
 	if err != nil {
 		return err
 	}
-	used, err := active(l.host)
-	if err != nil {
-		return err
-	}
 	path := swapPathOf(string(b))
 	if theirs, err := l.inFstab(path); path == "" || theirs || err != nil {
 		if err == nil {
@@ -139,10 +135,8 @@ func (l *unlisted) remove(ctx context.Context, unit string) error {
 		}
 		return err
 	}
-	if _, ok := used[path]; ok {
-		if err := swapOff(ctx, l.host, path); err != nil {
-			return err
-		}
+	if err := deactivate(ctx, l.host, path); err != nil {
+		return err
 	}
 	// Remove the file first, because the unit is what marks it as ours.
 	if found, err := inspectFile(l.host, path); err != nil {

@@ -33,7 +33,7 @@ func (r *parameters) restore(noted map[string]before, listed map[string]bool) er
 			continue
 		}
 		now, err := root.ReadFile(procPath + "/" + file)
-		if err == nil && Same(strings.TrimSpace(string(now)), noted[file].Set) {
+		if err == nil && sameValue(strings.TrimSpace(string(now)), noted[file].Set) {
 			err = setIn(root, file, noted[file].Was)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

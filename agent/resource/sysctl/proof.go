@@ -38,7 +38,7 @@ func observe(p *prove.Round) prove.Verdict {
 				continue
 			}
 			content, err := p.Host.ReadFile("/" + at)
-			if now := strings.Join(strings.Fields(string(content)), " "); err != nil || !Same(now, wanted[key]) {
+			if now := strings.Join(strings.Fields(string(content)), " "); err != nil || !sameValue(now, wanted[key]) {
 				wrong = append(wrong, fmt.Sprintf("%s is %q, not %q", strings.ReplaceAll(strings.TrimPrefix(at, "proc/sys/"), "/", "."), now, wanted[key]))
 			}
 		}

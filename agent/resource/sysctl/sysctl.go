@@ -128,7 +128,7 @@ func (r *parameters) Check(context.Context) (converge.Diff, error) {
 			diffs = append(diffs, p.name+": the kernel has no such parameter")
 		case err != nil:
 			return err
-		case !Same(now, p.value):
+		case !sameValue(now, p.value):
 			part = cmp.Or(part, file) // A pattern also matches interfaces that appear later.
 			diffs = append(diffs, file+":\n-"+now+"\n+"+p.value)
 		}
@@ -155,7 +155,7 @@ func (r *parameters) Apply(context.Context) error {
 				WithHint("correct the name, or list the module that provides it under modules"))
 		case err != nil:
 			return err
-		case !Same(now, p.value):
+		case !sameValue(now, p.value):
 			was, ok := noted[file]
 			if !ok {
 				was.Was = now
@@ -252,8 +252,8 @@ func expand(sys *os.Root, p parameter) ([]string, error) {
 	return files, nil
 }
 
-// Same compares values as the kernel shows them: it separates numbers by tabs, and writes them in decimal.
-func Same(now, want string) bool {
+// sameValue compares values as the kernel shows them: it separates numbers by tabs, and writes them in decimal.
+func sameValue(now, want string) bool {
 	return slices.EqualFunc(strings.Fields(now), strings.Fields(want), func(a, b string) bool {
 		if a == b {
 			return true

@@ -204,8 +204,8 @@ func (a *account) replaceKeys(u accounts.User, f *conffile.File, known origin) e
 	return a.host.Label(u.Home+"/.ssh", f.Path)
 }
 
-// OnlyListedKeys reports whether the account with this UID and home directory may have no keys other than the manifest's.
-func OnlyListedKeys(h *host.Host, want *agentv1.User, uid int, home string) (bool, error) {
+// onlyListedKeys reports whether the account with this UID and home directory may have no keys other than the manifest's.
+func onlyListedKeys(h *host.Host, want *agentv1.User, uid int, home string) (bool, error) {
 	known, err := newOrigins(h, nil, nil).of(accounts.User{Name: want.Name, UID: uid})
 	return usable(home) && (&account{want: want}).exclusive(known), err
 }

@@ -22,7 +22,6 @@ const givenPath = conffile.StateDir + "/memberships.json"
 
 // memberships revokes the group memberships that the agent granted and the manifest no longer lists. It leaves all others.
 type memberships struct {
-	host     *host.Host
 	notes    notes[[]string]
 	accounts *accounts.Reader
 	services services
@@ -31,7 +30,7 @@ type memberships struct {
 }
 
 func newMemberships(h *host.Host, db *accounts.Reader, users []*agentv1.User) *memberships {
-	m := &memberships{host: h, notes: notes[[]string]{host: h, path: givenPath}, accounts: db, wanted: make(map[string][]string)}
+	m := &memberships{notes: notes[[]string]{host: h, path: givenPath}, accounts: db, wanted: make(map[string][]string)}
 	for _, u := range users {
 		if !u.Absent {
 			m.wanted[u.Name] = append(slices.Clone(u.Groups), u.Group)
@@ -62,13 +61,15 @@ func (m *memberships) recordGroups(user string, groups []string) error {
 	return m.notes.save(given)
 }
 
-// stale returns the memberships to revoke, by account.
-func (m *memberships) stale(given map[string][]string) (map[string][]string, error) {
-	db, err := m.accounts.Load()
-	if err != nil {
-		return nil, err
+// read returns the accounts and, for each, the memberships that were granted and those to revoke. The caller holds the lock.
+func (m *memberships) read() (db *accounts.DB, given, stale map[string][]string, err error) {
+	if given, err = m.notes.load(); err != nil {
+		return nil, nil, nil, err
 	}
-	stale := make(map[string][]string)
+	if db, err = m.accounts.Load(); err != nil {
+		return nil, nil, nil, err
+	}
+	stale = make(map[string][]string)
 	for user, groups := range given {
 		for _, name := range groups {
 			if g, ok := db.Group(name); ok && !slices.Contains(m.wanted[user], name) && slices.Contains(g.Members, user) {
@@ -76,18 +77,14 @@ func (m *memberships) stale(given map[string][]string) (map[string][]string, err
 			}
 		}
 	}
-	return stale, nil
+	return db, given, stale, nil
 }
 
 // Check implements converge.Resource.
 func (m *memberships) Check(context.Context) (converge.Diff, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	given, err := m.notes.load()
-	if err != nil {
-		return converge.Diff{}, err
-	}
-	stale, err := m.stale(given)
+	_, _, stale, err := m.read()
 	var lines []string
 	for _, user := range slices.Sorted(maps.Keys(stale)) {
 		lines = append(lines, "account "+user+" is in groups that are not listed: "+strings.Join(stale[user], ", "))
@@ -99,15 +96,7 @@ func (m *memberships) Check(context.Context) (converge.Diff, error) {
 func (m *memberships) Apply(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	given, err := m.notes.load()
-	if err != nil {
-		return err
-	}
-	stale, err := m.stale(given)
-	if err != nil {
-		return err
-	}
-	db, err := m.accounts.Load()
+	db, given, stale, err := m.read()
 	if err != nil {
 		return err
 	}

@@ -70,7 +70,7 @@ func observe(p *prove.Round) prove.Verdict {
 // wrongKeys says what is wrong with the keys of an account, given its fields in passwd(5), or returns "".
 func wrongKeys(p *prove.Round, want *agentv1.User, account []string) string {
 	uid, _ := strconv.Atoi(account[2])
-	exclusive, err := OnlyListedKeys(p.Host, want, uid, account[5])
+	exclusive, err := onlyListedKeys(p.Host, want, uid, account[5])
 	if err == nil && !exclusive && len(want.SshKeys) == 0 {
 		return ""
 	}

@@ -194,15 +194,7 @@ func inGroup(db *accounts.DB, name string) func(process) bool {
 func (m *memberships) Interrupts(ctx context.Context) (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	given, err := m.notes.load()
-	if err != nil {
-		return "", err
-	}
-	stale, err := m.stale(given)
-	if err != nil {
-		return "", err
-	}
-	db, err := m.accounts.Load()
+	db, _, stale, err := m.read()
 	if err != nil {
 		return "", err
 	}

@@ -260,7 +260,8 @@ func (a *account) apply(ctx context.Context) error {
 		return errs.New(errs.Internal, "cannot add account %s: it is not in /etc/passwd afterwards", a.want.Name)
 	}
 	if added {
-		known, known.UID = made, u.UID
+		known = made
+		known.UID = u.UID
 		if err := a.origins.note(u.Name, known); err != nil {
 			return err
 		}

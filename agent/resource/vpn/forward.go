@@ -19,33 +19,27 @@ const (
 	maxForwarded  = 4 << 10
 )
 
-// switches returns the kernel settings (ip-sysctl) that a gateway or relay needs for its address family.
-func (c *config) switches() []string {
-	if !c.forward {
-		return nil
-	}
+// forwardSwitch returns the kernel setting (ip-sysctl) that a gateway or relay needs for its address family.
+func (c *config) forwardSwitch() string {
 	if c.address.Addr().Is4() {
-		return []string{forward4}
+		return forward4
 	}
-	return []string{forward6}
+	return forward6
 }
 
-// checkForwarding shows which settings differ.
+// checkForwarding returns how forwarding differs, or "".
 func (t *tunnel) checkForwarding() (string, error) {
-	var lines []string
-	for _, path := range t.config.switches() {
-		on, err := isOn(t.host, path)
-		if err != nil {
-			return "", err
+	if !t.config.forward {
+		if conffile.Exists(t.host, forwardedPath) {
+			return "forwarding: on for the VPN, wanted as before", nil
 		}
-		if !on {
-			lines = append(lines, path+": 0, wanted 1 for a gateway or relay of the VPN")
-		}
+		return "", nil
 	}
-	if !t.config.forward && conffile.Exists(t.host, forwardedPath) {
-		lines = append(lines, "forwarding: on for the VPN, wanted as before")
+	path := t.config.forwardSwitch()
+	if on, err := isOn(t.host, path); err != nil || on {
+		return "", err
 	}
-	return strings.Join(lines, "\n"), nil
+	return path + ": 0, wanted 1 for a gateway or relay of the VPN", nil
 }
 
 // applyForwarding enables forwarding, or disables it if the agent enabled it and no longer needs it.
@@ -53,20 +47,14 @@ func (t *tunnel) applyForwarding() error {
 	if !t.config.forward {
 		return restoreForwarding(t.host)
 	}
-	for _, path := range t.config.switches() {
-		on, err := isOn(t.host, path)
-		if err != nil || on {
-			return err
-		}
-		note := conffile.File{Path: forwardedPath, Content: []byte(path + "\n"), Mode: 0o600}
-		if err := conffile.Apply(t.host, &note); err != nil {
-			return err
-		}
-		if err := set(t.host, path, "1\n"); err != nil {
-			return err
-		}
+	path := t.config.forwardSwitch()
+	if on, err := isOn(t.host, path); err != nil || on {
+		return err
 	}
-	return nil
+	if err := conffile.Apply(t.host, &conffile.File{Path: forwardedPath, Content: []byte(path + "\n"), Mode: 0o600}); err != nil {
+		return err
+	}
+	return set(t.host, path, "1\n")
 }
 
 func restoreForwarding(h *host.Host) error {

@@ -82,10 +82,8 @@ func (c *config) mesh(s *desired.State, cidr netip.Prefix) error {
 	slices.SortStableFunc(nodes, func(a, b *agentv1.VpnNode) int { return strings.Compare(a.Name, b.Name) })
 	for _, n := range nodes {
 		if n.MachineId == self && self != "" {
-			for _, r := range n.Routes {
-				if p, err := netip.ParsePrefix(r); err == nil {
-					taken[p.Masked()] = true
-				}
+			for _, r := range prefixes(n.Routes) {
+				taken[r] = true
 			}
 		}
 	}

@@ -5,26 +5,27 @@ import (
 	"errors"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/machine/rtnl"
 )
 
 // unlisted removes the machine from its VPN.
 type unlisted struct {
-	tunnel tunnel
+	host *host.Host
 	// keepKey says that the machine only waits for a new address.
 	keepKey bool
 }
 
 // Name implements converge.Resource.
-func (l *unlisted) Name() string { return l.tunnel.Name() }
+func (l *unlisted) Name() string { return "vpn/" + Link }
 
 // Check implements converge.Resource.
 func (l *unlisted) Check(context.Context) (converge.Diff, error) {
-	if conffile.Exists(l.tunnel.host, installedPath) {
+	if conffile.Exists(l.host, installedPath) {
 		return converge.Diff{Text: "interface " + Link + ": exists, wanted absent"}, nil
 	}
-	if !l.keepKey && conffile.Exists(l.tunnel.host, keyPath) {
+	if !l.keepKey && conffile.Exists(l.host, keyPath) {
 		return converge.Diff{Text: keyPath + ": exists, wanted absent"}, nil
 	}
 	return converge.Diff{}, nil
@@ -32,7 +33,7 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource. The marker of pending removal and then the key are removed last.
 func (l *unlisted) Apply(ctx context.Context) error {
-	h := l.tunnel.host
+	h := l.host
 	if conffile.Exists(h, unitPath) {
 		if u, err := h.Units.Unit(ctx, unit); err != nil {
 			return err
@@ -56,16 +57,10 @@ func (l *unlisted) Apply(ctx context.Context) error {
 	if err := restoreForwarding(h); err != nil {
 		return err
 	}
-	paths := []string{installedPath}
-	if !l.keepKey {
-		paths = append(paths, keyPath)
+	if err := conffile.Remove(h, installedPath); err != nil || l.keepKey {
+		return err
 	}
-	for _, path := range paths {
-		if err := conffile.Remove(h, path); err != nil {
-			return err
-		}
-	}
-	return nil
+	return conffile.Remove(h, keyPath)
 }
 
 func deleteLink() error {

@@ -29,7 +29,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		if !conffile.Exists(h, keyPath) && !conffile.Exists(h, installedPath) {
 			return nil
 		}
-		return []converge.Resource{&unlisted{tunnel: tunnel{host: h}}}
+		return []converge.Resource{&unlisted{host: h}}
 	}
 	k := &keyPair{host: h}
 	c, err := plan(s)
@@ -37,7 +37,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	case err == nil && !c.address.IsValid() && !conffile.Exists(h, installedPath):
 		return []converge.Resource{k}
 	case err == nil && !c.address.IsValid():
-		return []converge.Resource{k, &unlisted{tunnel: tunnel{host: h}, keepKey: true}}
+		return []converge.Resource{k, &unlisted{host: h, keepKey: true}}
 	}
 	return []converge.Resource{k, &tunnel{host: h, programs: s.Programs, path: programPath(s), config: c, carrier: carrierOf(s), broken: err}}
 }

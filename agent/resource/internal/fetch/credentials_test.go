@@ -23,7 +23,7 @@ func TestCredentialsGoOnlyToTheirServer(t *testing.T) {
 	}))
 	defer private.Close()
 	req, _ := http.NewRequest(http.MethodGet, "http://ann:p%40ss@"+private.Listener.Addr().String(), nil)
-	resp, err := newWay("", nil).Do(req)
+	resp, err := newRoute("", nil).Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,8 +29,8 @@ const (
 
 // Client downloads files. It is safe for concurrent use.
 type Client struct {
-	// ways are tried in turn until a server answers.
-	ways    []*http.Client
+	// routes are tried in turn until a server answers.
+	routes  []*http.Client
 	silence time.Duration
 }
 
@@ -43,10 +43,10 @@ func New(m *agentv1.MachineComponent) (*Client, error) {
 	}
 	c := &Client{silence: silence}
 	if proxy == "" || !m.GetProxyEnvironment() {
-		c.ways = append(c.ways, newWay("", nil))
+		c.routes = append(c.routes, newRoute("", nil))
 	}
 	if proxy != "" {
-		c.ways = append(c.ways, newWay(proxy, m.GetNoProxy()))
+		c.routes = append(c.routes, newRoute(proxy, m.GetNoProxy()))
 	}
 	return c, nil
 }
@@ -143,12 +143,12 @@ func (c *Client) transfer(ctx context.Context, u string, offset int64, validator
 	return f(resp)
 }
 
-// send returns the response of the first way that gets one. Each has the whole time until the request counts as stalled.
+// send returns the response of the first route that gets one. Each has the whole time until the request counts as stalled.
 func (c *Client) send(req *http.Request, stalled *time.Timer) (*http.Response, error) {
 	var failed []error
-	for _, way := range c.ways {
+	for _, route := range c.routes {
 		stalled.Reset(c.silence)
-		resp, err := way.Do(req)
+		resp, err := route.Do(req)
 		if err == nil {
 			return resp, nil
 		}

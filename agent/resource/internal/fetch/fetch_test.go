@@ -30,7 +30,7 @@ func TestDirect(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		via, err := newWay("http://proxy.example", none).Transport.(*http.Transport).Proxy(&http.Request{URL: u})
+		via, err := newRoute("http://proxy.example", none).Transport.(*http.Transport).Proxy(&http.Request{URL: u})
 		if err != nil || (via == nil) != want {
 			t.Errorf("%s: proxy %v, %v", raw, via, err)
 		}
@@ -153,8 +153,8 @@ func TestWays(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, way := range client.ways {
-				transport := way.Transport.(*http.Transport)
+			for _, route := range client.routes {
+				transport := route.Transport.(*http.Transport)
 				transport.TLSClientConfig = secure.Client().Transport.(*http.Transport).TLSClientConfig
 				transport.DialContext = func(_ context.Context, network, address string) (net.Conn, error) {
 					switch {

@@ -57,11 +57,9 @@ func (p *part) size() (int64, error) {
 }
 
 func (p *part) resume(ctx context.Context, u string, have int64) error {
-	if have > 0 {
-		// The file may be complete if the agent died before installing it.
-		if p.verify() == nil {
-			return nil
-		}
+	// The file may be complete if the agent died before installing it.
+	if have > 0 && p.verify() == nil {
+		return nil
 	}
 	validator, err := p.validator(u)
 	if err != nil {

@@ -22,8 +22,8 @@ const (
 	openTimeout = 20 * time.Second
 )
 
-// newWay returns a client that uses the proxy, if there is one, for all hosts but loopback and those in noProxy.
-func newWay(proxy string, noProxy []string) *http.Client {
+// newRoute returns a client that uses the proxy, if there is one, for all hosts but loopback and those in noProxy.
+func newRoute(proxy string, noProxy []string) *http.Client {
 	proxyFor := (&httpproxy.Config{HTTPProxy: proxy, HTTPSProxy: proxy, NoProxy: strings.Join(noProxy, ",")}).ProxyFunc()
 	return &http.Client{
 		CheckRedirect: checkRedirect,

@@ -17,7 +17,7 @@ const (
 	// ListsDir holds apt's package lists.
 	ListsDir = "/var/lib/apt/lists"
 	// stampPath is written after a successful update. answerPath is written after every update, and holds apt's complaint about the
-	// sources, if any. Package agent/prove reads it.
+	// sources, if any. The proof of package repo reads it.
 	stampPath  = conffile.StateDir + "/apt-updated"
 	answerPath = conffile.StateDir + "/apt-answer"
 	maxAnswer  = 64 << 10
@@ -37,14 +37,20 @@ var updateArgs = []string{"-o", "APT::Update::Error-Mode=any", "update"}
 // Run runs apt-get or dpkg. A command that does not finish yields errs.Unavailable.
 func Run(ctx context.Context, h *host.Host, verb string, c host.Command) error {
 	c.Env = aptEnv
+	_, err := Output(ctx, h, verb, c)
+	return err
+}
+
+// Output runs any package manager, and returns its standard output or a classified failure.
+func Output(ctx context.Context, h *host.Host, verb string, c host.Command) (string, error) {
 	r, err := h.Commands.Run(ctx, c)
 	if err != nil {
-		return errs.New(errs.Unavailable, "cannot %s: %w", verb, err)
+		return "", errs.New(errs.Unavailable, "cannot %s: %w", verb, err)
 	}
 	if r.Exit != 0 {
-		return Classify(verb, r)
+		return "", Classify(verb, r)
 	}
-	return nil
+	return string(r.Stdout), nil
 }
 
 // Update runs apt-get update and stores the result. It waits for a concurrent update, up to the same timeout.

@@ -162,24 +162,22 @@ func (r *Record) recordPendingWrite(units []string, path, sum string) error {
 	if err := r.load(); err != nil {
 		return err
 	}
-	var begun contents
-	for _, unit := range units {
-		if had, known := r.units[unit]; !known || had[path] == sum {
-			continue
-		}
-		if begun == nil {
-			var err error
-			if begun, err = read(r.host, begunPath); err != nil {
-				return err
-			}
-		}
+	outdated := slices.DeleteFunc(slices.Clone(units), func(unit string) bool {
+		had, known := r.units[unit]
+		return !known || had[path] == sum
+	})
+	if len(outdated) == 0 {
+		return nil
+	}
+	begun, err := read(r.host, begunPath)
+	if err != nil {
+		return err
+	}
+	for _, unit := range outdated {
 		if begun[unit] == nil {
 			begun[unit] = make(map[string]string)
 		}
 		begun[unit][path] = sum
-	}
-	if begun == nil {
-		return nil
 	}
 	return conffile.SaveJSON(r.host, begunPath, begun)
 }
