@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 const (
@@ -115,16 +116,17 @@ func (p *packages) chooseVersions(ctx context.Context, c *change) error {
 // chooseVersion picks the version of one package from those offered.
 func (p *packages) chooseVersion(c *change, in *installed, name, repository string, offers []string) error {
 	at := slices.IndexFunc(c.install, func(t target) bool { return t.name == name })
-	want := ""
-	if at >= 0 {
-		want = c.install[at].version
-	} else if have := in.versions[name]; slices.ContainsFunc(offers, func(v string) bool { return p.manager.matches(v, have) }) {
-		return nil
-	} else {
+	if at < 0 {
+		have := in.versions[name]
+		if slices.ContainsFunc(offers, func(v string) bool { return p.manager.matches(v, have) }) {
+			return nil
+		}
+		listed := p.want[slices.IndexFunc(p.want, func(w *agentv1.Package) bool { return w.Name == name })]
 		at = len(c.install)
-		c.install = append(c.install, target{name: name, repository: repository, have: in.versions[name]})
+		c.install = append(c.install, target{name: name, version: listed.Version, repository: repository, have: have})
 		c.block(in, name)
 	}
+	want := c.install[at].version
 	found := slices.IndexFunc(offers, func(v string) bool { return want == "" || p.manager.matches(want, v) })
 	if found < 0 {
 		return errs.New(errs.NotFound, "cannot install %s: repository %s does not have it", describePackage(name, want, ""), repository).
