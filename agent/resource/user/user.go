@@ -283,7 +283,7 @@ func (a *account) apply(ctx context.Context) error {
 
 func (a *account) makeGroups(ctx context.Context, db *accounts.DB) error {
 	groups := a.want.Groups
-	if a.want.Group != "" {
+	if a.want.Group != "" && !slices.Contains(groups, a.want.Group) {
 		groups = append(slices.Clone(groups), a.want.Group)
 	}
 	for _, g := range groups {

@@ -256,3 +256,11 @@ func TestKeysAreNotWrittenThroughALink(t *testing.T) {
 		t.Errorf("keys beyond the link: %v", err)
 	}
 }
+
+func TestPrimaryGroupAmongGroupsIsAddedOnce(t *testing.T) {
+	m := newMachine(t)
+	m.settle(m.resources(&agentv1.User{Name: "app", Group: "docker", Groups: []string{"docker"}})[0])
+	if n := strings.Count(m.read("etc/group"), "docker:"); n != 1 {
+		t.Errorf("groupadd ran %d times", n)
+	}
+}
