@@ -153,7 +153,10 @@ func (s *Server) notifyTarget(ctx context.Context, t target, sockets chan struct
 			if ctx.Err() != nil {
 				return
 			}
-			if failed = failed && !errors.Is(err, errGone); err == nil || errors.Is(err, errGone) {
+			if err == nil && failed {
+				log.Info("secondary answers again")
+			}
+			if err == nil || errors.Is(err, errGone) {
 				break
 			}
 			if !failed {
@@ -164,9 +167,6 @@ func (s *Server) notifyTarget(ctx context.Context, t target, sockets chan struct
 				return
 			}
 			s.notices.clearDue(t)
-		}
-		if failed {
-			log.Info("secondary answers again")
 		}
 		if !pause(ctx, notifyRest) {
 			return

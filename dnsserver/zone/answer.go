@@ -61,7 +61,7 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 	case Foreign, Sign:
 		return dst, outcome
 	case Truncated:
-		clear(a.out[a.start+6 : a.start+headerSize])
+		clear(a.out[a.start+answerCount : a.start+headerSize])
 		a.out = a.out[:min(len(a.out), a.start+int(q.end))]
 		a.out[a.start+2] |= flagTC
 	}
@@ -110,7 +110,7 @@ func (a *answer) step(z *Zone, rel []byte) (outcome Outcome, code Rcode, alias s
 	}
 	if s := n.find(a.q.typ); s != "" {
 		at := len(a.out) - a.start
-		if !a.put(s, 6, a.owner, signed) {
+		if !a.put(s, answerCount, a.owner, signed) {
 			return Truncated, Success, ""
 		}
 		a.additional(s, at)
@@ -126,7 +126,7 @@ func (a *answer) step(z *Zone, rel []byte) (outcome Outcome, code Rcode, alias s
 		outcome, code = a.negative(z, rel, NoData, signed)
 	default:
 		target := len(a.out) - a.start + fixed
-		if !a.put(s, 6, a.owner, signed) {
+		if !a.put(s, answerCount, a.owner, signed) {
 			return Truncated, Success, ""
 		}
 		a.owner = target
@@ -181,7 +181,7 @@ func (a *answer) any(z *Zone, n node, rel []byte, signed bool) (Outcome, Rcode) 
 		off, _ := n.sets()
 		least = rrset(n[off:])
 	}
-	if !a.put(least, 6, a.owner, signed) {
+	if !a.put(least, answerCount, a.owner, signed) {
 		return Truncated, Success
 	}
 	return Positive, Success
@@ -202,7 +202,7 @@ func (a *answer) allSignatures(z *Zone, n node, rel []byte, signed bool) (Outcom
 	if found == 0 {
 		return a.negative(z, rel, NoData, signed)
 	}
-	count(a.out[a.start:], 6, found)
+	count(a.out[a.start:], answerCount, found)
 	return Positive, Success
 }
 
@@ -216,7 +216,7 @@ func (a *answer) negative(z *Zone, rel []byte, outcome Outcome, signed bool) (Ou
 		code = NameError // Also behind an alias (RFC 6604 section 2.1).
 	}
 	// The SOA is required for negative caching. It fails to fit only if the origin is extremely long.
-	if !a.put(z.negative, 8, a.owner+len(rel), signed) {
+	if !a.put(z.negative, authorityCount, a.owner+len(rel), signed) {
 		return Truncated, code
 	}
 	if signed && !a.denial(z, rel, outcome) {
@@ -250,7 +250,7 @@ func (a *answer) additional(s rrset, at int) {
 					signed := a.q.do && z.mode == Presigned
 					for _, typ := range [...]Type{TypeA, TypeAAAA} {
 						if s := n.find(typ); s != "" {
-							a.put(s, 10, owner, signed)
+							a.put(s, additionalCount, owner, signed)
 						}
 					}
 				}

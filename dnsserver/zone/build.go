@@ -2,6 +2,7 @@ package zone
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -60,10 +61,7 @@ func (z *Zone) setSOA(cfg Config) (err error) {
 			return err
 		}
 	}
-	negative := cfg.NegativeTTL
-	if negative == 0 {
-		negative = min(cfg.TTL, 10)
-	}
+	negative := cmp.Or(cfg.NegativeTTL, min(cfg.TTL, 10))
 	data, err := AppendName(bytes.Clone(primary), "hostmaster."+z.Origin())
 	if err != nil {
 		return err

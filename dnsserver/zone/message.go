@@ -98,6 +98,13 @@ type Reply struct {
 	Options []byte
 }
 
+// Offsets of the header's counters (RFC 1035 section 4.1.1).
+const (
+	answerCount     = 6
+	authorityCount  = 8
+	additionalCount = 10
+)
+
 // count adds n to the header's counter at offset off.
 func count(msg []byte, off, n int) {
 	binary.BigEndian.PutUint16(msg[off:], binary.BigEndian.Uint16(msg[off:])+uint16(n))

@@ -7,7 +7,7 @@ func (a *answer) denial(z *Zone, rel []byte, outcome Outcome) bool {
 	origin := a.owner + len(rel)
 	if outcome == NoData {
 		if n, _ := z.node(rel); n.find(TypeNSEC) != "" {
-			return a.put(n.find(TypeNSEC), 8, a.owner, true)
+			return a.put(n.find(TypeNSEC), authorityCount, a.owner, true)
 		}
 	}
 	// An empty non-terminal has no NSEC. As for a nonexistent name, its predecessor's NSEC is the proof.
@@ -40,7 +40,7 @@ func (a *answer) putDenial(z *Zone, key []byte, origin int) bool {
 	}
 	s := n.find(TypeNSEC)
 	if s == "" || len(rel) == 0 {
-		return s == "" || a.put(s, 8, origin, true)
+		return s == "" || a.put(s, authorityCount, origin, true)
 	}
 	if len(a.out)+len(rel)+s.size()+s.sigSize() > a.limit {
 		return false
@@ -51,7 +51,7 @@ func (a *answer) putDenial(z *Zone, key []byte, origin int) bool {
 	start := len(a.out)
 	a.out = append(a.out, s.signatures()...)
 	point(a.out[start:], owner)
-	count(a.out[a.start:], 8, 1+s.sigCount())
+	count(a.out[a.start:], authorityCount, 1+s.sigCount())
 	return true
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -92,15 +93,11 @@ func (r Record) check() error {
 		ok = ok && isText(r.Data)
 	case TypeRRSIG:
 		ok = ok && len(r.Data) > 18
-	case TypeSOA, TypeDNAME:
-		return fmt.Errorf("type %d is not for records", r.Type)
-	default:
-		// Query types and meta-types (RFC 6895 section 3.1).
-		if r.Type == 0 || r.Type == typeOPT || r.Type >= 128 && r.Type <= 255 {
-			return fmt.Errorf("type %d is not for records", r.Type)
-		}
 	}
+	meta := r.Type == 0 || r.Type == typeOPT || r.Type >= 128 && r.Type <= 255 // Query types and meta-types (RFC 6895 section 3.1).
 	switch {
+	case meta, r.Type == TypeSOA, r.Type == TypeDNAME:
+		return fmt.Errorf("type %d is not for records", r.Type)
 	case !ok:
 		return fmt.Errorf("malformed data of %d octets for type %d", len(r.Data), r.Type)
 	case r.TTL > math.MaxInt32:
@@ -114,15 +111,7 @@ var errTTL = errors.New("ttl above 2147483647")
 // isName reports whether data is one uncompressed name in lower case.
 func isName(data []byte) bool {
 	end, ok := scanName(data, 0)
-	if !ok || end != len(data) {
-		return false
-	}
-	for _, c := range data {
-		if c != lower(c) {
-			return false
-		}
-	}
-	return true
+	return ok && end == len(data) && !slices.ContainsFunc(data, func(c byte) bool { return c != lower(c) })
 }
 
 // isText reports whether data is one or more length-prefixed strings.
