@@ -18,17 +18,8 @@ const defaultTTL = 30
 
 // Config supplies the inputs that are not in the state.
 type Config struct {
-	// Hosts returns the addresses at which a member answers DNS. Nil means [MemberHosts].
-	Hosts func(*provisionrv1.Member) []netip.Addr
 	// Signing provides the keys of zones. Nil means that no zone is signed.
 	Signing Signing
-}
-
-func (c Config) hosts(m *provisionrv1.Member) []netip.Addr {
-	if c.Hosts != nil {
-		return c.Hosts(m)
-	}
-	return MemberHosts(m)
 }
 
 // MemberHosts returns a member's addresses in the machines' networks, or else the host of its DNS address, or else that of its agent
@@ -120,29 +111,24 @@ func RolesOf(pool *provisionrv1.Pool) []string {
 
 // isLabel reports whether a text is a label of a host name in lower case (RFC 1123 section 2.1).
 func isLabel(s string) bool {
-	valid := len(s) > 0 && len(s) <= 63 && s[0] != '-' && s[len(s)-1] != '-'
-	for i := range len(s) {
-		c := s[i]
-		valid = valid && (c == '-' || '0' <= c && c <= '9' || 'a' <= c && c <= 'z')
-	}
-	return valid
+	invalid := func(c rune) bool { return c != '-' && !isLowerOrDigit(c) }
+	return s != "" && len(s) <= 63 && s == strings.Trim(s, "-") && !strings.ContainsFunc(s, invalid)
 }
+
+func isLowerOrDigit(c rune) bool { return 'a' <= c && c <= 'z' || '0' <= c && c <= '9' }
 
 // plan makes the records of all names.
 func (v *view) plan() []zone.Config {
 	configs := make(map[string]*zone.Config, len(v.layout.zones))
-	objects := make(map[string]*origin, len(v.layout.zones))
 	for name, z := range v.layout.zones {
 		c := z.config(Serial(v.s.Cluster()))
-		if configs[name] = &c; z.object != "" {
-			objects[z.object] = z
-		}
 		c.Records = v.apex(z)
+		configs[name] = &c
 	}
-	add := func(object string, make func(*origin) []zone.Record) {
-		if z := objects[object]; z != nil {
+	add := func(object string, records func(*origin) []zone.Record) {
+		if z := v.layout.objects[object]; z != nil {
 			c := configs[z.name]
-			c.Records = append(c.Records, make(z)...)
+			c.Records = append(c.Records, records(z)...)
 		}
 	}
 	for z := range v.s.Zones() {
@@ -161,7 +147,7 @@ func (v *view) plan() []zone.Config {
 		}
 	}
 	for object, n := range machines {
-		if z := objects[object]; z != nil {
+		if z := v.layout.objects[object]; z != nil {
 			// Most machines have an address record and a TXT record.
 			configs[z.name].Records = slices.Grow(configs[z.name].Records, 2*n)
 		}
@@ -241,4 +227,12 @@ func Addresses(s *state.Snapshot, m *provisionrv1.Machine) []netip.Addr {
 		addrs = appendHost(addrs, m.GetStatus().GetAddress())
 	}
 	return addrs
+}
+
+// FirstAddress returns the first of a machine's [Addresses] as text, or "".
+func FirstAddress(s *state.Snapshot, m *provisionrv1.Machine) string {
+	if addresses := Addresses(s, m); len(addresses) > 0 {
+		return addresses[0].String()
+	}
+	return ""
 }

@@ -1,6 +1,7 @@
 package dnszone
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
@@ -72,7 +73,7 @@ func (t *tracker) row(row state.Row) bool {
 	case state.TableMembers:
 		before, _ := row.Before.(*provisionrv1.Member)
 		after := t.s.Member(row.Name)
-		return before != nil && after != nil && slices.Equal(t.cfg.hosts(before), t.cfg.hosts(after))
+		return before != nil && after != nil && slices.Equal(MemberHosts(before), MemberHosts(after))
 	case state.TablePools:
 		if _, known := t.pools[row.Name]; !known {
 			t.pools[row.Name], _ = row.Before.(*provisionrv1.Pool)
@@ -136,15 +137,11 @@ func (t *tracker) claim(network, address string, before *provisionrv1.AddressCla
 	if addr, err := netip.ParseAddr(address); err == nil {
 		t.addrs[addr.Unmap()] = true
 	}
-	claim := after
-	if after == nil {
-		claim = before
-	}
-	prefix, ok := extraRangeOf(t.layout.networks, claim)
+	prefix, ok := extraRangeOf(t.layout.networks, cmp.Or(after, before))
 	if !ok || after != nil && t.layout.extraRanges[prefix] {
 		return true
 	}
-	for name := range unmanagedNetworks(t.s) {
+	for _, name := range unmanagedNetworks(t.s) {
 		for range t.s.ClaimsIn(name, prefix) {
 			return t.layout.extraRanges[prefix]
 		}
@@ -199,10 +196,7 @@ func (t *tracker) slot(name string, before *provisionrv1.Slot) {
 	for _, addr := range Addresses(t.s, holder) {
 		t.addrs[addr] = true
 	}
-	poolName := before.GetPool()
-	if slot != nil {
-		poolName = slot.GetPool()
-	}
+	poolName := cmp.Or(slot, before).GetPool()
 	pool := t.s.Pool(poolName)
 	if pool == nil {
 		return
@@ -232,12 +226,6 @@ func (t *tracker) slot(name string, before *provisionrv1.Slot) {
 
 // changes recomputes the marked names and returns those that differ from the zones, by origin.
 func (t *tracker) changes(zones map[string]*zone.Zone) map[string][]zone.Change {
-	objects := map[string]*origin{}
-	for _, z := range t.layout.zones {
-		if z.object != "" {
-			objects[z.object] = z
-		}
-	}
 	out := map[string][]zone.Change{}
 	add := func(z *origin, name string, records []zone.Record) {
 		// A zone that is not published yet is built in full later.
@@ -253,7 +241,7 @@ func (t *tracker) changes(zones map[string]*zone.Zone) map[string][]zone.Change 
 		}
 	}
 	for key := range t.names {
-		if z := objects[key.object]; z != nil {
+		if z := t.layout.objects[key.object]; z != nil {
 			add(z, absoluteName(key.rel, z.name), t.view.records(z, key.rel))
 		}
 	}

@@ -3,7 +3,7 @@ package dnszone
 import (
 	"cmp"
 	"fmt"
-	"iter"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -17,8 +17,8 @@ import (
 // outside all networks.
 type layout struct {
 	mark mark
-	// zones are by origin, without final dot.
-	zones map[string]*origin
+	// zones are by origin, without final dot. objects are the forward ones, by the name of their zone object.
+	zones, objects map[string]*origin
 	// networks are disjoint and sorted by address. classless maps those with a zone of their own (RFC 2317) to its origin.
 	networks  []netip.Prefix
 	classless map[netip.Prefix]string
@@ -51,20 +51,26 @@ func (o *origin) config(serial uint32) zone.Config {
 
 // newLayout reads the layout from a snapshot.
 func newLayout(s *state.Snapshot, cfg Config) *layout {
-	l := &layout{mark: markOf(s), zones: map[string]*origin{}, classless: map[netip.Prefix]string{}, statics: newStatics(s)}
+	l := &layout{
+		mark: markOf(s), statics: newStatics(s),
+		zones: map[string]*origin{}, objects: map[string]*origin{}, classless: map[netip.Prefix]string{},
+	}
 	for z := range s.Zones() {
 		domain := z.GetSpec().GetDomain()
 		l.zones[domain] = &origin{
 			name: domain, object: z.GetMetadata().GetName(), ttl: cmp.Or(z.GetSpec().GetTtl(), defaultTTL),
-			wanted: wanted(z), signing: cfg.mode(s, domain, wanted(z)), servers: nameServers(s, cfg, domain),
+			wanted: wanted(z), signing: cfg.mode(s, domain, wanted(z)), servers: nameServers(s, domain),
 		}
+	}
+	for _, z := range l.zones {
+		l.objects[z.object] = z
 	}
 	standard := s.Zone(s.DefaultZoneName())
 	domain := standard.GetSpec().GetDomain()
 	if domain == "" {
 		return l
 	}
-	servers := nameServers(s, cfg, domain)
+	servers := nameServers(s, domain)
 	for _, r := range ranges(s) {
 		if l.networks = append(l.networks, r.prefix); r.classless != "" {
 			l.classless[r.prefix] = r.classless
@@ -99,10 +105,10 @@ func (l *layout) validFor(s *state.Snapshot, cfg Config) bool {
 }
 
 // nameServers lists all members. If there are none it returns a placeholder, because a zone must have a name server.
-func nameServers(s *state.Snapshot, cfg Config, domain string) []zone.NameServer {
+func nameServers(s *state.Snapshot, domain string) []zone.NameServer {
 	var servers []zone.NameServer
 	for m := range s.Members() {
-		servers = append(servers, zone.NameServer{Name: state.NameServer(m) + "." + domain, Addresses: cfg.hosts(m)})
+		servers = append(servers, zone.NameServer{Name: state.NameServer(m) + "." + domain, Addresses: MemberHosts(m)})
 	}
 	if len(servers) == 0 {
 		servers = append(servers, zone.NameServer{Name: "ns." + domain})
@@ -148,7 +154,7 @@ func ranges(s *state.Snapshot) []network {
 // extraRanges returns the /64 prefixes (RFC 4291 section 2.5.1) of machines' IPv6 addresses that are outside all networks.
 func extraRanges(s *state.Snapshot, networks []netip.Prefix) map[netip.Prefix]bool {
 	found := map[netip.Prefix]bool{}
-	for n := range unmanagedNetworks(s) {
+	for _, n := range unmanagedNetworks(s) {
 		for claim := range s.Claims(n) {
 			if prefix, ok := extraRangeOf(networks, claim); ok {
 				found[prefix] = true
@@ -158,15 +164,14 @@ func extraRanges(s *state.Snapshot, networks []netip.Prefix) map[netip.Prefix]bo
 	return found
 }
 
-// unmanagedNetworks yields the networks whose provider assigns addresses. Only their machines can have addresses in extra ranges.
-func unmanagedNetworks(s *state.Snapshot) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for n := range s.Networks() {
-			if !n.GetSpec().GetManaged() && !yield(n.GetMetadata().GetName()) {
-				return
-			}
+// unmanagedNetworks names the networks whose provider assigns addresses. Only their machines can have addresses in extra ranges.
+func unmanagedNetworks(s *state.Snapshot) (names []string) {
+	for n := range s.Networks() {
+		if !n.GetSpec().GetManaged() {
+			names = append(names, n.GetMetadata().GetName())
 		}
 	}
+	return names
 }
 
 // extraRangeOf returns the /64 prefix of a claimed IPv6 address that is outside all networks.
@@ -194,20 +199,14 @@ func find(ranges []netip.Prefix, addr netip.Addr) (netip.Prefix, bool) {
 // reverseOrigins returns the names of the reverse zones of ranges, without final dots, each once.
 func reverseOrigins(networks []netip.Prefix, classless map[netip.Prefix]string, extraRanges map[netip.Prefix]bool) []string {
 	var origins []string
-	add := func(prefix netip.Prefix) {
+	for _, prefix := range slices.Concat(networks, slices.Collect(maps.Keys(extraRanges))) {
 		if own, ok := classless[prefix]; ok {
 			origins = append(origins, own)
-			return
+			continue
 		}
 		for _, origin := range zone.ReverseZones(prefix) {
 			origins = append(origins, strings.TrimSuffix(origin, "."))
 		}
-	}
-	for _, prefix := range networks {
-		add(prefix)
-	}
-	for prefix := range extraRanges {
-		add(prefix)
 	}
 	slices.Sort(origins)
 	return slices.Compact(origins)

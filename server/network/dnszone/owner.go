@@ -217,10 +217,8 @@ func ParseCAA(text string) (flags uint8, tag, value string, ok bool) {
 		return 0, "", "", false
 	}
 	tag = strings.ToLower(tag)
-	for i := range len(tag) {
-		if c := tag[i]; (c < 'a' || c > 'z') && (c < '0' || c > '9') {
-			return 0, "", "", false
-		}
+	if strings.ContainsFunc(tag, func(c rune) bool { return !isLowerOrDigit(c) }) {
+		return 0, "", "", false
 	}
 	value = strings.TrimSpace(value)
 	if inner, quoted := strings.CutPrefix(value, `"`); quoted {
@@ -230,10 +228,8 @@ func ParseCAA(text string) (flags uint8, tag, value string, ok bool) {
 	} else if strings.ContainsAny(value, " \t") {
 		return 0, "", "", false
 	}
-	for i := range len(value) {
-		if c := value[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
-			return 0, "", "", false
-		}
+	if strings.ContainsFunc(value, func(c rune) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' }) {
+		return 0, "", "", false
 	}
 	return uint8(number), tag, value, true
 }

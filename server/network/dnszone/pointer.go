@@ -1,6 +1,7 @@
 package dnszone
 
 import (
+	"cmp"
 	"net/netip"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
@@ -10,10 +11,7 @@ import (
 // pointer returns an address's PTR record, if it has one. The target is the machine that claimed the address (the first by name, if several
 // did in different networks), or else the first static record with that address.
 func (v *view) pointer(addr netip.Addr, name string) []zone.Record {
-	target := v.layout.statics.target(addr)
-	if machine := v.claimedBy(addr); machine != "" {
-		target = machine
-	}
+	target := cmp.Or(v.claimedBy(addr), v.layout.statics.target(addr))
 	if target == "" {
 		return nil
 	}
@@ -30,7 +28,7 @@ func (v *view) claimedBy(addr netip.Addr) string {
 	slot, fqdn := "", ""
 	look := func(domain string) {
 		m := v.s.Machine(v.s.Claim(domain, addr.String()).GetMachine())
-		if m == nil || len(Addresses(v.s, m)) == 0 {
+		if len(Addresses(v.s, m)) == 0 {
 			return
 		}
 		s := v.s.Slot(m.GetSpec().GetSlot())

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/dnssec"
 	"github.com/provisionr/provisionr/dnsserver/transfer"
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/times"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -191,9 +192,7 @@ func (r *Service) notifyLate(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case <-r.config.CaughtUp:
-		if set := r.set.Load(); set != nil {
-			r.notify(set.Zones())
-		}
+		r.notify(r.set.Load().Zones())
 	}
 	return nil
 }
@@ -214,10 +213,9 @@ func (r *Service) keepCookies(ctx context.Context) error {
 		case <-time.After(cookieCheck):
 			continue
 		}
-		select {
-		case <-ctx.Done():
+		// Every change of a name also changes that table, so limit the rate.
+		if !times.Sleep(ctx, time.Second) {
 			return nil
-		case <-time.After(time.Second): // Every change of a name also changes that table, so limit the rate.
 		}
 	}
 }

@@ -33,10 +33,8 @@ func knownOf(s *state.Snapshot) *knownSources {
 	}
 	for z := range s.Zones() {
 		for _, secondary := range z.GetSpec().GetTransfer().GetSecondaries() {
-			// IP or IP:PORT. The port is where the secondary receives notifications, not the source port of its queries.
-			if addr, err := netip.ParseAddr(secondary.GetAddress()); err == nil {
-				known.secondaries[addr.Unmap()] = true
-			} else if at, err := netip.ParseAddrPort(secondary.GetAddress()); err == nil {
+			// The port is where the secondary receives notifications, not the source port of its queries.
+			if at, err := SecondaryAddress(secondary.GetAddress()); err == nil {
 				known.secondaries[at.Addr().Unmap()] = true
 			}
 		}
@@ -54,4 +52,12 @@ func (k *sources) watch(ctx context.Context, store *state.Store) error {
 		case <-changed:
 		}
 	}
+}
+
+// SecondaryAddress reads IP or IP:PORT.
+func SecondaryAddress(text string) (netip.AddrPort, error) {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		return netip.AddrPortFrom(addr, 53), nil
+	}
+	return netip.ParseAddrPort(text)
 }

@@ -50,11 +50,11 @@ func (p *Publisher) change(s *state.Snapshot, serial uint32) (*update, error) {
 		return nil, nil
 	}
 	rows, ok := p.cfg.State.Changes(p.publication, s)
-	if ok && len(rows) == 0 && serial == p.serial && view.layout.validFor(s, p.cfg.Zones) {
-		return &update{same: true}, nil
-	}
 	if !ok {
 		return nil, nil
+	}
+	if len(rows) == 0 && serial == p.serial && view.layout.validFor(s, p.cfg.Zones) {
+		return &update{same: true}, nil
 	}
 	// track modifies the view, which is invalid until the changes are applied.
 	p.view = nil

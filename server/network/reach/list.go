@@ -71,13 +71,12 @@ func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &target{name: pool.GetMetadata().GetName(), world: v.world(), policy: f.Policy(own)}
+	t := &target{name: pool.GetMetadata().GetName(), world: v.world(), policy: f.Policy(own), vpn: vpnRange(s, pool)}
 	for _, at := range v.places {
 		if spec.Cloud(s.Provider(at.Provider)) {
 			t.groups = append(t.groups, GroupOf(s, pool, at.Provider, s.Network(at.Network)).Rules)
 		}
 	}
-	t.vpn = vpnRange(s, pool)
 	return t, nil
 }
 
@@ -188,13 +187,17 @@ func (t *target) packetFrom(a netip.Addr) firewall.Packet {
 			}
 		}
 	}
-	return firewall.Packet{From: a, VPN: t.vpn.IsValid() && t.vpn.Contains(a)}
+	return firewall.Packet{From: a, VPN: t.vpn.Contains(a)}
 }
 
 // reached returns the open port ranges for a source, or the verdict for the requested port.
 func (t *target) reached(from source, q *provisionrv1.ListReachRequest) (all []*provisionrv1.Reach) {
+	wanted := q.GetProtocol()
+	if wanted == "" && q.GetPort() != 0 {
+		wanted = string(firewall.TCP)
+	}
 	for _, protocol := range t.policy.Protocols() {
-		if wanted := q.GetProtocol(); wanted != "" && wanted != string(protocol) || wanted == "" && q.GetPort() != 0 && protocol != firewall.TCP {
+		if wanted != "" && wanted != string(protocol) {
 			continue
 		}
 		parts := t.policy.Ports(protocol)

@@ -76,11 +76,9 @@ func addressesOf(s *state.Snapshot, m *provisionrv1.Machine) []netip.Addr {
 	return addresses
 }
 
+// rangeOf returns the zero Prefix if the range is not known.
 func rangeOf(n *provisionrv1.Network) netip.Prefix {
-	prefix, err := netip.ParsePrefix(n.GetSpec().GetCidr())
-	if err != nil {
-		return netip.Prefix{}
-	}
+	prefix, _ := netip.ParsePrefix(n.GetSpec().GetCidr())
 	return prefix.Masked()
 }
 
@@ -104,9 +102,6 @@ func Servers(s *state.Snapshot, network string) []netip.Prefix {
 }
 
 func hostOf(address string) string {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return ""
-	}
+	host, _, _ := net.SplitHostPort(address) // It is empty on error.
 	return host
 }

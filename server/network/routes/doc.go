@@ -1,4 +1,4 @@
-// Package routes decides how machines in two places reach each other, and refuses changes that leave a pool without a way.
+// Package routes decides how machines in two places reach each other, and refuses changes that leave a pool without a route.
 //
 // It is pure, and judges what the manifests say. Whether packets arrive is proven by each machine that moves, before the old one goes.
 //

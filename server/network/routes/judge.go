@@ -9,14 +9,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Verdict is the way between an end of a pool that is in several places, and another end that it must reach.
+// Verdict is the route between an end of a pool that is in several places, and another end that it must reach.
 type Verdict struct {
 	// To is of the same pool or of a related one. It is the zero End for the servers.
 	From, To End
-	Way
+	Route
 }
 
-// Judge returns the verdicts on a change. Where there is no way, the change must be refused. A pair that had none before is left out:
+// Judge returns the verdicts on a change. Where there is no route, the change must be refused. A pair that had none before is left out:
 // the change does not cause that, and may be the undo of what did.
 func Judge(before, after *state.Snapshot) (verdicts []Verdict) {
 	relations := RelationsIn(after)
@@ -39,15 +39,15 @@ func Judge(before, after *state.Snapshot) (verdicts []Verdict) {
 		}
 		for i, from := range own {
 			oldFrom, hadFrom := was(from)
-			if way := toServers(after, from.At); !way.Exists && !hadFrom {
-				verdicts = append(verdicts, Verdict{From: from, Way: way})
+			if route := toServers(after, from.At); !route.Exists && !hadFrom {
+				verdicts = append(verdicts, Verdict{From: from, Route: route})
 			}
 			for _, to := range slices.Concat(own[i+1:], others) {
 				oldTo, hadTo := was(to)
-				way := Between(after, from, to)
-				known := !way.Exists && hadFrom && hadTo && !Between(before, oldFrom, oldTo).Exists
+				route := Between(after, from, to)
+				known := !route.Exists && hadFrom && hadTo && !Between(before, oldFrom, oldTo).Exists
 				if from.At.Network != to.At.Network && !known {
-					verdicts = append(verdicts, Verdict{from, to, way})
+					verdicts = append(verdicts, Verdict{from, to, route})
 				}
 			}
 		}
@@ -55,20 +55,20 @@ func Judge(before, after *state.Snapshot) (verdicts []Verdict) {
 	return verdicts
 }
 
-// toServers reports no way if every server would be called at an address in another network that is not routed to a place. A Vpn is no
+// toServers reports no route if every server would be called at an address in another network that is not routed to a place. A Vpn is no
 // help, because machines join it through the servers.
-func toServers(s *state.Snapshot, at state.Place) Way {
+func toServers(s *state.Snapshot, at state.Place) Route {
 	_, endpoints := s.Endpoints(at.Network)
 	if len(endpoints) == 0 || spec.Bound(s.Provider(at.Provider)) {
-		return Way{Exists: true} // Its machines are on a server's host.
+		return Route{Exists: true} // Its machines are on a server's host.
 	}
 	var home string
 	for _, endpoint := range endpoints {
 		if home = networkOf(s, endpoint); home == "" || Routed(s, home, at.Network) {
-			return Way{Exists: true}
+			return Route{Exists: true}
 		}
 	}
-	return Way{
+	return Route{
 		How: fmt.Sprintf("their addresses are in network %s, to which no routes are declared", home),
 		Remedy: fmt.Sprintf("if routes connect the networks, add `routedTo: [%s]` to Network %s; "+
 			"otherwise start the servers with --network-host %[2]s=ADDRESS", home, at.Network),

@@ -42,7 +42,7 @@ func (r Relations) refers(from, to *provisionrv1.Pool) bool {
 	})
 }
 
-// targetsOf returns what a pool's templates list, its services wait for and its rules allow. A rule that drops asks for no way.
+// targetsOf returns what a pool's templates list, its services wait for and its rules allow. A rule that drops asks for no route.
 func targetsOf(spec *provisionrv1.PoolSpec) (targets []firewall.Source) {
 	add := func(pools ...string) {
 		for _, pool := range pools {

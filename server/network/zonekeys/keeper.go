@@ -14,6 +14,7 @@ import (
 
 	"github.com/provisionr/provisionr/dnsserver/dnssec"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -103,10 +104,8 @@ func (k *Keeper) Keep(ctx context.Context) error {
 		case <-time.After(wait):
 			continue
 		}
-		select {
-		case <-ctx.Done():
+		if !times.Sleep(ctx, minInterval) {
 			return ctx.Err()
-		case <-time.After(minInterval):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/dnsserver/dnssec"
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/network/dnszone"
@@ -32,12 +33,6 @@ type plan struct {
 	next     time.Time
 }
 
-func (p *plan) wakeAt(t time.Time) {
-	if p.next.IsZero() || t.Before(p.next) {
-		p.next = t
-	}
-}
-
 // planOf decides which keys to create, refresh and remove. It updates unsigned, which records since when each origin that has keys has not
 // been signed.
 func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p plan) {
@@ -49,10 +44,11 @@ func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p 
 			p.make = append(p.make, z.Origin)
 		}
 	}
-	with := map[string]bool{}
+	hasKeys := map[string]bool{}
 	for k := range s.ZoneKeys() {
+		hasKeys[k.GetOrigin()] = true
 		z, ok := signed[k.GetOrigin()]
-		if with[k.GetOrigin()] = true; !ok {
+		if !ok {
 			p.removeAfterGrace(k, now, unsigned)
 			continue
 		}
@@ -63,7 +59,7 @@ func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p 
 			p.remove(k, removableAt(k, z.TTL), now)
 		}
 	}
-	maps.DeleteFunc(unsigned, func(origin string, _ time.Time) bool { return !with[origin] })
+	maps.DeleteFunc(unsigned, func(origin string, _ time.Time) bool { return !hasKeys[origin] })
 	return p
 }
 
@@ -81,7 +77,7 @@ func (p *plan) sign(k *provisionrv1.ZoneKey, mode zone.Signing, now time.Time) {
 	}
 	// A signing time in the future means that the clock was set back.
 	if due := signed.Truncate(dnssec.Tick).Add(step); now.Before(due) && signed.Before(now.Add(dnssec.Tick)) {
-		p.wakeAt(due)
+		p.next = times.Earliest(p.next, due)
 		return
 	}
 	again := proto.CloneOf(k)
@@ -100,7 +96,7 @@ func (p *plan) removeAfterGrace(k *provisionrv1.ZoneKey, now time.Time, unsigned
 
 func (p *plan) remove(k *provisionrv1.ZoneKey, after, now time.Time) {
 	if now.Before(after) {
-		p.wakeAt(after)
+		p.next = times.Earliest(p.next, after)
 		return
 	}
 	p.commands = append(p.commands, &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveZoneKey{

@@ -52,10 +52,8 @@ func (k *Keeper) Activate(s *state.Snapshot, origin string, tag uint32) (*raftlo
 }
 
 func noKeys(s *state.Snapshot, origin string) error {
-	for _, z := range dnszone.Signed(s) {
-		if z.Origin == origin {
-			return errs.New(errs.Unavailable, "zone %s has no key yet", origin).WithHint("its first one is made within seconds, once all servers have this version")
-		}
+	if _, signed := ttls(s)[origin]; signed {
+		return errs.New(errs.Unavailable, "zone %s has no key yet", origin).WithHint("its first one is made within seconds, once all servers have this version")
 	}
 	return errs.New(errs.NotFound, "zone %s is not signed", origin).WithHint("set spec.dnssec of its Zone; reverse zones follow the default zone")
 }

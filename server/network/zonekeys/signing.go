@@ -162,8 +162,7 @@ func (k *Keeper) Follow(ctx context.Context, online OnlineSigner) error {
 
 // awaitRetry waits for a change of keys or zones, a new data key, or the retry delay. It returns false when ctx ends.
 func (k *Keeper) awaitRetry(ctx context.Context, changed <-chan struct{}, sealed *raftlogv1.SealedKey) bool {
-	again := time.NewTimer(retryDelay)
-	defer again.Stop()
+	again := time.After(retryDelay)
 	for {
 		// Every change of a name also wakes this watch, so check that the data key differs.
 		cluster := k.cfg.State.Watch(state.TableCluster)
@@ -175,7 +174,7 @@ func (k *Keeper) awaitRetry(ctx context.Context, changed <-chan struct{}, sealed
 			return false
 		case <-changed:
 			return true
-		case <-again.C:
+		case <-again:
 			return true
 		case <-cluster:
 		}

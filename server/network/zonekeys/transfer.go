@@ -2,7 +2,6 @@ package zonekeys
 
 import (
 	"encoding/base64"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -80,7 +80,7 @@ func (k *Keeper) policyOf(z *provisionrv1.Zone, secrets []*provisionrv1.Secret) 
 		return p
 	}
 	for _, t := range z.GetSpec().GetTransfer().GetSecondaries() {
-		address, err := secondaryAddress(t.GetAddress())
+		address, err := dnszone.SecondaryAddress(t.GetAddress())
 		if err != nil {
 			log.Warn("secondary is not notified of changes", "address", t.GetAddress(), "err", err)
 			continue
@@ -123,12 +123,4 @@ func (k *Keeper) transferKey(t *provisionrv1.TransferKey, secret *provisionrv1.S
 		return tsig.Key{}, errs.New(errs.Invalid, "%w", err)
 	}
 	return key, nil
-}
-
-// secondaryAddress reads IP or IP:PORT.
-func secondaryAddress(text string) (netip.AddrPort, error) {
-	if addr, err := netip.ParseAddr(text); err == nil {
-		return netip.AddrPortFrom(addr, 53), nil
-	}
-	return netip.ParseAddrPort(text)
 }

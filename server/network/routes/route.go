@@ -50,18 +50,18 @@ func endsOf(s *state.Snapshot, p *provisionrv1.Pool) (ends []End) {
 	return ends
 }
 
-// Way is how two ends reach each other.
-type Way struct {
+// Route is how two ends reach each other.
+type Route struct {
 	// Exists is false if they do not.
 	Exists bool
 	// How continues "they reach each other", or says why they cannot.
 	How string
-	// Remedy says what to do if there is no way or, if there is one, should packets not arrive.
+	// Remedy says what to do if there is no route or, if there is one, should packets not arrive.
 	Remedy string
 }
 
-// Between returns the way between two ends. A Vpn that joins their networks takes precedence over routes, as it does on the machines.
-func Between(s *state.Snapshot, a, b End) Way {
+// Between returns the route between two ends. A Vpn that joins their networks takes precedence over routedTo, as it does on the machines.
+func Between(s *state.Snapshot, a, b End) Route {
 	x, y := a.At.Network, b.At.Network
 	for _, end := range []End{a, b} {
 		if vpn := s.Vpn(end.Vpn.GetName()); Joins(vpn, x, y) {
@@ -70,13 +70,13 @@ func Between(s *state.Snapshot, a, b End) Way {
 	}
 	switch {
 	case x == y:
-		return Way{true, "within the network", "check the network's own filters"}
+		return Route{true, "within the network", "check the network's own filters"}
 	case hostRoutes(s, x, y):
-		return Way{true, "through their host", "check that no other firewall of the host drops forwarded packets: nft list ruleset"}
+		return Route{true, "through their host", "check that no other firewall of the host drops forwarded packets: nft list ruleset"}
 	case declared(s, x, y):
-		return Way{true, "by the routes that routedTo declares", "check the routes and filters of both networks, in both directions"}
+		return Route{true, "by the routes that routedTo declares", "check the routes and filters of both networks, in both directions"}
 	}
-	none := Way{How: "no routes are declared between the networks, and no Vpn joins them"}
+	none := Route{How: "no routes are declared between the networks, and no Vpn joins them"}
 	if sameHost(s, x, y) {
 		none.Remedy = fmt.Sprintf("add `routedTo: [%s]` to Network %s, and their host routes between them", x, y)
 		return none
@@ -89,12 +89,12 @@ func Between(s *state.Snapshot, a, b End) Way {
 	return none
 }
 
-// through returns the way through a Vpn that joins the networks of two ends.
-func through(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) Way {
+// through returns the route through a Vpn that joins the networks of two ends.
+func through(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) Route {
 	name := vpn.GetMetadata().GetName()
 	for _, end := range []End{a, b} {
 		if end.Vpn.GetName() != name {
-			return Way{
+			return Route{
 				How:    fmt.Sprintf("vpn %s joins the networks, but the machines in network %s are not in it", name, end.At.Network),
 				Remedy: fmt.Sprintf("give their pool `vpn: {name: %s}`, and let that roll out first", name),
 			}
@@ -108,16 +108,16 @@ func through(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) Way {
 	const addRelay = "add a pool with `vpn: {name: %s, relay: true}` and placement.publicAddress in one of the networks"
 	switch {
 	case mesh && Meet(s, vpn, a, b):
-		return Way{true, "through vpn " + name, check}
+		return Route{true, "through vpn " + name, check}
 	case slices.ContainsFunc(relays, func(r End) bool { return Meet(s, vpn, r, a) && Meet(s, vpn, r, b) }):
-		return Way{true, "through a relay of vpn " + name, check}
+		return Route{true, "through a relay of vpn " + name, check}
 	case mesh:
-		return Way{
+		return Route{
 			How:    fmt.Sprintf("neither side can open a connection of vpn %s to the other, and no relay is within reach of both", name),
 			Remedy: fmt.Sprintf("set placement.publicAddress on one side, or "+addRelay, name),
 		}
 	}
-	return Way{
+	return Route{
 		How:    fmt.Sprintf("vpn %s outgrows its meshLimit of %d, and no relay is within reach of both", name, limit),
 		Remedy: fmt.Sprintf("raise meshLimit, or "+addRelay, name),
 	}
