@@ -24,23 +24,22 @@ var helpers = []string{"wireguard"}
 
 // Agents holds the agent and helper binaries. They are opened once, so replacing a file changes neither what is served nor its hash.
 type Agents struct {
-	byArch map[string]agent
+	byArch map[string]program
 	// helpers by NAME/GOARCH.
-	helpers map[string]agent
+	helpers map[string]program
 }
 
-// agent is an open agent or helper binary.
-type agent struct {
-	content io.ReaderAt
-	size    int64
-	sha256  string
-	closer  io.Closer
+// program is an open agent or helper binary.
+type program struct {
+	content *io.SectionReader
+	sha256  [sha256.Size]byte
+	file    fs.File
 }
 
 // OpenAgents opens provisionr-agent-GOARCH, of which there must be at least one, and provisionr-wireguard-GOARCH for every
-// architecture that the directory has.
+// architecture that the directory has. Its files must implement [io.ReaderAt].
 func OpenAgents(dir fs.FS) (*Agents, error) {
-	a := &Agents{byArch: map[string]agent{}, helpers: map[string]agent{}}
+	a := &Agents{byArch: map[string]program{}, helpers: map[string]program{}}
 	for _, arch := range architectures {
 		err := addProgram(a.byArch, arch, dir, "provisionr-agent-"+arch)
 		for _, helper := range helpers {
@@ -58,7 +57,7 @@ func OpenAgents(dir fs.FS) (*Agents, error) {
 }
 
 // addProgram opens a program and adds it to a map. A missing file is skipped.
-func addProgram(into map[string]agent, key string, dir fs.FS, name string) error {
+func addProgram(into map[string]program, key string, dir fs.FS, name string) error {
 	opened, err := open(dir, name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -70,35 +69,28 @@ func addProgram(into map[string]agent, key string, dir fs.FS, name string) error
 	return nil
 }
 
-func open(dir fs.FS, name string) (agent, error) {
+func open(dir fs.FS, name string) (program, error) {
 	file, err := dir.Open(name)
 	if err != nil {
-		return agent{}, err
+		return program{}, err
 	}
 	info, err := file.Stat()
-	if err != nil || !info.Mode().IsRegular() || info.Size() > maxAgent {
-		return agent{}, errors.Join(err, file.Close(), errs.New(errs.Invalid, "it is not a regular file of at most %d bytes", maxAgent))
+	at, seekable := file.(io.ReaderAt)
+	if err != nil || !seekable || !info.Mode().IsRegular() || info.Size() > maxAgent {
+		return program{}, errors.Join(err, file.Close(), errs.New(errs.Invalid, "it is not a regular file of at most %d bytes", maxAgent))
 	}
-	h := sha256.New()
-	if at, ok := file.(io.ReaderAt); ok {
-		if _, err := io.Copy(h, io.NewSectionReader(at, 0, info.Size())); err != nil {
-			return agent{}, errors.Join(err, file.Close())
-		}
-		return agent{content: at, size: info.Size(), sha256: hex.EncodeToString(h.Sum(nil)), closer: file}, nil
+	content, h := io.NewSectionReader(at, 0, info.Size()), sha256.New()
+	if _, err := io.Copy(h, content); err != nil {
+		return program{}, errors.Join(err, file.Close())
 	}
-	data, err := io.ReadAll(io.LimitReader(file, maxAgent))
-	if err := errors.Join(err, file.Close()); err != nil {
-		return agent{}, err
-	}
-	h.Write(data)
-	return agent{content: bytes.NewReader(data), size: int64(len(data)), sha256: hex.EncodeToString(h.Sum(nil)), closer: io.NopCloser(nil)}, nil
+	return program{content: content, sha256: [sha256.Size]byte(h.Sum(nil)), file: file}, nil
 }
 
 // SHA256 returns the hexadecimal hash of the binary for each architecture, as a machine's seed names it.
 func (a *Agents) SHA256() map[string]string {
 	hashes := map[string]string{}
 	for arch, agent := range a.byArch {
-		hashes[arch] = agent.sha256
+		hashes[arch] = hex.EncodeToString(agent.sha256[:])
 	}
 	return hashes
 }
@@ -109,26 +101,24 @@ func (a *Agents) Agent(goarch string) []byte {
 	if !ok {
 		return nil
 	}
-	hash, _ := hex.DecodeString(program.sha256)
-	return hash
+	return program.sha256[:]
 }
 
 // Helpers returns the hashes of the helpers, by NAME/GOARCH as wireguard/amd64.
 func (a *Agents) Helpers() map[string][]byte {
 	hashes := map[string][]byte{}
 	for key, helper := range a.helpers {
-		hashes[key], _ = hex.DecodeString(helper.sha256)
+		hashes[key] = helper.sha256[:]
 	}
 	return hashes
 }
 
 // Program returns the agent or helper with a hash.
 func (a *Agents) Program(sha256 []byte) (content io.ReaderAt, size int64, ok bool) {
-	hash := hex.EncodeToString(sha256)
-	for _, all := range []map[string]agent{a.byArch, a.helpers} {
+	for _, all := range []map[string]program{a.byArch, a.helpers} {
 		for _, program := range all {
-			if program.sha256 == hash {
-				return program.content, program.size, true
+			if bytes.Equal(program.sha256[:], sha256) {
+				return program.content, program.content.Size(), true
 			}
 		}
 	}
@@ -138,9 +128,9 @@ func (a *Agents) Program(sha256 []byte) (content io.ReaderAt, size int64, ok boo
 // Close closes the files. Requests must have ended.
 func (a *Agents) Close() error {
 	var all error
-	for _, programs := range []map[string]agent{a.byArch, a.helpers} {
+	for _, programs := range []map[string]program{a.byArch, a.helpers} {
 		for _, program := range programs {
-			all = errors.Join(all, program.closer.Close())
+			all = errors.Join(all, program.file.Close())
 		}
 	}
 	return all
@@ -163,7 +153,7 @@ func (h *Handler) serveAgent(w http.ResponseWriter, r *http.Request) {
 	}
 	// A client that stops reading must not hold a download slot forever.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(downloadTimeout))
-	w.Header().Set("ETag", `"`+agent.sha256+`"`)
+	w.Header().Set("ETag", `"`+hex.EncodeToString(agent.sha256[:])+`"`)
 	w.Header().Set("Content-Type", "application/octet-stream")
-	http.ServeContent(w, r, "", time.Time{}, io.NewSectionReader(agent.content, 0, agent.size))
+	http.ServeContent(w, r, "", time.Time{}, io.NewSectionReader(agent.content, 0, agent.content.Size()))
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -172,8 +171,7 @@ func TestOpenAgents(t *testing.T) {
 	if _, err := boot.OpenAgents(fstest.MapFS{"provisionr-agent-amd64/x": {}}); err == nil {
 		t.Error("a directory was taken for a binary")
 	}
-	// A file system whose files cannot be read at an offset.
-	agents, err := boot.OpenAgents(onlyReader{fstest.MapFS{"provisionr-agent-arm64": {Data: []byte("x")}}})
+	agents, err := boot.OpenAgents(fstest.MapFS{"provisionr-agent-arm64": {Data: []byte("x")}})
 	if err != nil || len(agents.SHA256()) != 1 || agents.SHA256()["arm64"] == "" {
 		t.Errorf("%v, %v", agents, err)
 	}
@@ -253,17 +251,6 @@ func FuzzBeacon(f *testing.F) {
 			}
 		}
 	})
-}
-
-// onlyReader hides all methods of files but those of fs.File.
-type onlyReader struct{ fstest.MapFS }
-
-func (o onlyReader) Open(name string) (fs.File, error) {
-	f, err := o.MapFS.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	return struct{ fs.File }{f}, nil
 }
 
 func TestPrograms(t *testing.T) {
