@@ -17,7 +17,7 @@ import (
 // maxSpread bounds the time over which a pool's backups begin.
 const maxSpread = time.Hour
 
-// addBackups follows the services and timers.
+// addBackups must be called once c has its services and timers.
 func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 	b := spec.Backups(p.GetSpec())
 	if b == nil {

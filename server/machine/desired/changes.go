@@ -167,14 +167,13 @@ func (d *comparison) machine(id string) {
 	}
 	d.copiers(d.is.s.Slot(is.GetSpec().GetSlot()))
 	node := d.is.vpnNode(is)
-	chosen := node.GetRelay() || node.GetGateway()
 	sameVpn := was.GetStatus().GetVpn() == is.GetStatus().GetVpn()
 	samePublic := was.GetStatus().GetPublicAddress() == is.GetStatus().GetPublicAddress()
-	if !proto.Equal(d.was.vpnNode(was), node) || node != nil && !(sameVpn && samePublic) || chosen && stays(was) != stays(is) {
-		d.all = true
-	}
-	if pool := cmp.Or(is, was).GetSpec().GetPool(); occupies(was) != occupies(is) &&
-		!slices.Equal(d.was.s.OccupiedPlaces(pool), d.is.s.OccupiedPlaces(pool)) {
+	otherNode := !proto.Equal(d.was.vpnNode(was), node) || node != nil && !(sameVpn && samePublic)
+	reroutes := (node.GetRelay() || node.GetGateway()) && stays(was) != stays(is)
+	d.all = d.all || otherNode || reroutes
+	pool := cmp.Or(is, was).GetSpec().GetPool()
+	if occupies(was) != occupies(is) && !slices.Equal(d.was.s.OccupiedPlaces(pool), d.is.s.OccupiedPlaces(pool)) {
 		d.pool(pool)
 	}
 	sameStanding := poolview.Serves(was) == poolview.Serves(is) && admissible(was) == admissible(is) && drains(was) == drains(is)

@@ -75,9 +75,7 @@ func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv
 	if len(pool.GetSpec().GetCertificates()) > 0 {
 		c.ServiceAuthorities, c.ServiceNames = v.serviceAuthorities(), ServiceNames(v.s, m, pool)
 	}
-	if addrs := dnszone.Addresses(v.s, m); len(addrs) > 0 {
-		c.Address = addrs[0].String()
-	}
+	c.Address = dnszone.FirstAddress(v.s, m)
 	c.Copy, c.Retries = v.copy(m), m.GetStatus().GetRetries()
 	v.addSlotData(c, m, pool.GetSpec().GetBackups())
 	c.MetadataService, c.Spot = v.metadataService(m, pool)

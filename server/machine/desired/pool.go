@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -28,9 +27,6 @@ const (
 	defaultOwner     = "root"
 	defaultShell     = "/bin/bash"
 )
-
-// unitSuffixes are the kinds of units that a service may be (systemd.unit(5)); without one of them it is a .service.
-var unitSuffixes = []string{".service", ".socket", ".timer", ".target", ".path", ".mount", ".automount", ".swap", ".slice"}
 
 // poolComponent maps a pool's spec, with every default filled in. poolsOf returns
 // the pools of a role. Secrets are left to the caller.
@@ -158,7 +154,8 @@ func filesOf(files []*provisionrv1.File) ([]*agentv1.File, error) {
 		case f.GetSecret() != "":
 			c.Source, mode = &agentv1.File_Secret{Secret: f.GetSecret()}, secretMode
 		case f.Template != nil:
-			if c.Source = (&agentv1.File_Template{Template: f.GetTemplate()}); state.ShowsSecret(f) {
+			c.Source = &agentv1.File_Template{Template: f.GetTemplate()}
+			if state.ShowsSecret(f) {
 				mode = secretMode
 			}
 		default:
@@ -182,22 +179,4 @@ func modeOf(text string, standard uint32) (uint32, error) {
 		return 0, errs.New(errs.Invalid, "mode %q is not octal", text)
 	}
 	return uint32(mode), nil
-}
-
-func serviceOf(s *provisionrv1.Service, watched watchable) *agentv1.Service {
-	c := &agentv1.Service{
-		Name: s.GetName(), Running: s.GetState() != "stopped" && !s.GetMasked(), Content: s.Content, Override: s.Override,
-		Masked: s.GetMasked(), Render: s.GetRender(),
-	}
-	watched.addTo(c, s)
-	if !slices.ContainsFunc(unitSuffixes, func(suffix string) bool { return strings.HasSuffix(c.Name, suffix) }) {
-		c.Name += ".service"
-	}
-	addStartup(c, s)
-	c.Validate, c.Confirm = s.GetValidate(), s.GetConfirm()
-	c.Enabled = c.Running
-	if s.Enabled != nil {
-		c.Enabled = s.GetEnabled() && !s.GetMasked()
-	}
-	return c
 }

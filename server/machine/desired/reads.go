@@ -50,7 +50,8 @@ func readsOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) reads {
 		}
 	}
 	for _, site := range sites.Templates(spec) {
-		if add(r.whole, tmpl.Pools(site.Text)...); tmpl.ReadsMembers(site.Text) {
+		add(r.whole, tmpl.Pools(site.Text)...)
+		if tmpl.ReadsMembers(site.Text) {
 			add(r.whole, c.GetName())
 		}
 	}

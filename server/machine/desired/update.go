@@ -26,7 +26,7 @@ type difference struct {
 	named bool
 }
 
-// differences remembers the ways from earlier membership, by its digests, because most machines of a pool take the same one.
+// differences remembers the difference from each earlier membership, by its digests, because most machines of a pool need the same one.
 type differences struct {
 	mu    sync.Mutex
 	known map[string]*difference

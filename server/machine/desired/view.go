@@ -128,9 +128,9 @@ func (v *view) compile(machineID string) (*State, error) {
 	if known.pool != nil && known.epoch == v.epoch {
 		return known.State, nil
 	}
-	ok := known.pool != nil && known.epoch >= v.written[known.key.name]
+	stale := known.pool == nil || known.epoch < v.written[known.key.name]
 	var m *provisionrv1.Machine
-	if !ok {
+	if stale {
 		if m = v.s.Machine(machineID); m == nil {
 			return nil, errs.New(errs.NotFound, "cannot compile the desired state of machine %q: it does not exist", machineID)
 		}
@@ -144,7 +144,7 @@ func (v *view) compile(machineID string) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !ok {
+	if stale {
 		if known.basis != nil && known.basis.digest == shared.basis.digest {
 			known.State = new(*known.State)
 		} else if known.State, err = v.own(m, shared.basis, known.State); err != nil {
@@ -186,7 +186,10 @@ func (v *view) common(pool *provisionrv1.Pool, in networks, cached *cachedPool) 
 		some, all := cached.reads.of(r, name, in)
 		if all || !c.narrow {
 			wanted = append(wanted, r.Parts()...)
-		} else if selected = append(selected, some...); r.Pool == name {
+			continue
+		}
+		selected = append(selected, some...)
+		if r.Pool == name {
 			c.ring = r
 		}
 	}
@@ -224,7 +227,8 @@ func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
 // saves hashing.
 func (v *view) own(m *provisionrv1.Machine, b *basis, previous *State) (*State, error) {
 	component := v.machine(m, b.pool)
-	if component.Programs = v.programs; b.zoned {
+	component.Programs = v.programs
+	if b.zoned {
 		component.AvailabilityZone = m.GetStatus().GetLaunch().GetChoice().GetZone()
 	}
 	own, err := roster.Encode("machine", component)

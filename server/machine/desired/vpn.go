@@ -175,9 +175,9 @@ func (v *view) vpnNode(m *provisionrv1.Machine) *agentv1.VpnNode {
 		PublicKey: status.GetFacts().GetVpnPublicKey(), Address: status.GetVpnAddress(),
 		Gateway: p.GetGateway(), Relay: p.GetRelay() && !p.GetBehindNat(), BehindNat: p.GetBehindNat(),
 	}
-	if addrs := dnszone.Addresses(v.s, m); len(addrs) > 0 && !node.BehindNat {
+	if address := dnszone.FirstAddress(v.s, m); address != "" && !node.BehindNat {
 		port := cmp.Or(v.s.VpnInForce(p.GetName()).GetSpec().GetPort(), state.DefaultVpnPort)
-		node.Endpoint = net.JoinHostPort(addrs[0].String(), strconv.FormatUint(uint64(port), 10))
+		node.Endpoint = net.JoinHostPort(address, strconv.FormatUint(uint64(port), 10))
 	}
 	return node
 }
@@ -192,12 +192,7 @@ func (v *view) vpnOf(m *provisionrv1.Machine) *provisionrv1.PoolVpn {
 
 // reliable leaves out machines that are on their way out or lost, unless there are no others.
 func (v *view) reliable(ids []string) []string {
-	var staying []string
-	for _, id := range ids {
-		if stays(v.s.Machine(id)) {
-			staying = append(staying, id)
-		}
-	}
+	staying := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !stays(v.s.Machine(id)) })
 	if len(staying) == 0 {
 		return ids
 	}

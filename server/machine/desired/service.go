@@ -6,11 +6,26 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 const defaultInitializeTimeout = 10 * time.Minute
+
+func serviceOf(s *provisionrv1.Service, watched watchable) *agentv1.Service {
+	c := &agentv1.Service{
+		Name: spec.UnitName(s.GetName()), Running: s.GetState() != "stopped" && !s.GetMasked(), Content: s.Content, Override: s.Override,
+		Masked: s.GetMasked(), Render: s.GetRender(), Validate: s.GetValidate(), Confirm: s.GetConfirm(),
+	}
+	watched.addTo(c, s)
+	addStartup(c, s)
+	c.Enabled = c.Running
+	if s.Enabled != nil {
+		c.Enabled = s.GetEnabled() && !s.GetMasked()
+	}
+	return c
+}
 
 // addStartup copies what precedes a service's first start.
 func addStartup(c *agentv1.Service, s *provisionrv1.Service) {
