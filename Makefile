@@ -165,7 +165,7 @@ test-unit: ## Run the tests that boot no machines
 # Where goroutines share state. Cloud SDKs are left out: compiling them for the race detector takes longer than all the tests. So is
 # server/pool/reconcile, whose tests live through hours of virtual time: test-long has it.
 CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/dns/stub ./agent/converge/watch ./agent/converge/confirm ./dnsserver ./dnsserver/transfer \
-	./server ./server/api ./server/cluster/ca ./server/cluster ./server/cluster/consensus ./server/network/dnszone ./server/machine/fleet ./server/cluster/transport \
+	./server ./server/api ./server/cluster/ca ./server/cluster ./server/cluster/consensus ./server/network/dnszone ./server/cluster/transport \
 	./server/api/rest ./server/machine/session ./server/state ./server/workflow
 
 .PHONY: compile-race

@@ -76,7 +76,7 @@ func TestOffForLong(t *testing.T) {
 // raftStream opens a Raft stream from one member to another.
 func (m *running) raftStream(t *testing.T, to *running) net.Conn {
 	t.Helper()
-	conn, err := m.conns.DialRaft(t.Context(), to.config.Name, to.config.hostPort(to.config.Ports.Member))
+	conn, err := m.member.Conns.DialRaft(t.Context(), to.config.Name, to.config.hostPort(to.config.Ports.Member))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,10 @@ package server
 import (
 	"errors"
 	"net"
+	"net/netip"
 	"sync"
+
+	"github.com/provisionr/provisionr/internal/errs"
 )
 
 // merged accepts from several listeners.
@@ -22,13 +25,19 @@ type accepted struct {
 	err  error
 }
 
-// merge makes one listener of several. More can be added while it serves.
-func merge(all []net.Listener) *merged {
-	m := &merged{accepted: make(chan accepted), closed: make(chan struct{})}
-	for _, l := range all {
-		m.add(l)
+// listen opens a TCP port on all hosts as one listener. More can be added while it serves.
+func (s *Server) listen(hosts []netip.Addr, port uint16) (*merged, error) {
+	all := &merged{accepted: make(chan accepted), closed: make(chan struct{})}
+	for _, host := range hosts {
+		l, err := s.config.Simulation.Listen("tcp", netip.AddrPortFrom(host, port).String())
+		if err != nil {
+			all.Close()
+			return nil, errs.New(errs.Conflict, "cannot listen: %w", err).
+				WithHint("another program uses the port, or this host lacks the address; --help lists the flags that choose others")
+		}
+		all.add(l)
 	}
-	return m
+	return all, nil
 }
 
 // add adds a listener, which is closed with the others.

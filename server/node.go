@@ -3,14 +3,12 @@ package server
 import (
 	"context"
 	"net"
-	"net/netip"
 	"path/filepath"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/hosting"
 	"github.com/provisionr/provisionr/server/cluster/transport"
@@ -21,10 +19,10 @@ import (
 
 // serveMembers creates the hub of agents, and serves it, Raft and the providers to the other members.
 func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listener net.Listener, options []grpc.ServerOption) (err error) {
-	s.node, s.conns = s.member.Node, s.member.Conns
+	s.node = s.member.Node
 	s.hub, err = session.New(session.Config{
 		Member: s.config.Name, Cluster: s.cluster(), State: s.store, Consensus: s.node, Tokens: s.ca, Authority: s.ca,
-		Peers: func() session.Peers { return s.fleet }, Secrets: s.ca, HostSigner: s.ca, ServiceSigner: s.ca, Programs: s.agents,
+		Peers: func() session.Peers { return s.router }, Secrets: s.ca, HostSigner: s.ca, ServiceSigner: s.ca, Programs: s.agents,
 		Dial: s.config.Simulation.Dial, Differs: s.differs, Logger: s.config.Logger.With("part", "session"),
 	})
 	if err != nil {
@@ -35,7 +33,7 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	rpc := transport.NewServer(service, options...)
 	c := &s.config
 	s.providers, err = hosting.New(hosting.Config{
-		Kinds: c.Kinds, Store: s.store, Conns: s.conns, Leads: s.node.IsLeader,
+		Kinds: c.Kinds, Store: s.store, Conns: s.member.Conns, Leads: s.node.IsLeader,
 		Env: provider.Env{
 			Member: c.Name, ClusterID: s.cluster(), DataDir: c.DataDir, CacheDir: c.CacheDir, Plugins: c.Plugins,
 			Progress: c.Progress, Logger: c.Logger,
@@ -67,21 +65,4 @@ func serveGRPC(ctx context.Context, group *errgroup.Group, server *grpc.Server, 
 		server.GracefulStop()
 		return nil
 	})
-}
-
-// listen opens a TCP port on all hosts as one listener.
-func (s *Server) listen(hosts []netip.Addr, port uint16) (*merged, error) {
-	var all []net.Listener
-	for _, host := range hosts {
-		l, err := s.config.Simulation.Listen("tcp", netip.AddrPortFrom(host, port).String())
-		if err != nil {
-			for _, open := range all {
-				open.Close()
-			}
-			return nil, errs.New(errs.Conflict, "cannot listen: %w", err).
-				WithHint("another program uses the port, or this host lacks the address; --help lists the flags that choose others")
-		}
-		all = append(all, l)
-	}
-	return merge(all), nil
 }

@@ -2,8 +2,6 @@ package server
 
 import (
 	"context"
-	"net"
-	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -26,7 +24,7 @@ func (s *Server) newWarner() (*notify.Warner, error) {
 			log.Warn("notifications are unlikely to arrive", "target", t.String(), "reason", obstacle)
 		}
 	}
-	console := "https://" + net.JoinHostPort(s.config.Advertise, strconv.Itoa(int(s.config.Ports.API)))
+	console := "https://" + s.config.hostPort(s.config.Ports.API)
 	return &notify.Warner{
 		Sender:  notify.Sender{Store: s.store, Console: console, Commit: s.member.Commit, Logger: log},
 		Targets: targets, Authorities: s.ca.Authorities, Members: membership{s.node, s}.Members,

@@ -30,8 +30,8 @@ func (s *Server) traceLaunch(ctx context.Context, m *provisionrv1.Machine) func(
 
 func (s *Server) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Config{
-		State: s.store.Read, Status: membership{s.node, s}.Status, Leader: s.node.Leader, Rollouts: api.Rollouts, DNS: s.names.Stats, Ask: s.fleet.Ask,
-		Connected: s.fleet.Connected, Commands: s.node.Commands, Plans: s.plans.Load, Differences: s.differences.Load,
+		State: s.store.Read, Status: membership{s.node, s}.Status, Leader: s.node.Leader, Rollouts: api.Rollouts, DNS: s.names.Stats, Ask: s.router.Ask,
+		Connected: s.router.Connected, Commands: s.node.Commands, Plans: s.plans.Load, Differences: s.differences.Load,
 	})
 }
 

@@ -24,7 +24,6 @@ import (
 	"github.com/provisionr/provisionr/server/console"
 	"github.com/provisionr/provisionr/server/machine/boot"
 	"github.com/provisionr/provisionr/server/machine/desired"
-	"github.com/provisionr/provisionr/server/machine/fleet"
 	"github.com/provisionr/provisionr/server/machine/session"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/pool/bake"
@@ -38,15 +37,15 @@ import (
 func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...netip.Addr) error {
 	hosts := s.config.hosts(gateways...)
 	var err error
-	s.fleet, err = fleet.New(fleet.Config{
-		Self: s.config.Name, Local: s.hub, Conns: s.conns, Members: s.memberNames, Interval: s.config.Simulation.FleetInterval,
+	s.router, err = session.NewRouter(session.RouterConfig{
+		Self: s.config.Name, Local: s.hub, Conns: s.member.Conns, Members: s.memberNames, Interval: s.config.Simulation.FleetInterval,
 		NameOf: func(id string) string { return s.store.Read().NameOf(id) },
 	})
 	if err != nil {
 		return err
 	}
-	s.logs = runlog.New(runlog.Config{Copies: s.copies(), State: s.store, Fleet: s.fleet, Logger: s.config.Logger.With("part", "output")})
-	group.Go(func() error { return s.fleet.Run(ctx) })
+	s.logs = runlog.New(runlog.Config{Copies: s.copies(), State: s.store, Fleet: s.router, Logger: s.config.Logger.With("part", "output")})
+	group.Go(func() error { return s.router.Run(ctx) })
 	group.Go(func() error { return s.hub.Run(ctx) })
 	if err := s.serveAgents(ctx, group, hosts); err != nil {
 		return err
@@ -72,7 +71,7 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 		Check: func(current *state.Snapshot) error { return s.config.checkNetwork(current.Network(localName)) },
 		Ready: func() error {
 			s.config.Ready()
-			return s.startLoop(ctx, group)
+			return s.startLoops(ctx, group)
 		},
 		Remove: s.actor.RemoveMember, Warn: s.warner.Raise,
 	})
@@ -134,8 +133,9 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		return err
 	}
 	service, err := s.newObservedAPI(metrics, api.Config{
-		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
-		Agents: s.fleet, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
+		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca,
+		Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
+		Agents: s.router, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Future: cluster.Future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview,
 		AgentProgram: s.agents.Agent,
 		SignInLink:   sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
@@ -183,7 +183,8 @@ func (s *Server) bakeConfig() bake.Config {
 	}
 }
 
-func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
+// startLoops starts the control loops. Most of them run only while this member leads.
+func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 	compiler := &desired.Compiler{Programs: s.agents.Helpers()}
 	loop, err := reconcile.New(reconcile.Config{
 		NotUndone: plan.NotUndone,
@@ -193,37 +194,36 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 			return c.Machines, c.Shared
 		},
 
-		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.providers, Sessions: s.fleet, Tokens: s.ca, TraceLaunch: s.traceLaunch, OpenSecret: s.ca.OpenSecret,
-		Agents: s.fleet, Knock: s.hub.Knock, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed,
+		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.providers, Sessions: s.router,
+		Tokens: s.ca, TraceLaunch: s.traceLaunch, OpenSecret: s.ca.OpenSecret,
+		Agents: s.router, Knock: s.hub.Knock, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed,
 		DesiredHash: compiler.Hash, Logger: s.config.Logger.With("part", "reconcile"),
 	})
 	if err != nil {
 		return err
 	}
+	whileLeading := func(run func(context.Context) error) {
+		group.Go(func() error { return s.node.LeaderLoop(ctx, run) })
+	}
 	group.Go(func() error { return loop.Run(ctx) })
-	group.Go(func() error { return s.node.LeaderLoop(ctx, s.zoneKeys.Keep) })
-	group.Go(func() error { return s.node.LeaderLoop(ctx, bake.Loop{Config: s.bakeConfig()}.Run) })
+	whileLeading(s.zoneKeys.Keep)
+	whileLeading(bake.Loop{Config: s.bakeConfig()}.Run)
 	runs := workflow.New(workflow.Config{
-		Store: s.store, Agents: s.fleet, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
+		Store: s.store, Agents: s.router, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
 		Commit: s.member.Commit, Notify: s.warner.TellOfRun, Logs: s.logs, Seal: s.ca.SealSecret,
 	})
 	group.Go(func() error { return s.logs.Run(ctx) })
-	group.Go(func() error { return s.node.LeaderLoop(ctx, runs.Run) })
+	whileLeading(runs.Run)
 	if s.tracer != nil {
-		group.Go(func() error { return s.node.LeaderLoop(ctx, s.tracer.Follow) })
+		whileLeading(s.tracer.Follow)
 	}
 	s.startNotices(ctx, group)
-	s.startMaintenance(ctx, group)
-	return nil
-}
-
-// startMaintenance starts the loops that look after the servers themselves.
-func (s *Server) startMaintenance(ctx context.Context, group *errgroup.Group) {
-	group.Go(func() error { return s.node.LeaderLoop(ctx, s.warner.Run) })
+	whileLeading(s.warner.Run)
 	if s.backups != nil {
 		source := backup.Source{Cluster: s.cluster(), Server: s.config.Name, Files: s.backupFiles}
 		group.Go(func() error { return s.backups.Run(ctx, source) })
 	}
+	return nil
 }
 
 func (s *Server) backupFiles() (map[string][]byte, error) {
@@ -233,8 +233,9 @@ func (s *Server) backupFiles() (map[string][]byte, error) {
 
 // seed returns the inputs for the user-data of machines in a network.
 func (s *Server) seed(snapshot *state.Snapshot, network *provisionrv1.Network) (*provisionrv1.Seed, error) {
-	if owner := hosting.GatewayOwner(snapshot, network); owner != "" && snapshot.Member(owner).GetNetworkHosts()[network.GetMetadata().GetName()] == "" {
-		return nil, errs.New(errs.Unavailable, "member %s has not yet published its address on network %s", owner, network.GetMetadata().GetName())
+	name, owner := network.GetMetadata().GetName(), hosting.GatewayOwner(snapshot, network)
+	if owner != "" && snapshot.Member(owner).GetNetworkHosts()[name] == "" {
+		return nil, errs.New(errs.Unavailable, "member %s has not yet published its address on network %s", owner, name)
 	}
 	return s.plannedSeed(snapshot, network)
 }

@@ -26,9 +26,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/ca"
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 	"github.com/provisionr/provisionr/server/cluster/hosting"
-	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/machine/boot"
-	"github.com/provisionr/provisionr/server/machine/fleet"
 	"github.com/provisionr/provisionr/server/machine/session"
 	"github.com/provisionr/provisionr/server/monitoring/notify"
 	"github.com/provisionr/provisionr/server/monitoring/tracing"
@@ -45,17 +43,16 @@ type Server struct {
 	address string
 	store   *state.Store
 	member  *cluster.Member
-	// ca, conns and node are the member's.
-	ca    *ca.CA
-	conns *transport.Conns
-	node  *consensus.Node
+	// ca and node are the member's.
+	ca   *ca.CA
+	node *consensus.Node
 	// zoneKeys are the DNSSEC and TSIG keys of zones.
 	zoneKeys *zonekeys.Keeper
 	// online signs the answers of names.
 	online    *dnssec.Online
 	names     *dnszone.Service
 	hub       *session.Hub
-	fleet     *fleet.Fleet
+	router    *session.Router
 	logs      *runlog.Logs
 	providers *hosting.Providers
 	agents    *boot.Agents

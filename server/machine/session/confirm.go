@@ -58,7 +58,7 @@ func (h *Hub) Confirm(ctx context.Context, req *agentv1.ConfirmRequest) (*agentv
 		return nil, err
 	}
 	defer release()
-	address := addressOf(snapshot, m)
+	address := dnszone.FirstAddress(snapshot, m)
 	if address == "" {
 		return nil, errs.New(errs.Conflict, "the address of %s is not known", m.GetSpec().GetSlot())
 	}
@@ -158,7 +158,7 @@ func (h *Hub) probe(ctx context.Context, snapshot *state.Snapshot, m *provisionr
 				}
 			}
 			for _, r := range attempts[i] {
-				r.Observer, r.Address = peer.GetSpec().GetSlot(), cmp.Or(r.GetAddress(), addressOf(snapshot, peer))
+				r.Observer, r.Address = peer.GetSpec().GetSlot(), cmp.Or(r.GetAddress(), dnszone.FirstAddress(snapshot, peer))
 			}
 		})
 	}
@@ -169,7 +169,7 @@ func (h *Hub) probe(ctx context.Context, snapshot *state.Snapshot, m *provisionr
 // peersOf selects connected machines to probe m: the next ones in its pool by index, then others in its network.
 func peersOf(s *state.Snapshot, m *provisionrv1.Machine, connected func(machineID string) bool) []*provisionrv1.Machine {
 	id, pool, network := m.GetMetadata().GetName(), m.GetSpec().GetPool(), m.GetSpec().GetNetwork()
-	var next, before, others []*provisionrv1.Machine
+	var next, before []*provisionrv1.Machine
 	for other := range s.MachinesOf(pool) {
 		group := &before
 		if other.GetSpec().GetIndex() > m.GetSpec().GetIndex() {
@@ -183,23 +183,13 @@ func peersOf(s *state.Snapshot, m *provisionrv1.Machine, connected func(machineI
 		}
 	}
 	peers := append(next, before...)
-	if len(peers) < maxPeers {
-		for other := range s.Machines() {
-			if other.GetSpec().GetPool() != pool && other.GetSpec().GetNetwork() == network && connected(other.GetMetadata().GetName()) {
-				others = append(others, other)
-				if len(peers)+len(others) >= maxPeers {
-					break
-				}
-			}
+	for other := range s.Machines() {
+		if len(peers) >= maxPeers {
+			break
 		}
-		peers = append(peers, others...)
+		if other.GetSpec().GetPool() != pool && other.GetSpec().GetNetwork() == network && connected(other.GetMetadata().GetName()) {
+			peers = append(peers, other)
+		}
 	}
 	return peers[:min(len(peers), maxPeers)]
-}
-
-func addressOf(s *state.Snapshot, m *provisionrv1.Machine) string {
-	if addresses := dnszone.Addresses(s, m); len(addresses) > 0 {
-		return addresses[0].String()
-	}
-	return ""
 }

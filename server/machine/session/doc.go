@@ -3,8 +3,8 @@
 //
 // Package desired compiles that state. It is sent as hashes, and the agent fetches the components that it lacks.
 //
-// Servers send requests to agents with [Hub.Ask]. Agents call the hub for reachability checks, secrets, SSH host certificates and
-// binaries.
+// A [Hub] has the sessions of one server, and a [Router] sends requests to an agent at any server. Agents call the hub for reachability
+// checks, secrets, certificates and binaries.
 //
 // Invariants:
 //

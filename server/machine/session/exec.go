@@ -45,20 +45,17 @@ func (h *Hub) Exec(ctx context.Context, machineID, slot string, req *provisionrv
 	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Exec{Exec: &agentv1.Exec{
 		Id: id, Command: req.GetCommand(), Stdin: req.GetStdin(), Timeout: req.GetTimeout(),
 	}}})
-	cancel := func() {
-		s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ExecCancel{ExecCancel: &agentv1.ExecCancel{Id: id}}})
-	}
 	for {
 		select {
 		case <-ctx.Done():
-			cancel()
+			s.cancelCommand(id)
 			return context.Cause(ctx)
 		case <-x.ended:
 			return errs.New(errs.Unavailable, "the session of %s ended while the command ran; whether it finished is unknown", slot)
 		case out := <-x.output:
 			response, last := responseOf(slot, out)
 			if err := send(response); err != nil {
-				cancel()
+				s.cancelCommand(id)
 				return err
 			}
 			if last {
@@ -66,6 +63,10 @@ func (h *Hub) Exec(ctx context.Context, machineID, slot string, req *provisionrv
 			}
 		}
 	}
+}
+
+func (s *session) cancelCommand(id string) {
+	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ExecCancel{ExecCancel: &agentv1.ExecCancel{Id: id}}})
 }
 
 // responseOf converts an output message. last is set for the final one.
@@ -161,20 +162,18 @@ func (s *session) deliver(ctx context.Context, out *agentv1.ExecOutput) {
 		return
 	default:
 	}
-	timer := time.NewTimer(slowReader)
-	defer timer.Stop()
 	select {
 	case x.output <- out:
 	case <-x.over:
 	case <-ctx.Done():
-	case <-timer.C:
+	case <-time.After(slowReader):
 		s.cutOff(out.GetId(), x)
 	}
 }
 
 // cutOff cancels a command whose output is not read. It drops the oldest message to make room for the error.
 func (s *session) cutOff(id string, x *exchange) {
-	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ExecCancel{ExecCancel: &agentv1.ExecCancel{Id: id}}})
+	s.cancelCommand(id)
 	select {
 	case <-x.output:
 	default:

@@ -60,8 +60,7 @@ func (h *Hub) Fetch(req *agentv1.FetchRequest, stream grpc.ServerStreamingServer
 }
 
 func sendProgram(stream grpc.ServerStreamingServer[agentv1.FetchResponse], from io.Reader, size int64) error {
-	first := true
-	for {
+	for first := true; ; first = false {
 		// gRPC may retain a message until it is written, so the buffer cannot be reused.
 		chunk := make([]byte, fetchChunk)
 		n, err := io.ReadFull(from, chunk)
@@ -76,7 +75,6 @@ func sendProgram(stream grpc.ServerStreamingServer[agentv1.FetchResponse], from 
 			if err := stream.Send(m); err != nil {
 				return err
 			}
-			first = false
 		}
 		if err != nil {
 			return nil

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -138,20 +139,14 @@ type Hub struct {
 	callLimit, reportLimit, eventLimit, factsLimit *rateLimit
 }
 
-var _ agentv1.AgentServiceServer = (*Hub)(nil)
-
 // New makes a Hub. Sessions get their desired state, and reports are committed, while Run runs.
 func New(cfg Config) (*Hub, error) {
 	if cfg.Member == "" || cfg.Cluster == "" || cfg.State == nil || cfg.Consensus == nil || cfg.Tokens == nil || cfg.Authority == nil || cfg.Logger == nil {
 		return nil, errors.New("session: member, cluster, state, consensus, tokens, authority and logger are required")
 	}
-	for value, standard := range map[*time.Duration]time.Duration{
-		&cfg.PushInterval: 100 * time.Millisecond, &cfg.ReportInterval: 50 * time.Millisecond, &cfg.SendTimeout: 30 * time.Second,
-	} {
-		if *value <= 0 {
-			*value = standard
-		}
-	}
+	cfg.PushInterval = cmp.Or(cfg.PushInterval, 100*time.Millisecond)
+	cfg.ReportInterval = cmp.Or(cfg.ReportInterval, 50*time.Millisecond)
+	cfg.SendTimeout = cmp.Or(cfg.SendTimeout, 30*time.Second)
 	if cfg.Dial == nil {
 		cfg.Dial = new(net.Dialer).DialContext
 	}
@@ -185,15 +180,8 @@ func (h *Hub) Run(ctx context.Context) error {
 	group.Go(func() { h.keepCurrent(ctx) })
 	h.push(ctx)
 	group.Wait()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, s := range h.sessions {
+	for _, s := range h.all() {
 		s.end(errs.New(errs.Unavailable, "this server is shutting down"))
 	}
 	return nil
-}
-
-// caller returns the identity under which a machine's commands are committed.
-func caller(machineID string) *provisionrv1.Caller {
-	return &provisionrv1.Caller{Name: machineID, Kind: string(pki.Agent)}
 }

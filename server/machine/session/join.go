@@ -132,7 +132,8 @@ func (h *Hub) issue(ctx context.Context, m *provisionrv1.Machine, attempt uint32
 func (h *Hub) do(ctx context.Context, machineID string, c *raftlogv1.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	_, err := h.cfg.Consensus.Do(ctx, caller(machineID), rand.Text(), c)
+	caller := &provisionrv1.Caller{Name: machineID, Kind: string(pki.Agent)}
+	_, err := h.cfg.Consensus.Do(ctx, caller, rand.Text(), c)
 	return err
 }
 
@@ -172,9 +173,7 @@ func (h *Hub) admit(ctx context.Context, id string, cert *x509.Certificate) (*pr
 		if err := h.do(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: bind}}); err != nil {
 			return nil, err
 		}
-		return m, checkStanding(m)
-	}
-	if m.GetStatus().GetKeyFingerprint() != fingerprint {
+	} else if m.GetStatus().GetKeyFingerprint() != fingerprint {
 		return nil, errs.New(errs.Denied, "machine %s is bound to another key", id)
 	}
 	return m, checkStanding(m)

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/server/network/dnszone"
 )
 
 // Knock tries TCP ports of a machine from this member and from some of the machine's peers. It returns the ports that took a connection,
@@ -17,7 +18,7 @@ import (
 func (h *Hub) Knock(ctx context.Context, machineID string, ports []uint32) (open, refused []uint32, byPeer bool) {
 	snapshot := h.cfg.State.Read()
 	m := snapshot.Machine(machineID)
-	address := addressOf(snapshot, m)
+	address := dnszone.FirstAddress(snapshot, m)
 	// A simulated machine's address is made up, and may be somebody else's.
 	if address == "" || snapshot.Provider(m.GetSpec().GetProvider()).GetSpec().GetSim() != nil {
 		return nil, nil, false

@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -27,8 +28,8 @@ type outbox struct {
 	queue  []*agentv1.ServerMessage
 	trust  *agentv1.Trust
 	wanted [][]byte
-	// offered is the newest desired state. The agent has sent once it has got the messages in sending; before that, it has the
-	// components in cached.
+	// offered is the newest desired state. sent is the one that the agent has once it has got the messages in sending. Until
+	// there is one, it has the components in cached.
 	offered, sent *desired.State
 	sending       []*agentv1.ServerMessage
 	cached        [][]byte
@@ -46,9 +47,7 @@ func newOutbox(hello *agentv1.Hello) outbox {
 func (o *outbox) fail(err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.err == nil {
-		o.err = err
-	}
+	o.err = cmp.Or(o.err, err)
 	wake(o.wake)
 }
 

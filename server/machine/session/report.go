@@ -2,9 +2,11 @@ package session
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -177,13 +180,12 @@ func (r *reports) takeAllowed(within *rateLimit) (taken map[string]*report, left
 func (r *reports) putBack(old *report) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if newer := r.pending[old.session.machine]; newer != nil {
-		if newer.session == old.session {
-			r.pending[old.session.machine] = merge(old, newer)
-		}
-		return
+	switch newer := r.pending[old.session.machine]; {
+	case newer == nil:
+		r.pending[old.session.machine] = old
+	case newer.session == old.session:
+		r.pending[old.session.machine] = merge(old, newer)
 	}
-	r.pending[old.session.machine] = old
 }
 
 // commitReports commits what was gathered, in rounds, until ctx ends.
@@ -200,10 +202,8 @@ func (h *Hub) commitReports(ctx context.Context) {
 			continue
 		case <-h.reports.wake:
 		}
-		select {
-		case <-ctx.Done():
+		if !times.Sleep(ctx, wait) {
 			return
-		case <-time.After(wait):
 		}
 		wait = h.cfg.ReportInterval
 		round, left := h.reports.takeAllowed(h.reportLimit)
@@ -237,17 +237,14 @@ func (h *Hub) commitRound(ctx context.Context, round map[string]*report) (comple
 // commitReport commits and acknowledges one report. It returns only errors that are worth a retry; a permanent refusal is acknowledged too.
 func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	s := r.session
-	if present, err := h.session(s.machine); err != nil || present != s {
+	if h.find(s.machine) != s {
 		return nil // The agent resends it in its next session.
 	}
 	if err := h.commitReclaim(ctx, s.machine, r.reclaim); err != nil {
 		h.reports.putBack(r)
 		return err
 	}
-	c := &raftlogv1.ReportMachine{Id: s.machine, Agent: r.status, Events: r.events}
-	for _, p := range r.proofs {
-		c.Proofs = append(c.Proofs, p)
-	}
+	c := &raftlogv1.ReportMachine{Id: s.machine, Agent: r.status, Events: r.events, Proofs: slices.Collect(maps.Values(r.proofs))}
 	snapshot := h.cfg.State.Read()
 	s.checkStatus(snapshot)
 	// No other report can then slip in between the check and the commit, and this one cannot replace a newer one.
@@ -321,7 +318,8 @@ func failureOf(f *agentv1.Failure) *provisionrv1.Failure {
 
 func statusOf(s *session, in *agentv1.Report) *provisionrv1.AgentStatus {
 	status := &provisionrv1.AgentStatus{
-		Version: s.version, BootId: s.boot, DesiredHash: hex.EncodeToString(in.GetDesiredHash()), PoolGeneration: in.GetPoolGeneration(),
+		Version: cmp.Or(in.GetAgentVersion(), s.version), BootId: s.boot,
+		DesiredHash: hex.EncodeToString(in.GetDesiredHash()), PoolGeneration: in.GetPoolGeneration(),
 		Converged: in.GetConverged(), Message: in.GetMessage(), Reported: timestamppb.Now(),
 		Program: s.program, TakesTurns: s.takesTurns, Level: s.level, Failed: in.GetFailed(),
 		Failure: failureOf(in.GetFailure()), StartedServices: in.GetStartedServices(),
@@ -336,9 +334,6 @@ func statusOf(s *session, in *agentv1.Report) *provisionrv1.AgentStatus {
 	}
 	if in.ProvenHash != nil {
 		status.ProvenHash = proto.String(hex.EncodeToString(in.GetProvenHash()))
-	}
-	if in.GetAgentVersion() != "" {
-		status.Version = in.GetAgentVersion()
 	}
 	return status
 }

@@ -138,8 +138,6 @@ func receiveHello(stream agentv1.AgentService_SessionServer) (*agentv1.Hello, er
 		m, err := stream.Recv()
 		got <- first{m, err}
 	}()
-	timer := time.NewTimer(helloTimeout)
-	defer timer.Stop()
 	select {
 	case f := <-got:
 		if f.err != nil {
@@ -149,7 +147,7 @@ func receiveHello(stream agentv1.AgentService_SessionServer) (*agentv1.Hello, er
 			return hello, nil
 		}
 		return nil, errs.New(errs.Invalid, "the first message of a session must be hello")
-	case <-timer.C:
+	case <-time.After(helloTimeout):
 		return nil, errs.New(errs.Timeout, "no hello within %s", helloTimeout)
 	}
 }

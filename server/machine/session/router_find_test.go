@@ -1,4 +1,4 @@
-package fleet
+package session
 
 import (
 	"testing"
@@ -11,27 +11,27 @@ type noSessions struct{ Local }
 func (noSessions) IsConnected(string) bool { return false }
 
 func TestAgentIsFoundAfterItLeftASilentServer(t *testing.T) {
-	f := &Fleet{config: Config{Self: "s1", Local: noSessions{}}, members: map[string]view{
+	r := &Router{config: RouterConfig{Self: "s1", Local: noSessions{}}, members: map[string]remoteSessions{
 		"s2": {machines: setOf([]string{"m"}), at: time.Unix(1, 0)},
 		"s3": {machines: setOf([]string{"m"}), at: time.Unix(60, 0)},
 	}}
 	for range 100 {
-		if holder, err := f.holder("m"); holder != "s3" {
-			t.Fatalf("the holder is %q, %v", holder, err)
+		if member := r.find("m"); member != "s3" {
+			t.Fatalf("the session is at %q", member)
 		}
 	}
 }
 
 func TestFindingAnAgentIsALookUp(t *testing.T) {
-	f := &Fleet{config: Config{Self: "s1", Local: noSessions{}, Interval: time.Hour}, members: map[string]view{
+	r := &Router{config: RouterConfig{Self: "s1", Local: noSessions{}, Interval: time.Hour}, members: map[string]remoteSessions{
 		"s2": {machines: setOf([]string{"there"}), at: time.Now()},
 		"s3": {machines: setOf([]string{"at a silent server"}), at: time.Unix(1, 0)},
 	}}
-	if n := testing.AllocsPerRun(10, func() { f.HasSession("there") }); n != 0 {
+	if n := testing.AllocsPerRun(10, func() { r.HasSession("there") }); n != 0 {
 		t.Errorf("%v allocations, want none", n)
 	}
 	for id, want := range map[string]bool{"there": true, "at a silent server": false, "nowhere": false} {
-		if got := f.IsConnected(id); got != want {
+		if got := r.IsConnected(id); got != want {
 			t.Errorf("%s is connected: %t, want %t", id, got, want)
 		}
 	}

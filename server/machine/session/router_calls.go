@@ -1,4 +1,4 @@
-package fleet
+package session
 
 import (
 	"context"
@@ -17,26 +17,48 @@ import (
 )
 
 // HasSession reports whether any member is known to have a session with the machine's agent.
-func (f *Fleet) HasSession(machineID string) bool {
-	return f.find(machineID) != ""
+func (r *Router) HasSession(machineID string) bool {
+	return r.find(machineID) != ""
+}
+
+// route returns a client of the member that has a machine's session, or nil if this member has it.
+func (r *Router) route(ctx context.Context, machineID string) (memberv1.MemberServiceClient, error) {
+	member := r.find(machineID)
+	switch member {
+	case "":
+		name := r.config.NameOf(machineID)
+		return nil, errs.New(errs.Unavailable, "the agent of machine %s is not connected", name).
+			WithHint("`provisionr describe machine %s` shows why, and `provisionr console %[1]s` its boot console", name)
+	case r.config.Self:
+		return nil, nil
+	}
+	conn, err := r.config.Conns.Conn(ctx, member)
+	if err != nil {
+		return nil, err
+	}
+	return memberv1.NewMemberServiceClient(conn), nil
+}
+
+// timeLeft returns nil if ctx has no deadline.
+func timeLeft(ctx context.Context) *durationpb.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return durationpb.New(time.Until(deadline))
+	}
+	return nil
 }
 
 // Exec runs a command on a machine through whichever member has its session.
-func (f *Fleet) Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
-	holder, err := f.holder(machineID)
+func (r *Router) Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
+	other, err := r.route(ctx, machineID)
 	if err != nil {
 		return err
 	}
-	if holder == f.config.Self {
-		return f.config.Local.Exec(ctx, machineID, slot, req, send)
-	}
-	conn, err := f.config.Conns.Conn(ctx, holder)
-	if err != nil {
-		return err
+	if other == nil {
+		return r.config.Local.Exec(ctx, machineID, slot, req, send)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := memberv1.NewMemberServiceClient(conn).Exec(ctx, &memberv1.ExecRequest{MachineId: machineID, Slot: slot, Exec: req})
+	stream, err := other.Exec(ctx, &memberv1.ExecRequest{MachineId: machineID, Slot: slot, Exec: req})
 	if err != nil {
 		return errs.FromRPC(err)
 	}
@@ -55,49 +77,30 @@ func (f *Fleet) Exec(ctx context.Context, machineID, slot string, req *provision
 }
 
 // Verify returns when the machine has proven its assumptions again and the proofs are committed.
-func (f *Fleet) Verify(ctx context.Context, machineID string) error {
-	holder, err := f.holder(machineID)
+func (r *Router) Verify(ctx context.Context, machineID string) error {
+	other, err := r.route(ctx, machineID)
 	if err != nil {
 		return err
 	}
-	if holder == f.config.Self {
-		return f.config.Local.Verify(ctx, machineID)
+	if other == nil {
+		return r.config.Local.Verify(ctx, machineID)
 	}
-	conn, err := f.config.Conns.Conn(ctx, holder)
-	if err != nil {
-		return err
-	}
-	req := &memberv1.VerifyRequest{MachineId: machineID}
-	if deadline, ok := ctx.Deadline(); ok {
-		req.Timeout = durationpb.New(time.Until(deadline))
-	}
-	_, err = memberv1.NewMemberServiceClient(conn).Verify(ctx, req)
+	_, err = other.Verify(ctx, &memberv1.VerifyRequest{MachineId: machineID, Timeout: timeLeft(ctx)})
 	return errs.FromRPC(err)
 }
 
 // Ask sends a request to an agent through the member that has its session. Errors have kind Conflict if the agent refuses, Unavailable
 // without a session, and Canceled if the session ends first.
-func (f *Fleet) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
-	holder, err := f.holder(machineID)
+func (r *Router) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+	other, err := r.route(ctx, machineID)
 	if err != nil {
 		return nil, err
 	}
-	if holder == f.config.Self {
-		return f.config.Local.Ask(ctx, machineID, ask)
+	if other == nil {
+		return r.config.Local.Ask(ctx, machineID, ask)
 	}
-	conn, err := f.config.Conns.Conn(ctx, holder)
-	if err != nil {
-		return nil, err
-	}
-	req := &memberv1.AskRequest{MachineId: machineID, Ask: ask}
-	if deadline, ok := ctx.Deadline(); ok {
-		req.Timeout = durationpb.New(time.Until(deadline))
-	}
-	answer, err := memberv1.NewMemberServiceClient(conn).Ask(ctx, req)
-	if err != nil {
-		return nil, errs.FromRPC(err)
-	}
-	return answer, nil
+	answer, err := other.Ask(ctx, &memberv1.AskRequest{MachineId: machineID, Ask: ask, Timeout: timeLeft(ctx)})
+	return answer, errs.FromRPC(err)
 }
 
 // copyTimeout bounds a member's answer about its copy of a log.
@@ -105,19 +108,19 @@ const copyTimeout = 3 * time.Second
 
 // ReadCopy returns a part of a command's log from the first other member that has a copy. Without one the part is absent, and an error
 // names the members that did not answer.
-func (f *Fleet) ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
+func (r *Router) ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
 	type answer struct {
 		member string
 		parts  []*agentv1.OutputPart
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
-	others := slices.DeleteFunc(f.config.Members(), func(name string) bool { return name == f.config.Self })
+	others := slices.DeleteFunc(r.config.Members(), func(name string) bool { return name == r.config.Self })
 	answers := make(chan answer, len(others))
 	for _, name := range others {
 		go func() {
 			var resp *memberv1.ReadOutputResponse
-			if conn, err := f.config.Conns.Conn(ctx, name); err == nil && !f.silent(name) {
+			if conn, err := r.config.Conns.Conn(ctx, name); err == nil && !r.silent(name) {
 				resp, _ = memberv1.NewMemberServiceClient(conn).ReadOutput(ctx, &memberv1.ReadOutputRequest{Logs: []*agentv1.ReadOutput{req}})
 			}
 			answers <- answer{name, resp.GetParts()}
@@ -138,8 +141,8 @@ func (f *Fleet) ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1
 }
 
 // silent reports whether a member has stopped answering polls. Waiting for it would delay each of a run's logs.
-func (f *Fleet) silent(member string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return !f.valid(f.members[member])
+func (r *Router) silent(member string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.valid(r.members[member])
 }

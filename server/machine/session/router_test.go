@@ -1,4 +1,4 @@
-package fleet_test
+package session_test
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/machine/fleet"
+	"github.com/provisionr/provisionr/server/machine/session"
 )
 
 // hub is the sessions of one member, and its MemberService.
@@ -127,7 +127,7 @@ func TestFleet(t *testing.T) {
 	}
 	var mu sync.Mutex
 	members := []string{"s1", "s2"}
-	sessions, err := fleet.New(fleet.Config{
+	sessions, err := session.NewRouter(session.RouterConfig{
 		Self: "s1", Local: local{here}, Conns: conns{"s2": conn}, Interval: 20 * time.Millisecond,
 		Members: func() []string {
 			mu.Lock()

@@ -1,0 +1,208 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Local is the agents connected to this member.
+type Local interface {
+	// Sessions returns their machine ids and a number that changes with them.
+	Sessions() (revision uint64, machineIDs []string)
+	IsConnected(machineID string) bool
+	Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
+	Verify(ctx context.Context, machineID string) error
+	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
+	// Changed is closed at the next change.
+	Changed() <-chan struct{}
+}
+
+// RouterConfig of a Router. All fields without a default are required.
+type RouterConfig struct {
+	// Self is this member's name.
+	Self string
+	// Members returns the names of all members, this one included.
+	Members func() []string
+	Local   Local
+	// Conns reaches the other members.
+	Conns interface {
+		Conn(ctx context.Context, member string) (*grpc.ClientConn, error)
+	}
+	// NameOf names a machine in errors. Default: by its ID.
+	NameOf func(id string) string
+	// Interval is the polling interval and the timeout of one poll. Default: 1s.
+	Interval time.Duration
+}
+
+// Router tracks which member has each agent's session, and sends requests to the agent through that member.
+//
+// This is soft state: it polls the other members, and believes an answer for five intervals. If one is unreachable the view is
+// incomplete, and callers must not conclude that its agents are silent.
+type Router struct {
+	config RouterConfig
+
+	mu      sync.Mutex
+	members map[string]remoteSessions
+	changed chan struct{}
+}
+
+// remoteSessions is another member's last answer.
+type remoteSessions struct {
+	revision uint64
+	machines map[string]bool
+	at       time.Time
+}
+
+// valid reports whether an answer is recent enough to be believed.
+func (r *Router) valid(v remoteSessions) bool { return time.Since(v.at) <= 5*r.config.Interval }
+
+// NewRouter returns a Router. Its view is incomplete until Run has polled every member.
+func NewRouter(c RouterConfig) (*Router, error) {
+	if c.Self == "" || c.Members == nil || c.Local == nil || c.Conns == nil {
+		return nil, errs.New(errs.Internal, "cannot gather sessions: a required field of the configuration is missing")
+	}
+	if c.NameOf == nil {
+		c.NameOf = func(id string) string { return id }
+	}
+	c.Interval = cmp.Or(c.Interval, time.Second)
+	return &Router{config: c, members: map[string]remoteSessions{}, changed: make(chan struct{})}, nil
+}
+
+// Run polls the other members until ctx ends.
+func (r *Router) Run(ctx context.Context) error {
+	tick := time.NewTicker(r.config.Interval)
+	defer tick.Stop()
+	local := r.config.Local.Changed()
+	r.localChanged()
+	r.poll(ctx)
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+			r.poll(ctx)
+		case <-local:
+			local = r.config.Local.Changed()
+			r.localChanged()
+		}
+	}
+}
+
+func (r *Router) localChanged() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.touch()
+}
+
+func (r *Router) touch() {
+	close(r.changed)
+	r.changed = make(chan struct{})
+}
+
+// poll asks all other members concurrently.
+func (r *Router) poll(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, r.config.Interval)
+	defer cancel()
+	members := r.config.Members()
+	var all sync.WaitGroup
+	for _, name := range members {
+		if name != r.config.Self {
+			all.Go(func() { r.pollMember(ctx, name) })
+		}
+	}
+	all.Wait()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.members, func(name string, _ remoteSessions) bool { return !slices.Contains(members, name) })
+}
+
+func (r *Router) pollMember(ctx context.Context, name string) {
+	conn, err := r.config.Conns.Conn(ctx, name)
+	if err != nil {
+		return
+	}
+	r.mu.Lock()
+	known, answered := r.members[name]
+	r.mu.Unlock()
+	asked := time.Now()
+	answer, err := memberv1.NewMemberServiceClient(conn).Sessions(ctx, &memberv1.SessionsRequest{Revision: known.revision})
+	if err != nil {
+		return
+	}
+	latest := remoteSessions{revision: known.revision, machines: known.machines, at: asked}
+	if !answer.GetUnchanged() {
+		latest.revision, latest.machines = answer.GetRevision(), setOf(answer.GetMachines())
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.members[name] = latest
+	if !answered || known.revision != latest.revision {
+		r.touch()
+	}
+}
+
+func setOf(ids []string) map[string]bool {
+	set := make(map[string]bool, len(ids))
+	for _, id := range ids {
+		set[id] = true
+	}
+	return set
+}
+
+// Connected returns the connected machines. Complete is false if some member's answer is missing or too old.
+func (r *Router) Connected() (machines map[string]bool, complete bool) {
+	_, local := r.config.Local.Sessions()
+	machines, complete = setOf(local), true
+	for _, name := range r.config.Members() {
+		r.mu.Lock()
+		s := r.members[name]
+		r.mu.Unlock()
+		if r.valid(s) {
+			maps.Copy(machines, s.machines)
+		} else if name != r.config.Self {
+			complete = false
+		}
+	}
+	return machines, complete
+}
+
+// IsConnected is [Router.Connected] for one machine.
+func (r *Router) IsConnected(machineID string) bool {
+	member := r.find(machineID)
+	return member != "" && (member == r.config.Self || !r.silent(member))
+}
+
+// Changed is closed at the next change.
+func (r *Router) Changed() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.changed
+}
+
+// find returns the member that has the machine's session, or "".
+func (r *Router) find(machineID string) string {
+	if r.config.Local.IsConnected(machineID) {
+		return r.config.Self
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	// The last answer of a member that is down still lists the agents that have left it since.
+	newest := ""
+	for name, s := range r.members {
+		if s.machines[machineID] && s.at.After(r.members[newest].at) {
+			newest = name
+		}
+	}
+	return newest
+}
