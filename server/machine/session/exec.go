@@ -173,6 +173,9 @@ func (s *session) deliver(ctx context.Context, out *agentv1.ExecOutput) {
 
 // cutOff cancels a command whose output is not read. It drops the oldest message to make room for the error.
 func (s *session) cutOff(id string, x *exchange) {
+	s.mu.Lock()
+	delete(s.waiting, id) // Output that is still on its way must not wait again.
+	s.mu.Unlock()
 	s.cancelCommand(id)
 	select {
 	case <-x.output:
