@@ -13,6 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -101,7 +102,7 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 	}
 	s := &session{
 		machine: id, slot: m.GetSpec().GetSlot(), network: m.GetSpec().GetNetwork(),
-		boot: hello.GetBootId()[:min(len(hello.GetBootId()), maxBoot)], version: hello.GetAgentVersion(),
+		boot: text.Head(hello.GetBootId(), maxBoot), version: hello.GetAgentVersion(),
 		program:    hex.EncodeToString(hello.GetProgram()[:min(len(hello.GetProgram()), sha256.Size)]),
 		takesTurns: hello.GetTakesTurns(), level: hello.GetLevel(),
 		address: remote(ctx), waiting: map[string]*exchange{}, out: newOutbox(hello),

@@ -365,3 +365,16 @@ func TestAnIdleSessionHasTwoGoroutines(t *testing.T) {
 		t.Errorf("got %d goroutines, want the handler and the receiver", got)
 	}
 }
+
+// A status with invalid UTF-8 cannot be encoded, so none of the session's reports would be committed.
+func TestLongBootIDIsCutBetweenCharacters(t *testing.T) {
+	m := start(t, nil)
+	a := m.join(t, m.log.launch(t, "zk", 1))
+	head := strings.Repeat("a", maxBoot-1)
+	if _, err := a.connect(m, "127.0.0.1", head+"é"); err != nil {
+		t.Fatal(err)
+	}
+	if got := m.find(a.id).boot; got != head {
+		t.Errorf("boot id %q, want %q", got, head)
+	}
+}
