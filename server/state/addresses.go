@@ -123,19 +123,14 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 // HolderElsewhere returns another machine that has the address in another routing domain, or "". A provider may report an address outside
 // its network's range, but an address can have only one PTR record.
 func (s *Snapshot) HolderElsewhere(network, address, machine string) string {
-	domains := func(yield func(string) bool) {
-		for n := range s.Networks() {
-			if !yield(n.GetMetadata().GetName()) {
-				return
-			}
-		}
-		for p := range s.Providers() {
-			if !yield(ProviderDomain(p.GetMetadata().GetName())) {
-				return
-			}
-		}
+	var domains []string
+	for n := range s.Networks() {
+		domains = append(domains, n.GetMetadata().GetName())
 	}
-	for domain := range domains {
+	for p := range s.Providers() {
+		domains = append(domains, ProviderDomain(p.GetMetadata().GetName()))
+	}
+	for _, domain := range domains {
 		if holder := s.Claim(domain, address).GetMachine(); domain != network && holder != "" && holder != machine {
 			return holder
 		}

@@ -7,9 +7,6 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// LevelBakes is the feature level from which images are baked.
-const LevelBakes = 6
-
 // Bake returns the bake whose machine has the id, or nil.
 func (s *Snapshot) Bake(id string) *raftlogv1.Bake {
 	return get[*raftlogv1.Bake](s, TableBakes, key(id))

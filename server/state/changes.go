@@ -99,8 +99,9 @@ func (c *changes) publish(publication uint64) {
 	}
 	old := len(c.rows)
 	for _, row := range pending {
-		c.rows, c.number, c.sizes = append(c.rows, row), append(c.number, publication), append(c.sizes, row.size())
-		c.size += row.size()
+		size := row.size()
+		c.rows, c.number, c.sizes = append(c.rows, row), append(c.number, publication), append(c.sizes, size)
+		c.size += size
 	}
 	drop := 0
 	if over := len(c.rows) - MaxChanges; over > 0 {

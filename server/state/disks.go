@@ -34,3 +34,32 @@ func (s *Snapshot) MountsOtherDisks(p *provisionrv1.Pool, m *provisionrv1.Machin
 	}
 	return false
 }
+
+// SizeOf returns the GiB that a machine's data disk is made with, by its position from 1, or 0 if it has none there.
+func SizeOf(m *provisionrv1.MachineSpec, number uint32) uint32 {
+	if disks := m.GetHardware().GetDisks(); number > 0 && int(number) <= len(disks) {
+		return disks[number-1].GetSizeGib()
+	}
+	return 0
+}
+
+// DiskGib returns the size on record of a machine's disk, by its position from 1. A kept disk that it has inherited may be larger.
+func DiskGib(m *provisionrv1.Machine, number uint32) uint32 {
+	gib := SizeOf(m.GetSpec(), number)
+	if grown := m.GetStatus().GetGrownDisks(); number > 0 && int(number) <= len(grown) {
+		return max(gib, grown[number-1])
+	}
+	return gib
+}
+
+// GrownDisks returns the sizes that a machine's agent must make usable, as in MachineStatus.grown_disks. They are no more than the pool
+// asks for, so that an undo frees a machine that cannot use the space.
+func GrownDisks(p *provisionrv1.Pool, m *provisionrv1.Machine) (sizes []uint32) {
+	made, wanted, grown := m.GetSpec().GetHardware().GetDisks(), p.GetSpec().GetHardware().GetDisks(), m.GetStatus().GetGrownDisks()
+	for i := range min(len(made), len(wanted), len(grown)) {
+		if gib := min(grown[i], wanted[i].GetSizeGib()); gib > made[i].GetSizeGib() {
+			sizes = append(append(sizes, make([]uint32, i-len(sizes))...), gib)
+		}
+	}
+	return sizes
+}

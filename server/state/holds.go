@@ -11,9 +11,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LevelHolds is the feature level from which servers and agents hold machines.
-const LevelHolds = 6
-
 // These bound a run's hold for an agent that hears no server.
 const (
 	// holdSlack follows the deadline of a machine's step. It covers killing a command, collecting its result, and a change of leader.

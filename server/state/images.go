@@ -11,9 +11,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LevelImages is the feature level from which a pool's image is pinned.
-const LevelImages = 6
-
 // imageSettings is a PoolSpec or a MachineSpec.
 type imageSettings interface {
 	GetOs() *provisionrv1.OperatingSystem

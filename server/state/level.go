@@ -34,6 +34,8 @@ const (
 	LevelLostMachines = 5
 	// LevelAuthorities merges concurrent changes of an authority, and keeps its private key decryptable.
 	LevelAuthorities = 5
+	// LevelConditions is the feature level from which a command can carry a precondition and a fingerprint.
+	LevelConditions = 5
 	// LevelFailures stores failures as values and counts their repetitions, and makes the state machine's guard count as the leader does.
 	LevelFailures = 6
 	// LevelTriggerFailures records the failures of triggered runs with their workflow, and keeps its last success in the history.
@@ -60,6 +62,26 @@ const (
 	LevelReclaims = 6
 	// LevelOrigins stores where a pool was applied from, and lets an object with an empty version be created, but not overwritten.
 	LevelOrigins = 6
+	// LevelBakes is the feature level from which images are baked.
+	LevelBakes = 6
+	// LevelGrowth changes the size of a kept disk without replacing its machine. Agents of this level grow the file system.
+	LevelGrowth = 6
+	// LevelHolds is the feature level from which servers and agents hold machines.
+	LevelHolds = 6
+	// LevelImages is the feature level from which a pool's image is pinned.
+	LevelImages = 6
+	// LevelAccounts is the feature level from which a provider's account is recorded.
+	LevelAccounts = 6
+	// LevelOutages stores when and why a provider last failed to answer.
+	LevelOutages = 6
+	// LevelMoves is the feature level from which a pool that has machines may change its provider or network.
+	LevelMoves = 6
+	// LevelPaths is the feature level from which a host routes between its networks, and may have several local providers.
+	LevelPaths = 6
+	// LevelSecretTimes stores when the value of a secret was set.
+	LevelSecretTimes = 6
+	// LevelServices is the feature level from which there are authorities for services.
+	LevelServices = 6
 	// LevelMeanings stores with workflows and runs whether they have the meaning of 0.2.0.
 	LevelMeanings = 7
 	// LevelSealedOutput passes on long outputs, and those with secrets. Agents of this level report them.
@@ -72,13 +94,16 @@ const (
 	LevelSubjects = 7
 	// LevelMounts records what each kept disk holds, and refuses changes that would part a file system from its data.
 	LevelMounts = 7
+	// LevelPremises is the feature level from which the state machine checks what an approved plan rests on.
+	LevelPremises = 7
+	// levelRetries is the feature level from which agents take rejected files back, and try them again only when asked to.
+	levelRetries = 7
+	// LevelUndone is the feature level from which a pool's history keeps what a second undo goes back to.
+	LevelUndone = 7
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].
 func (s *Snapshot) FeatureLevel() uint32 { return max(BaseLevel, s.Cluster().GetFeatureLevel()) }
-
-// LevelConditions is the feature level from which a command can carry a precondition and a fingerprint.
-const LevelConditions = 5
 
 // Lower clears the fields of m, at any depth outside maps, whose since_level is above a level. It reports whether there were any. It
 // is for details that a command can do without while older servers remain.

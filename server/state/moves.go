@@ -7,9 +7,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LevelMoves is the feature level from which a pool that has machines may change its provider or network.
-const LevelMoves = 6
-
 // String names a place for people.
 func (at Place) String() string {
 	if at.Network == "" || at.Network == at.Provider {

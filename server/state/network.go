@@ -55,9 +55,6 @@ func carryOver(present *provisionrv1.Network, is *provisionrv1.NetworkSpec) {
 	}
 }
 
-// LevelPaths is the feature level from which a host routes between its networks, and may have several local providers.
-const LevelPaths = 6
-
 // HostRoutes returns Network.host_routes for a network that is applied. present is nil if it is new. Older networks stay as they are until
 // their user asks, because their machines may rely on being apart, or on seeing each other as the gateway.
 func (s *Snapshot) HostRoutes(present, wanted *provisionrv1.Network) bool {

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
@@ -25,10 +27,9 @@ const maxRecord = 64 << 20
 // states give equal bytes.
 func (s *Snapshot) Save(w io.Writer) error {
 	buffered := bufio.NewWriterSize(w, 1<<16)
-	// protodelim has no deterministic mode, so records are framed here in its format.
+	// Records are framed as protodelim does, which would allocate a buffer for each.
 	var frame, body []byte
-	var count uint64
-	for r := range s.records() {
+	for r := range s.records {
 		var err error
 		if body, err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(body[:0], r); err != nil {
 			return fmt.Errorf("cannot encode a snapshot record: %w", err)
@@ -36,28 +37,15 @@ func (s *Snapshot) Save(w io.Writer) error {
 		if len(body) > maxRecord {
 			return fmt.Errorf("cannot save a record of %d bytes: the limit is %d", len(body), maxRecord)
 		}
-		frame = appendFrame(frame[:0], body)
+		frame = protowire.AppendBytes(frame[:0], body)
 		if _, err := buffered.Write(frame); err != nil {
-			return fmt.Errorf("cannot write the snapshot: %w", err)
+			break // Flush returns the error.
 		}
-		count++
-	}
-	end := &raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_End{End: count}}
-	if _, err := protodelim.MarshalTo(buffered, end); err != nil {
-		return fmt.Errorf("cannot write the snapshot: %w", err)
 	}
 	if err := buffered.Flush(); err != nil {
 		return fmt.Errorf("cannot write the snapshot: %w", err)
 	}
 	return nil
-}
-
-func appendFrame(b, body []byte) []byte {
-	n := uint64(len(body))
-	for ; n >= 0x80; n >>= 7 {
-		b = append(b, byte(n)|0x80)
-	}
-	return append(append(b, byte(n)), body...)
 }
 
 // ErrTorn means that a stored snapshot ends early or is damaged.
@@ -160,118 +148,84 @@ func loadRow(tx *Tx, record *raftlogv1.SnapshotRecord) error {
 }
 
 func loadObject(tx *Tx, o *provisionrv1.Object) error {
-	switch o.GetKind().(type) {
-	case *provisionrv1.Object_Event:
-		tx.meta.events = append(tx.meta.events, o.GetEvent())
-		return nil
-	case *provisionrv1.Object_Machine:
-		tx.insert(TableMachines, o.GetMachine())
-		tx.meta.machines++
-		return tx.err
-	}
-	row := spec.Message(o)
-	if row == nil {
-		return fmt.Errorf("cannot read an object of an unknown kind: a newer version of this server wrote it")
-	}
-	if _, zone := row.(*provisionrv1.Zone); zone {
+	switch row := spec.Message(o).(type) {
+	case nil:
+		return errors.New("cannot read an object of an unknown kind: a newer version of this server wrote it")
+	case *provisionrv1.Event:
+		tx.meta.events = append(tx.meta.events, row)
+	default:
 		tx.Put(row)
-		return tx.err
 	}
-	t, _ := tableOf(row)
-	tx.insert(t, row)
 	return tx.err
 }
 
-// records yields the whole snapshot except the end record.
-func (s *Snapshot) records() iter.Seq[*raftlogv1.SnapshotRecord] {
-	return func(yield func(*raftlogv1.SnapshotRecord) bool) {
-		header := &raftlogv1.SnapshotHeader{Format: snapshotFormat, Version: s.Version()}
-		if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_Header{Header: header}}) {
-			return
-		}
-		if c := s.Cluster(); c != nil && !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_Cluster{Cluster: c}}) {
-			return
-		}
-		if k := s.SealedKey(); k != nil && !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_SealedKey{SealedKey: k}}) {
-			return
-		}
-		for a := range s.Authorities() {
-			if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_Authority{Authority: a}}) {
+// records yields the whole snapshot.
+func (s *Snapshot) records(yield func(*raftlogv1.SnapshotRecord) bool) {
+	single := []proto.Message{&raftlogv1.SnapshotHeader{Format: snapshotFormat, Version: s.Version()}, s.Cluster(), s.SealedKey()}
+	single = slices.DeleteFunc(single, func(m proto.Message) bool { return !m.ProtoReflect().IsValid() })
+	all := func(t Table) iter.Seq[proto.Message] { return scan[proto.Message](s, t, idIndex, nil) }
+	var count uint64
+	for _, rows := range []iter.Seq[proto.Message]{
+		slices.Values(single),
+		all(TableAuthorities), all(TableJoinTokens), all(TableRevocations), all(TableDiskHomes), all(TableBakes),
+		all(TableMembers), all(TableUsers), all(TableTokens),
+		all(TableProviders), all(TableNetworks), messages(s.zonesAs((*ZoneRow).written)), all(TableVpns), all(TableVpnPeers),
+		messages(s.Secrets()), messages(s.DeletedSecrets()), all(TableZoneKeys),
+		all(TablePools), all(TableRevisions), all(TableSlots), all(TableClaims), all(TableMachines),
+		messages(s.Events(0)), all(TableWorkflows), messages(s.Runs()),
+		s.allProofs, messages(slices.Values(s.meta.applied)),
+	} {
+		for row := range rows {
+			if !yield(recordOf(row)) {
 				return
 			}
+			count++
 		}
-		for t := range s.JoinTokens() {
-			if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_JoinToken{JoinToken: t}}) {
-				return
-			}
-		}
-		for r := range s.Revocations() {
-			if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_Revocation{Revocation: r}}) {
-				return
-			}
-		}
-		for h := range s.DiskHomes() {
-			if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_DiskHome{DiskHome: h}}) {
-				return
-			}
-		}
-		for b := range s.Bakes() {
-			if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_Bake{Bake: b}}) {
-				return
-			}
-		}
-		for o := range s.objects() {
-			if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_Object{Object: o}}) {
-				return
-			}
-		}
-		for row := range scan[proofRow](s, TableProofs, idIndex, nil) {
-			for _, p := range row.proofs {
-				if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_Proof{Proof: p}}) {
-					return
-				}
-			}
-		}
-		for _, a := range s.meta.applied {
-			if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_AppliedRequest{AppliedRequest: a}}) {
+	}
+	yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_End{End: count}})
+}
+
+func messages[T proto.Message](rows iter.Seq[T]) iter.Seq[proto.Message] {
+	return func(yield func(proto.Message) bool) {
+		rows(func(row T) bool { return yield(row) })
+	}
+}
+
+func (s *Snapshot) allProofs(yield func(proto.Message) bool) {
+	for row := range scan[proofRow](s, TableProofs, idIndex, nil) {
+		for _, p := range row.proofs {
+			if !yield(p) {
 				return
 			}
 		}
 	}
 }
 
-// objects yields every row that an Object can hold.
-func (s *Snapshot) objects() iter.Seq[*provisionrv1.Object] {
-	return func(yield func(*provisionrv1.Object) bool) {
-		more := true
-		each := func(row any) bool {
-			more = yield(ObjectOf(row.(proto.Message)))
-			return more
-		}
-		forward(s.Members(), each)
-		for _, next := range []func(){
-			func() { forward(s.Users(), each) }, func() { forward(s.Tokens(), each) },
-			func() { forward(s.Providers(), each) }, func() { forward(s.Networks(), each) }, func() { forward(s.zonesAs((*ZoneRow).written), each) },
-			func() { forward(s.Vpns(), each) }, func() { forward(s.VpnPeers(), each) }, func() { forward(s.Secrets(), each) },
-			func() { forward(s.DeletedSecrets(), each) }, func() { forward(s.ZoneKeys(), each) },
-			func() { forward(s.Pools(), each) }, func() { forward(scan[*provisionrv1.Revision](s, TableRevisions, idIndex, nil), each) },
-			func() { forward(s.Slots(), each) },
-			func() { forward(scan[*provisionrv1.AddressClaim](s, TableClaims, idIndex, nil), each) },
-			func() { forward(s.Machines(), each) }, func() { forward(s.Events(0), each) },
-			func() { forward(s.Workflows(), each) }, func() { forward(s.Runs(), each) },
-		} {
-			if !more {
-				return
-			}
-			next()
-		}
+func recordOf(row proto.Message) *raftlogv1.SnapshotRecord {
+	r := &raftlogv1.SnapshotRecord{}
+	switch row := row.(type) {
+	case *raftlogv1.SnapshotHeader:
+		r.Row = &raftlogv1.SnapshotRecord_Header{Header: row}
+	case *provisionrv1.Cluster:
+		r.Row = &raftlogv1.SnapshotRecord_Cluster{Cluster: row}
+	case *raftlogv1.SealedKey:
+		r.Row = &raftlogv1.SnapshotRecord_SealedKey{SealedKey: row}
+	case *provisionrv1.Proof:
+		r.Row = &raftlogv1.SnapshotRecord_Proof{Proof: row}
+	case *raftlogv1.Authority:
+		r.Row = &raftlogv1.SnapshotRecord_Authority{Authority: row}
+	case *raftlogv1.JoinToken:
+		r.Row = &raftlogv1.SnapshotRecord_JoinToken{JoinToken: row}
+	case *raftlogv1.Revocation:
+		r.Row = &raftlogv1.SnapshotRecord_Revocation{Revocation: row}
+	case *raftlogv1.DiskHome:
+		r.Row = &raftlogv1.SnapshotRecord_DiskHome{DiskHome: row}
+	case *raftlogv1.Bake:
+		r.Row = &raftlogv1.SnapshotRecord_Bake{Bake: row}
+	case *raftlogv1.AppliedRequest:
+		r.Row = &raftlogv1.SnapshotRecord_AppliedRequest{AppliedRequest: row}
+	default:
+		r.Row = &raftlogv1.SnapshotRecord_Object{Object: ObjectOf(row)}
 	}
-}
-
-func forward[T any](rows iter.Seq[T], each func(any) bool) {
-	for row := range rows {
-		if !each(row) {
-			return
-		}
-	}
+	return r
 }

@@ -37,9 +37,10 @@ func InTurn(choices []*provisionrv1.Choice, index uint32) []*provisionrv1.Choice
 	distance := func(c *provisionrv1.Choice) int {
 		return (slices.Index(zones, c.GetZone()) - turn + len(zones)) % len(zones)
 	}
+	sameType := func(a, b *provisionrv1.Choice) bool { return a.GetType() == b.GetType() && a.GetSpot() == b.GetSpot() }
 	choices = slices.Clone(choices)
 	for first, next := 0, 0; first < len(choices); first = next {
-		for next = first; next < len(choices) && choices[next].GetType() == choices[first].GetType() && choices[next].GetSpot() == choices[first].GetSpot(); {
+		for next < len(choices) && sameType(choices[first], choices[next]) {
 			next++
 		}
 		slices.SortStableFunc(choices[first:next], func(a, b *provisionrv1.Choice) int { return distance(a) - distance(b) })

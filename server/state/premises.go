@@ -7,9 +7,6 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// LevelPremises is the feature level from which the state machine checks what an approved plan rests on.
-const LevelPremises = 7
-
 // PremiseOf returns what a command relies on of an object, given the object before and after it. Either may be nil. The state machine
 // compares the result, so changing it needs a feature level.
 func PremiseOf(kind, name string, before, after *provisionrv1.Object) *raftlogv1.Premise {

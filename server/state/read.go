@@ -36,21 +36,13 @@ func (s *Snapshot) RowsWritten() uint64 { return s.meta.rowsWritten }
 
 // Cluster returns the cluster record, or nil before InitCluster.
 func (s *Snapshot) Cluster() *provisionrv1.Cluster {
-	one := get[*singleton](s, TableCluster, key("cluster"))
-	if one == nil {
-		return nil
-	}
-	c, _ := one.row.(*provisionrv1.Cluster)
+	c, _ := get[singleton](s, TableCluster, key("cluster")).row.(*provisionrv1.Cluster)
 	return c
 }
 
 // SealedKey returns the cluster's wrapped data key, or nil.
 func (s *Snapshot) SealedKey() *raftlogv1.SealedKey {
-	one := get[*singleton](s, TableCluster, key("sealed"))
-	if one == nil {
-		return nil
-	}
-	k, _ := one.row.(*raftlogv1.SealedKey)
+	k, _ := get[singleton](s, TableCluster, key("sealed")).row.(*raftlogv1.SealedKey)
 	return k
 }
 

@@ -151,3 +151,14 @@ func (s *Snapshot) NetworkOf(p *provisionrv1.Pool) *provisionrv1.Network {
 	}
 	return nil
 }
+
+// Values of MemberStatus.Health.
+const (
+	MemberAlive       = "alive"
+	MemberUnreachable = "unreachable"
+)
+
+// HealthyVoter reports whether a member counts towards the majority: it votes, answers and can write its log.
+func HealthyVoter(m *provisionrv1.MemberStatus) bool {
+	return m.GetVoter() && m.GetHealth() == MemberAlive && m.GetFault() == ""
+}

@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 	"net/netip"
+	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -79,6 +80,8 @@ type index[T any] func(T) []byte
 
 func (f index[T]) keyOf(row any) []byte { return f(row.(T)) }
 
+func by[T any](key func(T) []byte) indexer { return index[T](key) }
+
 // indexer is an [index] of any type of row.
 type indexer interface{ keyOf(row any) []byte }
 
@@ -95,110 +98,103 @@ func table(t Table, id indexer, others map[string]indexer) tableSchema {
 
 type named interface{ GetMetadata() *provisionrv1.Metadata }
 
-func byName[T named](row T) []byte { return key(row.GetMetadata().GetName()) }
+func nameKey[T named](row T) []byte { return key(row.GetMetadata().GetName()) }
 
 func schema() []tableSchema {
-	none := map[string]indexer{}
 	return []tableSchema{
-		table(TablePools, index[*provisionrv1.Pool](byName[*provisionrv1.Pool]), none),
-		table(TableMachines, index[*provisionrv1.Machine](byName[*provisionrv1.Machine]), map[string]indexer{
-			"pool": index[*provisionrv1.Machine](func(m *provisionrv1.Machine) []byte {
+		table(TablePools, by(nameKey[*provisionrv1.Pool]), nil),
+		table(TableMachines, by(nameKey[*provisionrv1.Machine]), map[string]indexer{
+			"pool": by(func(m *provisionrv1.Machine) []byte {
 				return appendUint(key(m.GetSpec().GetPool()), uint64(m.GetSpec().GetIndex()))
 			}),
-			"place": index[*provisionrv1.Machine](func(m *provisionrv1.Machine) []byte {
+			"place": by(func(m *provisionrv1.Machine) []byte {
 				if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 					return nil
 				}
 				return placeKey(m.GetSpec().GetPool(), PlaceOf(m))
 			}),
-			"vpn": index[*provisionrv1.Machine](func(m *provisionrv1.Machine) []byte {
+			"vpn": by(func(m *provisionrv1.Machine) []byte {
 				if m.GetStatus().GetVpnAddress() == "" {
 					return nil
 				}
 				return claimKey(m.GetStatus().GetVpn(), m.GetStatus().GetVpnAddress())
 			}),
-			"vpn_key": index[*provisionrv1.Machine](func(m *provisionrv1.Machine) []byte {
-				if m.GetStatus().GetFacts().GetVpnPublicKey() == "" {
-					return nil
-				}
-				return key(m.GetStatus().GetFacts().GetVpnPublicKey())
+			"vpn_key": by(func(m *provisionrv1.Machine) []byte {
+				return optionalKey(m.GetStatus().GetFacts().GetVpnPublicKey())
 			}),
 		}),
-		table(TableSlots, index[*provisionrv1.Slot](byName[*provisionrv1.Slot]), map[string]indexer{
-			"pool": index[*provisionrv1.Slot](func(s *provisionrv1.Slot) []byte {
+		table(TableSlots, by(nameKey[*provisionrv1.Slot]), map[string]indexer{
+			"pool": by(func(s *provisionrv1.Slot) []byte {
 				return appendUint(key(s.GetPool()), uint64(s.GetIndex()))
 			}),
-			"fqdn": index[*provisionrv1.Slot](func(s *provisionrv1.Slot) []byte { return key(s.GetFqdn()) }),
+			"fqdn": by(func(s *provisionrv1.Slot) []byte { return key(s.GetFqdn()) }),
 		}),
-		table(TableClaims, index[*provisionrv1.AddressClaim](func(c *provisionrv1.AddressClaim) []byte {
+		table(TableClaims, by(func(c *provisionrv1.AddressClaim) []byte {
 			return claimKey(c.GetNetwork(), c.GetAddress())
 		}), map[string]indexer{
-			"machine": index[*provisionrv1.AddressClaim](func(c *provisionrv1.AddressClaim) []byte {
-				if c.GetMachine() == "" {
-					return nil
-				}
-				return key(c.GetMachine())
+			"machine": by(func(c *provisionrv1.AddressClaim) []byte {
+				return optionalKey(c.GetMachine())
 			}),
-			"released": index[*provisionrv1.AddressClaim](func(c *provisionrv1.AddressClaim) []byte {
+			"released": by(func(c *provisionrv1.AddressClaim) []byte {
 				if c.GetMachine() != "" {
 					return nil
 				}
 				return appendUint(key(c.GetNetwork()), c.GetReleased())
 			}),
 		}),
-		table(TableZones, index[*ZoneRow](byName[*ZoneRow]), none),
-		table(TableNetworks, index[*provisionrv1.Network](byName[*provisionrv1.Network]), none),
-		table(TableProviders, index[*provisionrv1.Provider](byName[*provisionrv1.Provider]), none),
-		table(TableUsers, index[*provisionrv1.User](byName[*provisionrv1.User]), none),
-		table(TableTokens, index[*provisionrv1.Token](byName[*provisionrv1.Token]), map[string]indexer{
-			"user": index[*provisionrv1.Token](func(t *provisionrv1.Token) []byte { return key(t.GetUser()) }),
+		table(TableZones, by(nameKey[*ZoneRow]), nil),
+		table(TableNetworks, by(nameKey[*provisionrv1.Network]), nil),
+		table(TableProviders, by(nameKey[*provisionrv1.Provider]), nil),
+		table(TableUsers, by(nameKey[*provisionrv1.User]), nil),
+		table(TableTokens, by(nameKey[*provisionrv1.Token]), map[string]indexer{
+			"user": by(func(t *provisionrv1.Token) []byte { return key(t.GetUser()) }),
 		}),
-		table(TableMembers, index[*provisionrv1.Member](byName[*provisionrv1.Member]), none),
-		table(TableProofs, index[proofRow](func(r proofRow) []byte { return key(r.machine) }), none),
-		table(TableCluster, index[*singleton](func(s *singleton) []byte { return key(s.key) }), none),
-		table(TableAuthorities, index[*raftlogv1.Authority](func(a *raftlogv1.Authority) []byte { return key(a.GetId()) }), none),
-		table(TableJoinTokens, index[*raftlogv1.JoinToken](func(t *raftlogv1.JoinToken) []byte { return key(t.GetId()) }), none),
-		table(TableRevocations, index[*raftlogv1.Revocation](func(r *raftlogv1.Revocation) []byte { return key(r.GetId()) }), none),
-		table(TableDiskHomes, index[*raftlogv1.DiskHome](func(h *raftlogv1.DiskHome) []byte { return key(h.GetSlot()) }), none),
-		table(TableVpns, index[*provisionrv1.Vpn](byName[*provisionrv1.Vpn]), none),
-		table(TableVpnPeers, index[*provisionrv1.VpnPeer](byName[*provisionrv1.VpnPeer]), map[string]indexer{
-			"vpn": index[*provisionrv1.VpnPeer](func(p *provisionrv1.VpnPeer) []byte {
+		table(TableMembers, by(nameKey[*provisionrv1.Member]), nil),
+		table(TableProofs, by(func(r proofRow) []byte { return key(r.machine) }), nil),
+		table(TableCluster, by(func(s singleton) []byte { return key(s.key) }), nil),
+		table(TableAuthorities, by(func(a *raftlogv1.Authority) []byte { return key(a.GetId()) }), nil),
+		table(TableJoinTokens, by(func(t *raftlogv1.JoinToken) []byte { return key(t.GetId()) }), nil),
+		table(TableRevocations, by(func(r *raftlogv1.Revocation) []byte { return key(r.GetId()) }), nil),
+		table(TableDiskHomes, by(func(h *raftlogv1.DiskHome) []byte { return key(h.GetSlot()) }), nil),
+		table(TableVpns, by(nameKey[*provisionrv1.Vpn]), nil),
+		table(TableVpnPeers, by(nameKey[*provisionrv1.VpnPeer]), map[string]indexer{
+			"vpn": by(func(p *provisionrv1.VpnPeer) []byte {
 				return claimKey(p.GetSpec().GetVpn(), p.GetAddress())
 			}),
 		}),
-		table(TableSecrets, index[*provisionrv1.Secret](byName[*provisionrv1.Secret]), none),
-		table(TableZoneKeys, index[*provisionrv1.ZoneKey](byName[*provisionrv1.ZoneKey]), map[string]indexer{
-			"origin": index[*provisionrv1.ZoneKey](func(k *provisionrv1.ZoneKey) []byte { return key(k.GetOrigin()) }),
+		table(TableSecrets, by(nameKey[*provisionrv1.Secret]), nil),
+		table(TableZoneKeys, by(nameKey[*provisionrv1.ZoneKey]), map[string]indexer{
+			"origin": by(func(k *provisionrv1.ZoneKey) []byte { return key(k.GetOrigin()) }),
 		}),
-		table(TableRevisions, index[*provisionrv1.Revision](func(r *provisionrv1.Revision) []byte {
+		table(TableRevisions, by(func(r *provisionrv1.Revision) []byte {
 			return appendUint(key(r.GetPool()), r.GetGeneration())
-		}), none),
-		table(TableWorkflows, index[*provisionrv1.Workflow](byName[*provisionrv1.Workflow]), none),
-		table(TableRuns, index[*provisionrv1.WorkflowRun](byName[*provisionrv1.WorkflowRun]), map[string]indexer{
-			"active": index[*provisionrv1.WorkflowRun](func(r *provisionrv1.WorkflowRun) []byte {
+		}), nil),
+		table(TableWorkflows, by(nameKey[*provisionrv1.Workflow]), nil),
+		table(TableRuns, by(nameKey[*provisionrv1.WorkflowRun]), map[string]indexer{
+			"active": by(func(r *provisionrv1.WorkflowRun) []byte {
 				if r.GetEnded() != nil {
 					return nil
 				}
 				return key(r.GetMetadata().GetName())
 			}),
-			"key": index[*provisionrv1.WorkflowRun](func(r *provisionrv1.WorkflowRun) []byte {
+			"key": by(func(r *provisionrv1.WorkflowRun) []byte {
 				if r.GetKey() == "" {
 					return nil
 				}
 				return key(r.GetWorkflow(), r.GetKey())
 			}),
-			"started": index[*provisionrv1.WorkflowRun](func(r *provisionrv1.WorkflowRun) []byte {
+			"started": by(func(r *provisionrv1.WorkflowRun) []byte {
 				return appendUint(nil, uint64(r.GetStarted().AsTime().UnixNano()))
 			}),
 		}),
-		table(TableBakes, index[*raftlogv1.Bake](func(b *raftlogv1.Bake) []byte { return key(b.GetId()) }), map[string]indexer{
-			"key": index[*raftlogv1.Bake](bakeKey),
+		table(TableBakes, by(func(b *raftlogv1.Bake) []byte { return key(b.GetId()) }), map[string]indexer{
+			"key": by(bakeKey),
 		}),
-		table(tableNames, index[*NameOwner](func(n *NameOwner) []byte { return key(n.Zone, n.Name) }), nil),
-		table(tableTallies, index[tally](func(t tally) []byte { return key(t.pool) }), none),
-		table(tableObservations, index[observation](func(o observation) []byte { return key(o.observer, o.machine) }), none),
-		table(tableVpnGaps, index[vpnAddress](vpnAddress.key), none),
-		table(tableApplied, index[*raftlogv1.AppliedRequest](func(a *raftlogv1.AppliedRequest) []byte { return key(a.GetId()) }), none),
+		table(tableNames, by(func(n *NameOwner) []byte { return key(n.Zone, n.Name) }), nil),
+		table(tableTallies, by(func(t tally) []byte { return key(t.pool) }), nil),
+		table(tableObservations, by(func(o observation) []byte { return key(o.observer, o.machine) }), nil),
+		table(tableVpnGaps, by(vpnAddress.key), nil),
+		table(tableApplied, by(func(a *raftlogv1.AppliedRequest) []byte { return key(a.GetId()) }), nil),
 	}
 }
 
@@ -215,6 +211,17 @@ func key(parts ...string) []byte {
 	}
 	return k
 }
+
+// optionalKey leaves a row out of an index if it has no value for it.
+func optionalKey(value string) []byte {
+	if value == "" {
+		return nil
+	}
+	return key(value)
+}
+
+// SafeKey replaces zero bytes, which terminate index keys.
+func SafeKey(s string) string { return strings.ReplaceAll(s, "\x00", "\uFFFD") }
 
 func appendUint(k []byte, n uint64) []byte { return binary.BigEndian.AppendUint64(k, n) }
 

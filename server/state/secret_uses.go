@@ -8,9 +8,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LevelSecretTimes stores when the value of a secret was set.
-const LevelSecretTimes = 6
-
 // SecretInfos describes each secret and what uses it, by name. It leaves out those of runs.
 func (s *Snapshot) SecretInfos() []*provisionrv1.SecretInfo {
 	var infos []*provisionrv1.SecretInfo

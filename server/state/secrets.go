@@ -5,6 +5,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
@@ -73,13 +74,9 @@ func (s *Snapshot) DeletedSecrets() iter.Seq[*provisionrv1.Secret] {
 }
 
 func (s *Snapshot) secrets(deleted bool) iter.Seq[*provisionrv1.Secret] {
-	return func(yield func(*provisionrv1.Secret) bool) {
-		for secret := range scan[*provisionrv1.Secret](s, TableSecrets, idIndex, nil) {
-			if (secret.GetMetadata().GetDeleted() != nil) == deleted && !yield(secret) {
-				return
-			}
-		}
-	}
+	return where(scan[*provisionrv1.Secret](s, TableSecrets, idIndex, nil), func(secret *provisionrv1.Secret) bool {
+		return (secret.GetMetadata().GetDeleted() != nil) == deleted
+	})
 }
 
 // SecretsOf returns the names of the secrets that a pool's files and templates refer to, sorted, whether these exist or not.
@@ -90,13 +87,10 @@ func SecretsIn(spec *provisionrv1.PoolSpec) []string { return sites.Secrets(spec
 
 // PoolsWithSecret yields the pools that refer to a secret, by name.
 func (s *Snapshot) PoolsWithSecret(name string) iter.Seq[*provisionrv1.Pool] {
-	return func(yield func(*provisionrv1.Pool) bool) {
-		for p := range s.Pools() {
-			if _, uses := s.secretUses(p)[name]; uses && !yield(p) {
-				return
-			}
-		}
-	}
+	return where(s.Pools(), func(p *provisionrv1.Pool) bool {
+		_, uses := s.secretUses(p)[name]
+		return uses
+	})
 }
 
 // WorkflowUses reports whether a workflow names a secret literally.
@@ -119,4 +113,24 @@ func WorkflowUses(w *provisionrv1.Workflow, secret string) bool {
 // ShowsSecret reports whether a file has a secret's value in it, so that by default only its owner may read it.
 func ShowsSecret(f *provisionrv1.File) bool {
 	return f.GetSecret() != "" || len(tmpl.Secrets(f.GetTemplate())) > 0
+}
+
+// runSecretPrefix begins the names of secrets that hold the value of a run's parameter. Users cannot create or delete such a name.
+const runSecretPrefix = "given:"
+
+// RunSecretOwner is the annotation of such a secret that names its run.
+const RunSecretOwner = "run"
+
+// RunSecretName returns the name of the secret with a parameter's value. The token tells runs apart.
+func RunSecretName(parameter, token string) string { return runSecretPrefix + parameter + ":" + token }
+
+// IsRunSecret reports whether a name is one that [RunSecretName] returns.
+func IsRunSecret(name string) bool { return strings.HasPrefix(name, runSecretPrefix) }
+
+// RunSecret returns the secret with the value of a parameter and the name of its run, or nil. [Snapshot.Secret] hides it.
+func (s *Snapshot) RunSecret(name string) (secret *provisionrv1.Secret, run string) {
+	if IsRunSecret(name) {
+		secret = s.LastSecret(name)
+	}
+	return secret, secret.GetMetadata().GetAnnotations()[RunSecretOwner]
 }

@@ -11,9 +11,6 @@ import (
 // PurposeServices is the purpose of the authorities that sign the certificates of users' services.
 const PurposeServices = "services"
 
-// LevelServices is the feature level from which there are authorities for services.
-const LevelServices = 6
-
 // ServiceAuthority is an authority for services with its parsed certificate.
 type ServiceAuthority struct {
 	*raftlogv1.Authority

@@ -31,3 +31,15 @@ func FailureFromText(subject, message string) *provisionrv1.Failure {
 		Kind: provisionrv1.FailureKind_FAILURE_KIND_STEP, Subject: subject, Cause: lines[0], Evidence: lines[1:], Next: "the agent tries again",
 	}
 }
+
+// Retriable returns the IDs of a pool's machines on which a service fails in a way that makes the agent take its files back.
+func (s *Snapshot) Retriable(pool string) (ids []string) {
+	for m := range s.MachinesOf(pool) {
+		agent := m.GetStatus().GetAgent()
+		rejects := agent.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT
+		if rejects && min(agent.GetLevel(), s.FeatureLevel()) >= levelRetries {
+			ids = append(ids, m.GetMetadata().GetName())
+		}
+	}
+	return ids
+}

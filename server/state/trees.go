@@ -144,6 +144,13 @@ func scan[T any](s *Snapshot, t Table, index string, prefix []byte) iter.Seq[T] 
 	}
 }
 
+// where yields the rows that match.
+func where[T any](rows iter.Seq[T], matches func(T) bool) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		rows(func(row T) bool { return !matches(row) || yield(row) })
+	}
+}
+
 // undo is the entry that reverses one write to a tree.
 type undo struct {
 	tree int

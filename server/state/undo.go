@@ -9,9 +9,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LevelUndone is the feature level from which a pool's history keeps what a second undo goes back to.
-const LevelUndone = 7
-
 // undone returns the generations of a pool that were taken back: those between an undo and its target, and earlier ones that gave
 // machines the same. An undo that was itself taken back does not count.
 func (s *Snapshot) undone(pool string) map[uint64]bool {

@@ -116,11 +116,11 @@ func tableOf(row any) (Table, bool) {
 // [Store.Changes].
 func (tx *Tx) PutCluster(c *provisionrv1.Cluster) {
 	tx.named = true
-	tx.insert(TableCluster, &singleton{"cluster", c})
+	tx.insert(TableCluster, singleton{"cluster", c})
 }
 
 // PutSealedKey replaces the cluster's sealed key.
-func (tx *Tx) PutSealedKey(k *raftlogv1.SealedKey) { tx.insert(TableCluster, &singleton{"sealed", k}) }
+func (tx *Tx) PutSealedKey(k *raftlogv1.SealedKey) { tx.insert(TableCluster, singleton{"sealed", k}) }
 
 // ClaimName registers a name. It returns the conflicting owner, or nil if the name was free or already belonged to this owner. A static
 // record's name is only checked: storing its zone's row registers it.

@@ -45,11 +45,6 @@ func (s *Snapshot) ActiveZoneKey(origin string) *provisionrv1.ZoneKey {
 
 // ZonesWithSecret yields the zones whose transfer keys refer to a secret, by name.
 func (s *Snapshot) ZonesWithSecret(name string) iter.Seq[*provisionrv1.Zone] {
-	return func(yield func(*provisionrv1.Zone) bool) {
-		for z := range s.Zones() {
-			if slices.ContainsFunc(z.GetSpec().GetTransfer().GetKeys(), func(k *provisionrv1.TransferKey) bool { return k.GetSecret() == name }) && !yield(z) {
-				return
-			}
-		}
-	}
+	uses := func(k *provisionrv1.TransferKey) bool { return k.GetSecret() == name }
+	return where(s.Zones(), func(z *provisionrv1.Zone) bool { return slices.ContainsFunc(z.GetSpec().GetTransfer().GetKeys(), uses) })
 }

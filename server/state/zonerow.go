@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -68,15 +67,6 @@ func WithoutRecords(z *provisionrv1.Zone) *provisionrv1.Zone {
 	return out
 }
 
-// ShallowCopy returns a message whose fields may be assigned. Its submessages, lists and maps are shared with m and must not be
-// modified. Zones and runs hold megabytes, which makes proto.Clone too expensive for each of their changes.
-func ShallowCopy[M proto.Message](m M) M {
-	out := m.ProtoReflect().New()
-	ShareFields(out.Interface(), m)
-	out.SetUnknown(m.ProtoReflect().GetUnknown())
-	return out.Interface().(M)
-}
-
 // Zone returns the zone by its object name, without its records, or nil.
 func (s *Snapshot) Zone(name string) *provisionrv1.Zone {
 	if row := s.zoneRow(name); row != nil {
@@ -121,17 +111,23 @@ func (s *Snapshot) zonesAs(as func(*ZoneRow) *provisionrv1.Zone) iter.Seq[*provi
 
 func (s *Snapshot) zoneRow(name string) *ZoneRow { return get[*ZoneRow](s, TableZones, key(name)) }
 
-// ShareFields sets every field that is set in from in to, which has the same type. Nested messages and lists are shared, not
-// copied, so neither side may modify them afterwards.
-func ShareFields(to, from proto.Message) {
-	into := to.ProtoReflect()
-	from.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		into.Set(f, v)
-		return true
-	})
-}
-
 // Signed reports whether a zone asks for DNSSEC.
 func Signed(z *provisionrv1.Zone) bool {
 	return z.GetSpec().GetDnssec() == "presigned" || z.GetSpec().GetDnssec() == "online"
+}
+
+// WithRecord returns a copy of a whole zone in which a name has the given record, or none if it is nil. It also reports whether
+// the name had a record before.
+func WithRecord(zone *provisionrv1.Zone, name string, record *provisionrv1.StaticRecord) (*provisionrv1.Zone, bool) {
+	records := slices.Clone(zone.GetSpec().GetRecords())
+	i := slices.IndexFunc(records, func(r *provisionrv1.StaticRecord) bool { return r.GetName() == name })
+	if i < 0 {
+		records = append(records, record)
+	} else {
+		records[i] = record
+	}
+	zone = ShallowCopy(zone)
+	zone.Spec = ShallowCopy(zone.GetSpec())
+	zone.Spec.Records = slices.DeleteFunc(records, func(r *provisionrv1.StaticRecord) bool { return r == nil })
+	return zone, i >= 0
 }

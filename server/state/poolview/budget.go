@@ -64,8 +64,8 @@ func (b Budget) For(s Slot) Budget {
 // MayInterrupt reports whether one more machine that works may be interrupted.
 func (b Budget) MayInterrupt() bool { return b.Out < b.Max }
 
-// MayHandOver reports whether a replacement may take over from a machine that works. The slot is out only until the replacement has proven the
-// name, so this is allowed even if Max is 0.
+// MayHandOver reports whether a replacement may take over from a machine that works. The slot is out only until the name is
+// proven, so this is allowed even if Max is 0.
 func (b Budget) MayHandOver() bool { return b.Out < max(1, b.Max) }
 
 // MayRepair reports whether one more machine that is not ready may have a turn. One always may.

@@ -68,7 +68,7 @@ func (st *Statuses) Await(s *state.Snapshot, p *provisionrv1.Pool, generation ui
 // rebooting names a machine that is ready only by the proofs of its last boot, or returns "".
 func rebooting(s *state.Snapshot, p *provisionrv1.Pool) string {
 	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
-		if status := m.GetStatus(); status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetReboot() != nil {
+		if status := m.GetStatus(); status.GetPhase() == ready && status.GetReboot() != nil {
 			return m.GetSpec().GetSlot() + " is rebooting"
 		}
 	}

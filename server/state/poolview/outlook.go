@@ -51,7 +51,7 @@ func lifetimeOutlook(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
 	var oldest string
 	var first time.Time
 	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
-		if end, ok := state.EndOfLife(p, m); ok && m.GetStatus().GetPhase() < provisionrv1.Phase_PHASE_DRAINING && (oldest == "" || end.Before(first)) {
+		if end, ok := state.EndOfLife(p, m); ok && m.GetStatus().GetPhase() < draining && (oldest == "" || end.Before(first)) {
 			oldest, first = m.GetSpec().GetSlot(), end
 		}
 	}
@@ -103,14 +103,14 @@ func jobsOutlook(s *state.Snapshot, p *provisionrv1.Pool) []string {
 	counts := map[string]int{}
 	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
 		status, job, slot := m.GetStatus(), m.GetStatus().GetJob(), m.GetSpec().GetSlot()
-		if status.GetPhase() > provisionrv1.Phase_PHASE_DRAINING {
+		if status.GetPhase() > draining {
 			continue
 		}
 		counts[job.GetState()]++
 		if job.GetState() == state.JobUnknown {
 			lines = append(lines, fmt.Sprintf("%s counts as busy since %s: %s", slot, state.Moment(job.GetSince().AsTime()), job.GetError()))
 		}
-		if status.GetPhase() == provisionrv1.Phase_PHASE_DRAINING && (job.GetState() == state.JobBusy || job.GetState() == state.JobUnknown) {
+		if status.GetPhase() == draining && (job.GetState() == state.JobBusy || job.GetState() == state.JobUnknown) {
 			limit := ""
 			if d := jobs.GetFinishWithin(); d != nil {
 				limit = ", or at " + state.Moment(status.GetSince().AsTime().Add(d.AsDuration()))

@@ -1,7 +1,12 @@
 package poolview
 
 import (
+	"fmt"
+	"slices"
+	"strings"
+
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -36,4 +41,43 @@ func newerImages(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
 		lines = append(lines, line)
 	}
 	return lines
+}
+
+// Move says how far a pool has moved, or returns "" if it has no machine in a place that it has left. Only then it looks at them all.
+func Move(s *state.Snapshot, p *provisionrv1.Pool) string {
+	name := p.GetMetadata().GetName()
+	// One machine speaks for its place, unless slots may be spread anew.
+	respread := len(p.GetSpec().GetProviders()) > 1 && !state.FallsBack(p) && !s.CurrentRevision(p).GetProven()
+	left := slices.DeleteFunc(s.OccupiedPlaces(name), func(at state.Place) bool {
+		for m := range s.MachinesIn(name, at) {
+			if stays := s.Misplaced(p, m) == ""; !stays || !respread {
+				return stays
+			}
+		}
+		return true
+	})
+	if len(left) == 0 {
+		return ""
+	}
+	arrived, remaining := 0, 0
+	for m := range s.MachinesOf(name) {
+		switch {
+		case m.GetStatus().GetPhase() == gone:
+		case slices.Contains(left, state.PlaceOf(m)) && (!respread || s.Misplaced(p, m) != ""):
+			remaining++
+		case s.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName():
+			arrived++
+		}
+	}
+	return fmt.Sprintf("moving to %s: %d of %d slots are there, and %s still has %s",
+		Places(s.NamedPlaces(p)), arrived, p.GetSpec().GetSize(), Places(left), text.Count(remaining, "machine"))
+}
+
+// Places names places for people.
+func Places(places []state.Place) string {
+	names := make([]string, len(places))
+	for i, at := range places {
+		names[i] = at.String()
+	}
+	return strings.Join(names, " and ")
 }

@@ -133,14 +133,14 @@ func (c *census) countMachine(s *state.Snapshot, m *provisionrv1.Machine) {
 	}
 	c.machines++
 	c.replacements += when(s.Slot(slot).GetHeir() == m.GetMetadata().GetName(), 1)
-	if f := status.GetFailure(); f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED {
+	switch f := status.GetFailure(); f.GetKind() {
+	case provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 		c.delay = cmp.Or(c.delay, slot+" is "+findings.Line(f))
-	}
-	if f := status.GetFailure(); f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_NOTICE {
+	case provisionrv1.FailureKind_FAILURE_KIND_NOTICE:
 		c.delay = cmp.Or(c.delay, join(findings.Headline(slot, f), f.GetNext()))
 	}
 	c.delay = cmp.Or(c.delay, s.DrainHint(m))
-	if status.GetPhase() == provisionrv1.Phase_PHASE_TERMINATING && status.GetLaunch() != nil && status.GetProviderId() == "" {
+	if status.GetPhase() == terminating && status.GetLaunch() != nil && status.GetProviderId() == "" {
 		c.unconfirmed = "the provider never confirmed the launch of " + slot + ", so it takes some minutes to be sure that none appears"
 	}
 }

@@ -5,11 +5,31 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// These run for each report. They use Go's reflection, because with that of protobuf they cost more than a deep copy.
+// ShallowCopy returns a message whose fields may be assigned. Its submessages, lists and maps are shared with m and must not be
+// modified. Zones and runs hold megabytes, which makes proto.Clone too expensive for each of their changes.
+func ShallowCopy[M proto.Message](m M) M {
+	out := m.ProtoReflect().New()
+	ShareFields(out.Interface(), m)
+	out.SetUnknown(m.ProtoReflect().GetUnknown())
+	return out.Interface().(M)
+}
+
+// ShareFields sets every field that is set in from in to, which has the same type. Nested messages and lists are shared, not
+// copied, so neither side may modify them afterwards.
+func ShareFields(to, from proto.Message) {
+	into := to.ProtoReflect()
+	from.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		into.Set(f, v)
+		return true
+	})
+}
+
+// The functions below run for each report. They use Go's reflection, because with that of protobuf they cost more than a deep copy.
 
 // EditableStatus returns a machine in which the fields of the metadata and of the status may be assigned. All else is shared with m.
 func EditableStatus(m *provisionrv1.Machine) *provisionrv1.Machine {

@@ -31,21 +31,15 @@ func Moved(before, after *provisionrv1.Provider) string {
 
 // MachinesAt counts a provider's machines that are not gone. From [LevelLostMachines] on, it omits those that were never launched.
 func MachinesAt(s *Snapshot, provider string) (n int) {
-	unasked := s.FeatureLevel() < LevelLostMachines
+	countsUnlaunched := s.FeatureLevel() < LevelLostMachines
 	for m := range s.Machines() {
-		if m.GetSpec().GetProvider() == provider && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE &&
-			(unasked || m.GetStatus().GetAttempt() > 0) {
+		exists := m.GetSpec().GetProvider() == provider && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE
+		if exists && (countsUnlaunched || m.GetStatus().GetAttempt() > 0) {
 			n++
 		}
 	}
 	return n
 }
-
-// LevelAccounts is the feature level from which a provider's account is recorded.
-const LevelAccounts = 6
-
-// LevelOutages stores when and why a provider last failed to answer.
-const LevelOutages = 6
 
 // SameSettings reports whether two versions of a provider have the same kind and settings of that kind. If not, it may reach another
 // account.

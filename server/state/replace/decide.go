@@ -95,7 +95,7 @@ func Decide(s *state.Snapshot, slot Slot) Decision {
 	return d.Decision
 }
 
-// Of decides on a machine, with the generation that it is to have and with the replacement of the slot that it holds.
+// Of decides on a machine, with the generation that it is to have and with its replacement if it has one.
 func Of(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) Decision {
 	pool := s.Pool(m.GetSpec().GetPool())
 	slot := Slot{Pool: s.PoolAt(pool, state.Wanted(pool, m)), Index: m.GetSpec().GetIndex(), Old: m, Now: now}
@@ -105,7 +105,7 @@ func Of(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) Decision {
 	return Decide(s, slot)
 }
 
-// By decides on the replacement in which a machine is the new one.
+// By decides on the slot of a machine, with that machine as the new one.
 func By(s *state.Snapshot, m *provisionrv1.Machine) Decision {
 	slot := Slot{Pool: s.PoolOf(m), Index: m.GetSpec().GetIndex(), New: m}
 	if row := s.Slot(m.GetSpec().GetSlot()); row.GetHeir() == m.GetMetadata().GetName() {
