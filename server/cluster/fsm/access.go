@@ -1,12 +1,11 @@
 package fsm
 
 import (
-	"slices"
-
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -24,12 +23,11 @@ func (a *applier) applyUser(wanted *provisionrv1.User, uid string) *errs.Error {
 	if !validRole(state.HighestRole(wanted)) {
 		return errs.New(errs.Invalid, "user %s has no role", name).WithHint("a role is viewer, operator or admin")
 	}
-	if present == nil && count(a.Users(), maxObjects) >= maxObjects {
-		return full("users")
+	if present == nil && atLimit(a.Users(), maxObjects) {
+		return full("users", maxObjects)
 	}
-	if isAdmin(present) {
-		user := &provisionrv1.User{Metadata: m, Spec: wanted.GetSpec()}
-		if err := a.judge(func() *errs.Error { return a.keepsAdmin(name, isAdmin(user)) }); err != nil {
+	if isAdmin(present) && !isAdmin(wanted) {
+		if err := a.checkLast(func() *errs.Error { return a.keepsAdmin(name) }); err != nil {
 			return err
 		}
 	}
@@ -43,10 +41,7 @@ func isAdmin(u *provisionrv1.User) bool {
 }
 
 // keepsAdmin refuses to remove the last admin, because only an admin can create another.
-func (a *applier) keepsAdmin(name string, still bool) *errs.Error {
-	if still {
-		return nil
-	}
+func (a *applier) keepsAdmin(name string) *errs.Error {
 	for u := range a.Users() {
 		if isAdmin(u) && u.GetMetadata().GetName() != name {
 			return nil
@@ -58,12 +53,12 @@ func (a *applier) keepsAdmin(name string, still bool) *errs.Error {
 func (a *applier) deleteUser(name string) *errs.Error {
 	user := a.User(name)
 	if user == nil {
-		return notFound("user", name)
+		return rules.NotFound("user", name)
 	}
-	if err := a.keepsAdmin(name, !isAdmin(user)); err != nil {
+	if err := a.keepsAdmin(name); err != nil && isAdmin(user) {
 		return err
 	}
-	for _, t := range slices.Collect(a.TokensOf(name)) {
+	for t := range a.TokensOf(name) {
 		a.Delete(t)
 	}
 	a.Delete(user)
@@ -92,8 +87,8 @@ func (a *applier) applyToken(wanted *provisionrv1.Token, uid string) *errs.Error
 		return errs.New(errs.Invalid, "token %s has a role that user %s does not have", name, wanted.GetUser())
 	case len(wanted.GetSecretSha256()) != 32:
 		return errs.New(errs.Invalid, "token %s has no hash of a secret", name)
-	case count(a.Tokens(), maxObjects) >= maxObjects:
-		return full("tokens")
+	case atLimit(a.Tokens(), maxObjects):
+		return full("tokens", maxObjects)
 	}
 	token := proto.CloneOf(wanted)
 	token.Metadata = m
@@ -107,7 +102,7 @@ func (a *applier) applyToken(wanted *provisionrv1.Token, uid string) *errs.Error
 func (a *applier) deleteToken(name string) *errs.Error {
 	token := a.Token(name)
 	if token == nil {
-		return notFound("token", name)
+		return rules.NotFound("token", name)
 	}
 	a.deleteSessionsOf(token)
 	a.Delete(token)

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -24,7 +25,7 @@ type applier struct {
 	keep bool
 	// names says that a name, an address or a ready membership changed.
 	names bool
-	// checks wait until all objects of the request are written: see [applier.judge].
+	// checks wait until all objects of the request are written: see [applier.checkLast].
 	checks []func() *errs.Error
 }
 
@@ -32,7 +33,7 @@ func incarnation(s *state.Snapshot) uint64 { return max(1, s.Cluster().GetIncarn
 
 func newApplier(tx *state.Tx, index uint64, sub uint32, r *raftlogv1.Request) *applier {
 	now := r.GetTime()
-	if now == nil || !now.IsValid() {
+	if !now.IsValid() {
 		now = &timestamppb.Timestamp{}
 	}
 	return &applier{
@@ -43,17 +44,15 @@ func newApplier(tx *state.Tx, index uint64, sub uint32, r *raftlogv1.Request) *a
 
 // finish records the request's result and advances the state's version and, if names changed, the zone index.
 func (a *applier) finish(err *errs.Error) {
-	if a.names {
-		if c := a.Cluster(); c != nil {
-			c = proto.CloneOf(c)
-			c.ZoneIndex = a.version.GetIndex()
-			a.PutCluster(c)
-		}
+	if a.names && a.Cluster() != nil {
+		c := proto.CloneOf(a.Cluster())
+		c.ZoneIndex = a.version.GetIndex()
+		a.PutCluster(c)
 	}
 	if id := a.request.GetId(); id != "" {
-		first := &raftlogv1.AppliedRequest{Id: safeKey(id), Version: a.version, Fingerprint: a.request.GetCommand().GetFingerprint()}
+		first := &raftlogv1.AppliedRequest{Id: state.SafeKey(id), Version: a.version, Fingerprint: a.request.GetCommand().GetFingerprint()}
 		if err != nil {
-			first.ErrorKind, first.ErrorMessage, first.ErrorHint = string(err.Kind), valid(err.Message), valid(err.Hint)
+			first.ErrorKind, first.ErrorMessage, first.ErrorHint = string(err.Kind), rules.ValidText(err.Message), rules.ValidText(err.Hint)
 		}
 		a.RememberRequest(first)
 	}
@@ -209,17 +208,17 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 	case *raftlogv1.Command_Revoke:
 		return a.revoke(kind.Revoke.GetRevocation())
 	case *raftlogv1.Command_StartRun:
-		return a.startRun(kind.StartRun)
+		return a.runs().StartRun(kind.StartRun)
 	case *raftlogv1.Command_AdvanceRun:
-		return a.advanceRun(kind.AdvanceRun)
+		return a.runs().AdvanceRun(kind.AdvanceRun)
 	case *raftlogv1.Command_AnswerGate:
-		return a.answerGate(kind.AnswerGate)
+		return a.runs().AnswerGate(kind.AnswerGate)
 	case *raftlogv1.Command_SteerRun:
-		return a.steerRun(kind.SteerRun)
+		return a.runs().SteerRun(kind.SteerRun)
 	case *raftlogv1.Command_SteerWorkflow:
-		return a.steerWorkflow(kind.SteerWorkflow)
+		return a.runs().SteerWorkflow(kind.SteerWorkflow)
 	case *raftlogv1.Command_SeeTriggers:
-		return a.seeTriggers(kind.SeeTriggers)
+		return a.runs().SeeTriggers(kind.SeeTriggers)
 	case *raftlogv1.Command_PutZoneKey:
 		return a.putZoneKey(kind.PutZoneKey.GetKey())
 	case *raftlogv1.Command_RemoveZoneKey:
@@ -245,30 +244,14 @@ func newEvent(reason, message string, warning bool, pool string, m *provisionrv1
 }
 
 func (a *applier) addEvent(e *provisionrv1.Event) {
-	if e.Time == nil {
-		e.Time = a.now
-	}
-	if e.Caller == nil {
-		e.Caller = a.request.GetCaller()
-	}
-	if e.RequestId == "" {
-		e.RequestId = a.request.GetId()
-	}
+	e.Time = cmp.Or(e.Time, a.now)
+	e.Caller = cmp.Or(e.Caller, a.request.GetCaller())
+	e.RequestId = cmp.Or(e.RequestId, a.request.GetId())
 	a.AddEvent(e, a.version)
 }
 
-// Bounds of text in bytes; longer text is cut.
-const (
-	maxMessage = 4096
-	maxName    = 63
-	maxDetail  = 1024
-	maxConsole = 16384
-)
+// Short names of the bounds of text.
+const maxName, maxDetail, maxMessage = rules.MaxName, rules.MaxDetail, rules.MaxMessage
 
 // clip bounds text that enters the state. Its result is replicated, so changing it needs a feature level.
 func clip(s string, n int) string { return text.Head(s, n) }
-
-func valid(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
-
-// safeKey replaces zero bytes, which terminate index keys.
-func safeKey(s string) string { return strings.ReplaceAll(s, "\x00", "\uFFFD") }

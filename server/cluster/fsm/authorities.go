@@ -18,7 +18,7 @@ const maxAuthorities = 64
 var authorityStates = []string{"prepared", "active", "retired"}
 
 func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
-	if id := wanted.GetId(); len(id) != 64 || safeKey(id) != id {
+	if id := wanted.GetId(); len(id) != 64 || state.SafeKey(id) != id {
 		return errs.New(errs.Invalid, "an authority's id is 64 hexadecimal characters")
 	}
 	if !slices.Contains(authorityStates, wanted.GetState()) {
@@ -35,8 +35,8 @@ func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
 	if err := a.checkPurpose(wanted); err != nil {
 		return err
 	}
-	if present == nil && count(a.Authorities(), maxAuthorities) >= maxAuthorities {
-		return errs.New(errs.Exhausted, "there are %d authorities, which is the limit", maxAuthorities)
+	if present == nil && atLimit(a.Authorities(), maxAuthorities) {
+		return full("authorities", maxAuthorities)
 	}
 	if proto.Equal(present, wanted) {
 		return nil

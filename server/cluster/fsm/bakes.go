@@ -46,11 +46,11 @@ func (a *applier) admitBake(b *raftlogv1.Bake) *errs.Error {
 	}
 	switch {
 	case a.Provider(b.GetProvider()) == nil:
-		return notFound("provider", b.GetProvider())
-	case count(a.Bakes(), maxObjects) >= maxObjects:
-		return full("bakes")
+		return rules.NotFound("provider", b.GetProvider())
+	case atLimit(a.Bakes(), maxObjects):
+		return full("bakes", maxObjects)
 	}
-	b.Created, b.Key = a.now, safeKey(b.GetKey())
+	b.Created, b.Key = a.now, state.SafeKey(b.GetKey())
 	network := a.Network(b.GetLaunch().GetNetwork())
 	if b.GetLaunch() == nil || !network.GetSpec().GetManaged() {
 		return nil

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -24,12 +25,8 @@ func (a *applier) initCluster(c *raftlogv1.InitCluster) *errs.Error {
 	}
 	cluster := proto.CloneOf(c.GetCluster())
 	cluster.Incarnation = max(1, cluster.GetIncarnation())
-	if cluster.Created == nil {
-		cluster.Created = a.now
-	}
-	if cluster.DefaultZone == "" {
-		cluster.DefaultZone = state.DefaultZone
-	}
+	cluster.Created = cmp.Or(cluster.Created, a.now)
+	cluster.DefaultZone = cmp.Or(cluster.DefaultZone, state.DefaultZone)
 	if cluster.FeatureLevel > Level {
 		return errs.New(errs.Invalid, "feature level %d does not exist", cluster.FeatureLevel)
 	}
@@ -55,14 +52,14 @@ func (a *applier) putMember(c *raftlogv1.PutMember) *errs.Error {
 	}
 	revocation := a.Revocation(state.RevokedKey(wanted.GetKeyFingerprint()))
 	switch token := c.GetJoinToken(); {
-	case token != "" && a.JoinToken(safeKey(token)).GetUsedBy() != name:
+	case token != "" && a.JoinToken(state.SafeKey(token)).GetUsedBy() != name:
 		return errs.New(errs.Denied, "the join token is no longer valid").WithHint("make a new one: provisionr cluster join-token")
 	case token == "" && revocation != nil && !c.GetReinstate():
 		return errs.New(errs.Denied, "server %s was removed from the cluster", name)
 	}
 	present := a.Member(name)
 	if present == nil {
-		if count(a.Members(), maxMembers) >= maxMembers {
+		if atLimit(a.Members(), maxMembers) {
 			return errs.New(errs.Exhausted, "a cluster has at most %d members", maxMembers)
 		}
 		for z := range a.Zones() {
@@ -104,7 +101,7 @@ func (a *applier) putMember(c *raftlogv1.PutMember) *errs.Error {
 func (a *applier) removeMember(name string) *errs.Error {
 	present := a.Member(name)
 	if present == nil {
-		return notFound("member", name)
+		return rules.NotFound("member", name)
 	}
 	a.Delete(present)
 	if err := a.revokeServer(present); err != nil {
@@ -136,7 +133,7 @@ func (a *applier) setFeatureLevel(level uint32) *errs.Error {
 		return nil
 	}
 	if cluster.GetFeatureLevel() < state.LevelMeanings && level >= state.LevelMeanings {
-		a.storeMeanings()
+		a.runs().StoreMeanings()
 	}
 	cluster = proto.CloneOf(cluster)
 	cluster.FeatureLevel = level

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -106,13 +105,13 @@ func (a *applier) releaseDisks(slot, provider string) {
 	}
 }
 
-// dropReplacementsOfOtherPolicy deletes the replacements that a pool has at other providers if its rollout.moveData changes: their disks are for the
-// other way.
-func (a *applier) dropReplacementsOfOtherPolicy(present, pool *provisionrv1.Pool) {
+// dropReplacementsElsewhere deletes those at other providers if a pool's rollout.moveData changes: their disks were made for the
+// earlier policy.
+func (a *applier) dropReplacementsElsewhere(present, pool *provisionrv1.Pool) {
 	if state.SkipsCopy(present) == state.SkipsCopy(pool) {
 		return
 	}
-	for _, slot := range slices.Collect(a.SlotsOf(pool.GetMetadata().GetName())) {
+	for slot := range a.SlotsOf(pool.GetMetadata().GetName()) {
 		replacement := a.Machine(slot.GetHeir())
 		if state.DisksOf(replacement) != nil && replacement.GetSpec().GetProvider() != a.Machine(slot.GetHolder()).GetSpec().GetProvider() {
 			_ = a.deleteMachine(slot.GetHeir()) // It exists.

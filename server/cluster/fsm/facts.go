@@ -10,17 +10,10 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 )
 
-// Size limits for facts; the excess is truncated.
-const (
-	maxHostKeys = 8
-	maxHostKey  = 2048
-	maxFact     = 255
-)
-
 // setFacts sets the agent-reported facts on m; the caller stores m. Two machines that report the same WireGuard key are clones, and the
 // second one's claim is ignored.
 func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
-	facts = cleanFacts(facts)
+	facts = rules.CleanFacts(facts)
 	if key := facts.GetVpnPublicKey(); key != "" {
 		if owner := a.vpnKeyOwner(m, key); owner != "" {
 			a.event("FactsRefused", fmt.Sprintf("%s claims the vpn key of %s", m.GetSpec().GetSlot(), owner), true, "", m)
@@ -65,26 +58,4 @@ func (a *applier) vpnKeyOwner(m *provisionrv1.Machine, key string) string {
 		}
 	}
 	return ""
-}
-
-// cleanFacts returns a truncated copy of the facts.
-func cleanFacts(f *provisionrv1.Facts) *provisionrv1.Facts {
-	out := &provisionrv1.Facts{
-		OsRelease: clip(f.GetOsRelease(), maxFact), Kernel: clip(f.GetKernel(), maxFact), Architecture: clip(f.GetArchitecture(), maxName),
-		RebootRequired: clip(f.GetRebootRequired(), maxDetail), Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Backup: f.GetBackup(),
-	}
-	for _, key := range f.GetSshHostKeys()[:min(len(f.GetSshHostKeys()), maxHostKeys)] {
-		if len(key) <= maxHostKey {
-			out.SshHostKeys = append(out.SshHostKeys, valid(key))
-		}
-	}
-	for _, d := range f.GetFilesystems()[:min(len(f.GetFilesystems()), maxWarnings)] {
-		d = proto.CloneOf(d)
-		d.Path = clip(d.GetPath(), maxFact)
-		out.Filesystems = append(out.Filesystems, d)
-	}
-	if rules.ValidVpnKey(f.GetVpnPublicKey()) {
-		out.VpnPublicKey = f.GetVpnPublicKey()
-	}
-	return out
 }

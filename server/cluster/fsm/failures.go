@@ -8,38 +8,18 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
-
-// maxEvidence bounds the lines of a failure's evidence, and maxWarnings those of a machine.
-const (
-	maxEvidence = 16
-	maxWarnings = 32
-)
-
-// cleanFailure returns a bounded copy of a failure, or nil for nil.
-func cleanFailure(f *provisionrv1.Failure) *provisionrv1.Failure {
-	if f == nil {
-		return nil
-	}
-	c := &provisionrv1.Failure{
-		Kind: f.GetKind(), Subject: clip(f.GetSubject(), maxDetail), Cause: clip(f.GetCause(), maxMessage), Since: f.GetSince(),
-		Next: clip(f.GetNext(), maxDetail), Command: clip(f.GetCommand(), maxDetail), Generation: f.GetGeneration(),
-	}
-	for _, line := range f.GetEvidence()[:min(len(f.GetEvidence()), maxEvidence)] {
-		c.Evidence = append(c.Evidence, clip(line, maxDetail))
-	}
-	return c
-}
 
 // setFailures stores what the leader finds wrong with a machine. The caller stores m.
 func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 	s, before := m.Status, m.GetStatus().GetWarnings()
 	a.names = a.names || s.GetStillServes() != c.GetStillServes()
-	s.Failure, s.StillServes, s.Warnings = cleanFailure(c.GetFailure()), c.GetStillServes(), nil
-	for _, w := range c.GetWarnings()[:min(len(c.GetWarnings()), maxWarnings)] {
-		w = cleanFailure(w)
+	s.Failure, s.StillServes, s.Warnings = rules.CleanFailure(c.GetFailure()), c.GetStillServes(), nil
+	for _, w := range rules.AtMost(c.GetWarnings(), rules.MaxWarnings) {
+		w = rules.CleanFailure(w)
 		s.Warnings = append(s.Warnings, w)
 		known := slices.ContainsFunc(before, func(b *provisionrv1.Failure) bool { return b.GetSubject() == w.GetSubject() })
 		switch {

@@ -54,10 +54,8 @@ func (f *FSM) Stopped() error {
 	return nil
 }
 
-// Stop stops the FSM for an external reason, such as a damaged log entry.
-func (f *FSM) Stop(err *errs.Error) { f.stop(err) }
-
-func (f *FSM) stop(err *errs.Error) {
+// Stop stops the FSM, for example for a damaged log entry. Only the first call counts.
+func (f *FSM) Stop(err *errs.Error) {
 	f.once.Do(func() {
 		f.stopped.Store(err)
 		f.log.Error("member stops applying the log", "error", err, "hint", err.Hint)
@@ -76,19 +74,19 @@ func (f *FSM) Apply(index uint64, entry []byte) (results []Result) {
 		if r := recover(); r != nil {
 			results = nil
 			f.log.Error("applying the log panicked", "index", index, "stack", string(debug.Stack()))
-			f.stop(errs.New(errs.Internal, "cannot apply log entry %d: %v", index, r).
+			f.Stop(errs.New(errs.Internal, "cannot apply log entry %d: %v", index, r).
 				WithHint("this is a defect: report it with the log of this server"))
 		}
 	}()
 	e := &raftlogv1.Entry{}
 	if err := proto.Unmarshal(entry, e); err != nil {
-		f.stop(errs.New(errs.Internal, "cannot decode log entry %d: %w", index, err).
+		f.Stop(errs.New(errs.Internal, "cannot decode log entry %d: %w", index, err).
 			WithHint("the log is damaged: remove this member from the cluster, delete its data directory and let it join again"))
 		return nil
 	}
 	for _, r := range e.GetRequests() {
 		if err := f.understands(index, r); err != nil {
-			f.stop(err)
+			f.Stop(err)
 			return nil
 		}
 	}
@@ -150,7 +148,7 @@ func (f *FSM) request(index uint64, sub uint32, r *raftlogv1.Request) Result {
 
 func (f *FSM) commit(tx *state.Tx, index uint64) bool {
 	if err := tx.Commit(); err != nil {
-		f.stop(errs.New(errs.Internal, "cannot apply log entry %d: %w", index, err).
+		f.Stop(errs.New(errs.Internal, "cannot apply log entry %d: %w", index, err).
 			WithHint("this is a defect: report it with the log of this server"))
 		return false
 	}
@@ -163,7 +161,7 @@ func (a *applier) repeated() *Result {
 	if id == "" {
 		return nil
 	}
-	first := a.AppliedRequest(safeKey(id))
+	first := a.AppliedRequest(state.SafeKey(id))
 	if first == nil {
 		return nil
 	}
@@ -190,7 +188,7 @@ func (f *FSM) Restore(r io.Reader) error {
 	if level := f.store.Read().Cluster().GetFeatureLevel(); level > f.level {
 		err := errs.New(errs.Unsupported, "the snapshot needs feature level %d, this server has %d", level, f.level).
 			WithHint("upgrade this server to the version of the others and start it again")
-		f.stop(err)
+		f.Stop(err)
 		return err
 	}
 	f.log.Info("state restored", "from_index", before.Version().GetIndex(), "to_index", f.store.Read().Version().GetIndex())

@@ -141,7 +141,7 @@ func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provis
 
 // keepFirstWaves gives a pool's new generation to the machines that had the one before ahead of the others.
 func (a *applier) keepFirstWaves(before, pool *provisionrv1.Pool) {
-	for _, m := range slices.Collect(a.MachinesOf(pool.GetMetadata().GetName())) {
+	for m := range a.MachinesOf(pool.GetMetadata().GetName()) {
 		if release := m.GetStatus().GetRelease(); release == before.GetMetadata().GetGeneration() && release > before.GetRollout().GetSettled() {
 			m = proto.CloneOf(m)
 			m.Status.Release, m.Metadata.Version = pool.GetMetadata().GetGeneration(), a.version

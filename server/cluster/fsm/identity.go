@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -44,10 +45,7 @@ func (a *applier) bindKey(c *raftlogv1.BindKey) *errs.Error {
 		a.event("MachineJoined", fmt.Sprintf("the agent of %s joined", slot), false, "", m)
 		return nil
 	}
-	s.Quarantined = "a second key used its join token"
-	a.Put(m)
-	a.leaveSharedNames(m)
-	a.event("MachineQuarantined", fmt.Sprintf("%s is quarantined: %s", slot, s.GetQuarantined()), true, "", m)
+	a.putQuarantined(m, "a second key used its join token")
 	a.keep = true
 	return errs.New(errs.Denied, "%s (%s) is bound to another key and is quarantined now", slot, c.GetId()).
 		WithHint("a machine was cloned, or its user-data leaked: delete the machine; its pool replaces it")
@@ -58,21 +56,18 @@ func (a *applier) quarantine(id, reason string) *errs.Error {
 	if err != nil {
 		return err
 	}
-	if m.GetStatus().GetQuarantined() != "" {
-		return nil
+	if m.GetStatus().GetQuarantined() == "" {
+		a.putQuarantined(m, cmp.Or(clip(reason, maxDetail), "no reason was given"))
 	}
-	if m.Status.Quarantined = clip(reason, maxDetail); m.Status.Quarantined == "" {
-		m.Status.Quarantined = "no reason was given"
-	}
-	a.Put(m)
-	a.leaveSharedNames(m)
-	a.event("MachineQuarantined", fmt.Sprintf("%s is quarantined: %s", m.GetSpec().GetSlot(), m.GetStatus().GetQuarantined()), true, "", m)
 	return nil
 }
 
-// leaveSharedNames marks DNS as changed, because a quarantined machine leaves its pool's shared names.
-func (a *applier) leaveSharedNames(m *provisionrv1.Machine) {
+// putQuarantined stores a machine as quarantined, which takes it out of its pool's shared names.
+func (a *applier) putQuarantined(m *provisionrv1.Machine, reason string) {
+	m.Status.Quarantined = reason
+	a.Put(m)
 	a.names = a.names || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY || m.GetStatus().GetStillServes()
+	a.event("MachineQuarantined", fmt.Sprintf("%s is quarantined: %s", m.GetSpec().GetSlot(), reason), true, "", m)
 }
 
 // sessionSeen invalidates the join token once the agent has shown that it holds the key.

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -19,7 +20,7 @@ const maxImages = 8
 func (a *applier) pinImage(c *raftlogv1.PinImage) *errs.Error {
 	name, image := c.GetPool(), c.GetImage()
 	if a.Pool(name) == nil {
-		return notFound("pool", name)
+		return rules.NotFound("pool", name)
 	}
 	pool := proto.CloneOf(a.Pool(name))
 	var present *provisionrv1.PinnedImage

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -22,7 +23,7 @@ func (a *applier) initializeService(c *raftlogv1.InitializeService) *errs.Error 
 	}
 	pool := proto.CloneOf(a.Pool(m.GetSpec().GetPool()))
 	if pool == nil {
-		return notFound("pool", m.GetSpec().GetPool())
+		return rules.NotFound("pool", m.GetSpec().GetPool())
 	}
 	record := &provisionrv1.Initialization{Service: c.GetService(), Epoch: c.GetEpoch(), Machine: c.GetMachine()}
 	if c.GetCompleted() {

@@ -3,7 +3,6 @@ package fsm
 import (
 	"crypto/subtle"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -60,13 +59,13 @@ func (a *applier) putJoinToken(wanted *raftlogv1.JoinToken) *errs.Error {
 	if a.JoinToken(wanted.GetId()) != nil {
 		return errs.New(errs.Exists, "join token %s exists already", wanted.GetId())
 	}
-	for _, t := range slices.Collect(a.JoinTokens()) {
+	for t := range a.JoinTokens() {
 		if t.GetExpires().AsTime().Before(a.now.AsTime()) {
 			a.Delete(t)
 		}
 	}
-	if count(a.JoinTokens(), maxJoinTokens) >= maxJoinTokens {
-		return errs.New(errs.Exhausted, "there are %d join tokens, which is the limit", maxJoinTokens).WithHint("wait until some expire")
+	if atLimit(a.JoinTokens(), maxJoinTokens) {
+		return full("join tokens", maxJoinTokens).WithHint("wait until some expire")
 	}
 	a.Put(proto.CloneOf(wanted))
 	return nil

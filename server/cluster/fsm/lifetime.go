@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -54,7 +53,7 @@ func (a *applier) expirePool(name string) *errs.Error {
 // extendRestoredPools gives operators time to notice pools that would expire right after a restore.
 func (a *applier) extendRestoredPools() {
 	earliest := a.now.AsTime().Add(restoredLifetime)
-	for _, pool := range slices.Collect(a.Pools()) {
+	for pool := range a.Pools() {
 		if f := pool.GetFleet(); f.GetExpires() != nil && !f.GetExpired() && f.GetExpires().AsTime().Before(earliest) {
 			pool = proto.CloneOf(pool)
 			pool.Fleet.Expires, pool.Metadata.Version = timestamppb.New(earliest), a.version

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// createMachine records a machine for a free slot, or as the replacement of one that is held, and claims slot and address with it.
+// createMachine records a machine for a free slot, or to replace a slot's holder, and claims the slot and an address.
 func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	if err := rules.Name("machine", c.GetId()); err != nil {
 		return err
@@ -24,7 +24,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	pool := a.Pool(c.GetPool())
 	switch {
 	case pool == nil:
-		return notFound("pool", c.GetPool())
+		return rules.NotFound("pool", c.GetPool())
 	case pool.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "pool %s is being deleted", c.GetPool())
 	case c.GetPoolGeneration() != pool.GetMetadata().GetGeneration() && c.GetPoolGeneration() != state.Wanted(pool, nil):
@@ -100,7 +100,7 @@ func (a *applier) assignSlot(slot *provisionrv1.Slot, holder, replacement string
 func (a *applier) machine(id string) (*provisionrv1.Machine, *errs.Error) {
 	m := a.Machine(id)
 	if m == nil {
-		return nil, notFound("machine", id)
+		return nil, rules.NotFound("machine", id)
 	}
 	m = proto.CloneOf(m)
 	m.Metadata.Version = a.version
@@ -114,7 +114,7 @@ func (a *applier) machine(id string) (*provisionrv1.Machine, *errs.Error) {
 func (a *applier) machineStatus(id string) (*provisionrv1.Machine, *errs.Error) {
 	m := a.Machine(id)
 	if m == nil {
-		return nil, notFound("machine", id)
+		return nil, rules.NotFound("machine", id)
 	}
 	m = state.EditableStatus(m)
 	m.Metadata.Version = a.version
@@ -160,7 +160,7 @@ func (a *applier) beginLaunch(c *raftlogv1.BeginLaunch) *errs.Error {
 func (a *applier) deleteMachine(name string) *errs.Error {
 	present := a.MachineNamed(name)
 	if present == nil {
-		return notFound("machine", name)
+		return rules.NotFound("machine", name)
 	}
 	if present.GetMetadata().GetDeleted() != nil {
 		return nil
@@ -175,7 +175,7 @@ func (a *applier) deleteMachine(name string) *errs.Error {
 	return nil
 }
 
-// release frees the resources of a machine that is gone. If it held its slot, a replacement takes over; if it was the replacement, the holder stays.
+// release frees the resources of a machine that is gone. If it held its slot and has a replacement, that takes over.
 func (a *applier) release(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	a.releaseAddresses(id)
@@ -227,4 +227,15 @@ func (a *applier) bootStage(c *raftlogv1.BootStage) *errs.Error {
 	m.Status.BootStage = stage
 	a.Put(m)
 	return nil
+}
+
+// setFallback records the provider of a slot's next machine, or with "" that this machine has been created.
+func (a *applier) setFallback(name, provider string) {
+	slot := a.Slot(name)
+	if slot == nil || slot.GetFallback() == provider {
+		return
+	}
+	slot = proto.CloneOf(slot)
+	slot.Fallback, slot.Metadata.Version = clip(provider, maxName), a.version
+	a.Put(slot)
 }

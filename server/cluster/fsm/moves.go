@@ -25,7 +25,8 @@ func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 // checkHandOver refuses a hand-over that would leave data behind, or that needs a turn for which the budget has no room.
 func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTurn bool) *errs.Error {
 	slot, pool := holder.GetSpec().GetSlot(), a.Pool(holder.GetSpec().GetPool())
-	if replace.Copies(&a.Snapshot, holder.GetSpec(), replacement.GetSpec()) && (state.FinalPass(holder) == 0 || !state.CopyProgress(holder, replacement).GetDone()) {
+	copied := state.FinalPass(holder) != 0 && state.CopyProgress(holder, replacement).GetDone()
+	if !copied && replace.Copies(&a.Snapshot, holder.GetSpec(), replacement.GetSpec()) {
 		return errs.New(errs.Conflict, "machine %s cannot take over %s: it has no verified copy of its data", replacement.GetMetadata().GetName(), slot)
 	}
 	if block := replace.By(&a.Snapshot, replacement).Block; block.Ambiguous() && a.FeatureLevel() >= state.LevelMounts {

@@ -18,12 +18,12 @@ func (a *applier) pinSettings(present, next *provisionrv1.Network) {
 	if a.FeatureLevel() < state.LevelBrakes || proto.Equal(state.Settings(nil, present), coming) {
 		return
 	}
-	for _, pool := range slices.Collect(a.Pools()) {
+	for pool := range a.Pools() {
 		if a.networkName(pool) != present.GetMetadata().GetName() {
 			continue
 		}
 		a.recordRevision(pool)
-		for _, r := range slices.Collect(a.Revisions(pool.GetMetadata().GetName())) {
+		for r := range a.Revisions(pool.GetMetadata().GetName()) {
 			if a.networkName(a.PoolAt(pool, r.GetGeneration())) != present.GetMetadata().GetName() {
 				continue
 			}
@@ -43,7 +43,7 @@ func (a *applier) rollOutSettings() *errs.Error {
 	if len(applied) == 0 {
 		return nil
 	}
-	for _, pool := range slices.Collect(a.Pools()) {
+	for pool := range a.Pools() {
 		network := a.networkName(pool)
 		if a.CurrentRevision(pool).GetNetwork() == nil || pool.GetMetadata().GetDeleted() != nil || !slices.Contains(applied, network) {
 			continue

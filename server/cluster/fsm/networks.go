@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"net/netip"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -28,11 +27,11 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 	if err := rules.Reverse(wanted, parsed); err != nil {
 		return err
 	}
-	if err := a.judge(func() *errs.Error { return rules.Overlap(&a.Snapshot, "network", name, parsed.Prefix) }); err != nil {
+	if err := a.checkLast(func() *errs.Error { return rules.Overlap(&a.Snapshot, "network", name, parsed.Prefix) }); err != nil {
 		return err
 	}
-	if present == nil && count(a.Networks(), maxObjects) >= maxObjects {
-		return full("networks")
+	if present == nil && atLimit(a.Networks(), maxObjects) {
+		return full("networks", maxObjects)
 	}
 	if present != nil {
 		if err := a.keepsAddresses(present, wanted, parsed); err != nil {
@@ -59,7 +58,7 @@ func sameNetwork(a, b *provisionrv1.Network) bool {
 // keepsAddresses refuses a change that would take an address from a machine, and drops free claims outside the new range.
 func (a *applier) keepsAddresses(present, wanted *provisionrv1.Network, parsed state.Range) *errs.Error {
 	name := present.GetMetadata().GetName()
-	for _, claim := range slices.Collect(a.Claims(name)) {
+	for claim := range a.Claims(name) {
 		addr, err := netip.ParseAddr(claim.GetAddress())
 		// The range does not apply to an additional IPv6 address.
 		if err == nil && (parsed.Usable(addr) || addr.Is6() && parsed.Prefix.Addr().Is4()) {
@@ -82,12 +81,12 @@ func (a *applier) keepsAddresses(present, wanted *provisionrv1.Network, parsed s
 func (a *applier) deleteNetwork(name string) *errs.Error {
 	network := a.Network(name)
 	if network == nil {
-		return notFound("network", name)
+		return rules.NotFound("network", name)
 	}
 	if err := a.refuseIfNeeded("network", name, func(at state.Place) bool { return at.Network == name }); err != nil {
 		return err
 	}
-	for _, claim := range slices.Collect(a.Claims(name)) {
+	for claim := range a.Claims(name) {
 		if claim.GetMachine() != "" {
 			return inUse("network", name, "machine "+a.called(claim.GetMachine()))
 		}
@@ -96,62 +95,6 @@ func (a *applier) deleteNetwork(name string) *errs.Error {
 	a.Delete(network)
 	a.names = true
 	return nil
-}
-
-// assignAddress claims an address of a managed network.
-func (a *applier) assignAddress(network *provisionrv1.Network, machine string) (string, *errs.Error) {
-	free, err := a.FreeAddress(network)
-	if err != nil {
-		return "", err
-	}
-	return a.claimAddress(network.GetMetadata().GetName(), free, machine)
-}
-
-// claimAddress gives the address to the machine, unless another has it.
-func (a *applier) claimAddress(network string, addr netip.Addr, machine string) (string, *errs.Error) {
-	address := addr.String()
-	present := a.Claim(network, address)
-	switch holder := present.GetMachine(); {
-	case holder == machine:
-		return address, nil
-	case holder != "":
-		return "", errs.New(errs.Conflict, "address %s of network %s is machine %s's", address, network, a.called(holder)).
-			WithHint("an address is free when its last machine is gone")
-	}
-	if other := a.HolderElsewhere(network, address, machine); other != "" {
-		return "", errs.New(errs.Conflict, "address %s is machine %s's in another network: it can have one name only", address, a.called(other)).
-			WithHint("networks that have addresses in common cannot be in one cluster")
-	}
-	m := &provisionrv1.Metadata{Name: network + "/" + address, Generation: 1, Version: a.version, Created: a.now}
-	if present != nil {
-		m.Created = present.GetMetadata().GetCreated()
-	}
-	a.Put(&provisionrv1.AddressClaim{Metadata: m, Network: network, Address: address, Machine: machine})
-	a.names = true
-	return address, nil
-}
-
-// releaseAddresses frees a machine's addresses. A managed network keeps the claims, to reuse them last. Others delete them, or they would
-// accumulate.
-func (a *applier) releaseAddresses(machine string) {
-	for _, claim := range slices.Collect(a.ClaimsOf(machine)) {
-		a.releaseAddress(claim, machine)
-	}
-}
-
-// releaseAddress takes one address from a machine, if the claim is the machine's.
-func (a *applier) releaseAddress(claim *provisionrv1.AddressClaim, machine string) {
-	if claim.GetMachine() != machine {
-		return
-	}
-	a.names = true
-	if !a.Network(claim.GetNetwork()).GetSpec().GetManaged() {
-		a.Delete(claim)
-		return
-	}
-	free := proto.CloneOf(claim)
-	free.Machine, free.Released, free.Metadata.Version = "", a.version.GetIndex(), a.version
-	a.Put(free)
 }
 
 func (a *applier) networkName(p *provisionrv1.Pool) string {

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"iter"
 
 	"google.golang.org/protobuf/proto"
 
@@ -179,10 +180,45 @@ func (a *applier) deleteObject(kind, name string) *errs.Error {
 	return err
 }
 
-func notFound(kind, name string) *errs.Error {
-	return errs.New(errs.NotFound, "%s %s does not exist", kind, clip(name, 4*maxName))
-}
-
 func inUse(kind, name, by string) *errs.Error {
 	return errs.New(errs.Conflict, "%s %s is in use by %s", kind, name, by).WithHint("delete %s first", by)
+}
+
+// atLimit reports whether there are at least so many rows.
+func atLimit[T any](rows iter.Seq[T], limit int) bool {
+	for range rows {
+		if limit--; limit == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func full(kind string, limit int) *errs.Error {
+	return errs.New(errs.Exhausted, "there are %d %s, which is the limit", limit, kind)
+}
+
+// checkLast runs a check that compares objects. From [state.LevelWholeRequest] on, it is deferred until the whole request is written.
+func (a *applier) checkLast(check func() *errs.Error) *errs.Error {
+	if a.FeatureLevel() < state.LevelWholeRequest {
+		return check()
+	}
+	a.checks = append(a.checks, check)
+	return nil
+}
+
+// releaseDroppedNames frees the names that pools are about to lose, so that other objects of the request can take them.
+func (a *applier) releaseDroppedNames(objects []*provisionrv1.Object) {
+	for _, o := range objects {
+		pool := o.GetPool()
+		present := a.Pool(pool.GetMetadata().GetName())
+		if present == nil || pool.GetSpec() == nil {
+			continue
+		}
+		a.releaseNames(present, pool)
+		size := pool.GetSpec().GetSize()
+		after := &provisionrv1.Pool{Spec: pool.GetSpec(), Rollout: &provisionrv1.Rollout{Members: size}}
+		after.Rollout.Away, after.Rollout.Top = a.chooseLeavers(present, size, size, 0)
+		a.dropSlots(present, func(number uint32) bool { return !state.Stays(after, number) })
+	}
 }

@@ -33,7 +33,7 @@ func (a *applier) holdDomain(domain string) {
 			above = append(above, other)
 		}
 	}
-	for _, p := range slices.Collect(a.Pools()) {
+	for p := range a.Pools() {
 		held := p.GetRollout().GetHeldDomains()
 		asksAlready := slices.ContainsFunc(above, func(other string) bool { return !slices.Contains(held, other) })
 		if a.Paused(p) && !asksAlready && !slices.Contains(held, domain) {
@@ -48,7 +48,7 @@ func (a *applier) releaseHeld(c *raftlogv1.Command) {
 	if !pauses && c.GetApplyObjects() == nil && c.GetDeleteObject() == nil {
 		return
 	}
-	for _, vpn := range slices.Collect(a.Vpns()) {
+	for vpn := range a.Vpns() {
 		if vpn.GetHeld() != nil && a.PausedIn(vpn.GetMetadata().GetName()) == nil {
 			vpn = state.ShallowCopy(vpn)
 			vpn.Held = nil
@@ -59,7 +59,7 @@ func (a *applier) releaseHeld(c *raftlogv1.Command) {
 		return
 	}
 	unused := a.unusedDomains()
-	for _, p := range slices.Collect(a.Pools()) {
+	for p := range a.Pools() {
 		held := p.GetRollout().GetHeldDomains()
 		kept := slices.DeleteFunc(slices.Clone(held), func(domain string) bool { return !a.Paused(p) || !unused[domain] })
 		if len(kept) < len(held) {

@@ -16,6 +16,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// maxConsole bounds the console output in evidence, in bytes. Its end is kept.
+const maxConsole = 16384
+
 func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	m, err := a.machineStatus(c.GetId())
 	if err != nil {
@@ -58,7 +61,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	if e := c.GetEvidence(); e != nil {
 		e = proto.CloneOf(e)
 		if over := len(e.GetConsole()) - maxConsole; over > 0 {
-			e.Console = valid(e.GetConsole()[over:])
+			e.Console = rules.ValidText(e.GetConsole()[over:])
 		}
 		s.Evidence = e
 	}
@@ -144,10 +147,10 @@ func (a *applier) putGone(m *provisionrv1.Machine) {
 // loseMachines marks a provider's machines as gone without its confirmation. Machines that were never launched keep waiting.
 func (a *applier) loseMachines(provider string) *errs.Error {
 	if a.Provider(provider) == nil {
-		return notFound("provider", provider)
+		return rules.NotFound("provider", provider)
 	}
 	lost := 0
-	for _, present := range slices.Collect(a.Machines()) {
+	for present := range a.Machines() {
 		if present.GetSpec().GetProvider() != provider {
 			continue
 		}
@@ -166,7 +169,7 @@ func (a *applier) loseMachines(provider string) *errs.Error {
 		a.phaseEvent(m)
 		lost++
 	}
-	for _, home := range slices.Collect(a.DiskHomes()) {
+	for home := range a.DiskHomes() {
 		a.releaseDisks(home.GetSlot(), provider)
 	}
 	if present := a.Provider(provider); present.GetStatus() != nil {
@@ -190,69 +193,4 @@ func (a *applier) phaseEvent(m *provisionrv1.Machine) {
 		return
 	}
 	a.failureEvent("Machine"+strings.ToUpper(name[:1])+name[1:], message, warning, m, m.GetStatus().GetFailure())
-}
-
-// setAddresses records the addresses that the provider gave a machine. Empty arguments change nothing.
-func (a *applier) setAddresses(m *provisionrv1.Machine, address, address6 string) *errs.Error {
-	if address != "" {
-		if err := a.setAddress(m, address); err != nil {
-			return err
-		}
-	}
-	if address6 == "" {
-		return nil
-	}
-	addr, err := netip.ParseAddr(address6)
-	if err != nil || addr.Zone() != "" || !addr.Is6() || addr.Is4In6() {
-		return errs.New(errs.Invalid, "machine %s: %q is not an IPv6 address", m.GetMetadata().GetName(), clip(address6, maxName))
-	}
-	if addr.String() == m.GetStatus().GetAddress6() || addr.String() == m.GetStatus().GetAddress() {
-		return nil
-	}
-	if a.Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged() {
-		return errs.New(errs.Conflict, "machine %s is in a managed network, the provider says that it has %s", m.GetMetadata().GetName(), addr)
-	}
-	claimed, refused := a.exchangeAddress(m, m.GetStatus().GetAddress6(), addr)
-	if refused != nil {
-		return refused
-	}
-	m.Status.Address6 = claimed
-	return nil
-}
-
-// setAddress records the address that the provider gave a machine. In a managed network it must be the assigned one.
-func (a *applier) setAddress(m *provisionrv1.Machine, address string) *errs.Error {
-	id := m.GetMetadata().GetName()
-	addr, parseErr := netip.ParseAddr(address)
-	if parseErr != nil || addr.Zone() != "" {
-		return errs.New(errs.Invalid, "machine %s: %q is not an address", id, clip(address, maxName))
-	}
-	addr = addr.Unmap()
-	if addr.String() == m.GetStatus().GetAddress() {
-		return nil
-	}
-	if a.Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged() {
-		return errs.New(errs.Conflict, "machine %s has the assigned address %s, the provider says %s", id, m.GetStatus().GetAddress(), addr)
-	}
-	if addr.String() == m.GetStatus().GetAddress6() {
-		m.Status.Address6 = ""
-	}
-	claimed, err := a.exchangeAddress(m, m.GetStatus().GetAddress(), addr)
-	if err != nil {
-		return err
-	}
-	m.Status.Address = claimed
-	return nil
-}
-
-// exchangeAddress claims addr for a machine and releases its previous address, if any.
-func (a *applier) exchangeAddress(m *provisionrv1.Machine, before string, addr netip.Addr) (string, *errs.Error) {
-	id, domain := m.GetMetadata().GetName(), m.GetSpec().GetNetwork()
-	if domain == "" {
-		domain = state.ProviderDomain(m.GetSpec().GetProvider())
-	}
-	if before != "" {
-		a.releaseAddress(a.Claim(domain, before), id)
-	}
-	return a.claimAddress(domain, addr, id)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
@@ -62,8 +63,8 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 	if err := rules.PoolNames(&a.Snapshot, pool); err != nil {
 		return err
 	}
-	if present == nil && count(a.Pools(), maxObjects) >= maxObjects {
-		return errs.New(errs.Exhausted, "there are %d pools, which is the limit", maxObjects)
+	if present == nil && atLimit(a.Pools(), maxObjects) {
+		return full("pools", maxObjects)
 	}
 	if present != nil {
 		if err := rules.KeepsPlace(&a.Snapshot, present, pool); err != nil {
@@ -71,8 +72,8 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 		}
 		a.releaseNames(present, pool)
 		a.announceMove(present, pool)
-		a.dropReplacementsOfOtherPolicy(present, pool)
-		if err := a.judge(func() *errs.Error { return rules.DataFollows(&a.Snapshot, present, pool) }); err != nil {
+		a.dropReplacementsElsewhere(present, pool)
+		if err := a.checkLast(func() *errs.Error { return rules.DataFollows(&a.Snapshot, present, pool) }); err != nil {
 			return err
 		}
 	}
@@ -130,7 +131,7 @@ func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
 
 // dropSlots removes a pool's unwanted slots if they are free.
 func (a *applier) dropSlots(pool *provisionrv1.Pool, unwanted func(number uint32) bool) {
-	for _, slot := range slices.Collect(a.SlotsOf(pool.GetMetadata().GetName())) {
+	for slot := range a.SlotsOf(pool.GetMetadata().GetName()) {
 		if slot.GetHolder() == "" && unwanted(slot.GetIndex()) {
 			a.dropSlot(pool, slot)
 		}
@@ -165,7 +166,7 @@ func (a *applier) claimName(n state.NameOwner) *errs.Error {
 func (a *applier) scalePool(name string, size uint32) *errs.Error {
 	present := a.Pool(name)
 	if present == nil {
-		return notFound("pool", name)
+		return rules.NotFound("pool", name)
 	}
 	if present.GetMetadata().GetDeleted() != nil {
 		return errs.New(errs.Conflict, "pool %s is being deleted", name)
@@ -179,7 +180,7 @@ func (a *applier) scalePool(name string, size uint32) *errs.Error {
 func (a *applier) deletePool(name string) *errs.Error {
 	present := a.Pool(name)
 	if present == nil {
-		return notFound("pool", name)
+		return rules.NotFound("pool", name)
 	}
 	if present.GetMetadata().GetDeleted() != nil {
 		return nil
@@ -203,10 +204,40 @@ func (a *applier) removeIfEmpty(pool *provisionrv1.Pool) {
 	for n := range a.PoolNames(pool) {
 		a.ReleaseName(n)
 	}
-	for _, r := range slices.Collect(a.Revisions(name)) {
+	for r := range a.Revisions(name) {
 		a.deleteRevision(r)
 	}
 	a.Delete(pool)
 	a.names = true
 	a.event("PoolDeleted", fmt.Sprintf("pool %s is gone", name), false, name, nil)
+}
+
+// poolOf returns the name of the first pool for which uses is true, or "".
+func (a *applier) poolOf(uses func(*provisionrv1.Pool) bool) string {
+	for p := range a.Pools() {
+		if uses(p) {
+			return p.GetMetadata().GetName()
+		}
+	}
+	return ""
+}
+
+// recordOrigins stores where the pools of a command come from, also if it has left them as they were. An empty origin removes the pool's.
+func (a *applier) recordOrigins(c *raftlogv1.ApplyObjects) {
+	for _, o := range c.GetObjects() {
+		name := o.GetPool().GetMetadata().GetName()
+		from, given := c.GetOrigins()[name]
+		if !given || o.GetPool() == nil {
+			continue
+		}
+		pool := state.ShallowCopy(a.Pool(name))
+		pool.Metadata, pool.Origin = proto.CloneOf(pool.GetMetadata()), nil
+		pool.Metadata.Version = a.version
+		if from.GetTool() != "" || from.GetFile() != "" {
+			pool.Origin = &provisionrv1.Origin{
+				Tool: from.GetTool(), File: from.GetFile(), User: a.request.GetCaller().GetName(), At: a.now, Generation: pool.Metadata.GetGeneration(),
+			}
+		}
+		a.Put(pool)
+	}
 }

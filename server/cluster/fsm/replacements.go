@@ -2,7 +2,7 @@ package fsm
 
 import (
 	"fmt"
-	"net/netip"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -14,11 +14,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// handOver moves a slot's name and PTR records to its replacement atomically. The old holder starts draining, unless it is already being removed.
+// handOver moves a slot's name and PTR records from its holder to the replacement atomically. The former starts draining, unless it is
+// already being removed.
 func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	slot := a.Slot(c.GetSlot())
 	if slot == nil {
-		return notFound("slot", c.GetSlot())
+		return rules.NotFound("slot", c.GetSlot())
 	}
 	name := slot.GetMetadata().GetName()
 	if c.GetHolder() == "" || c.GetHeir() == "" || slot.GetHolder() != c.GetHolder() || slot.GetHeir() != c.GetHeir() {
@@ -63,7 +64,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	return nil
 }
 
-// promoteReplacement makes the replacement of a slot its holder.
+// promoteReplacement gives a slot to its holder's replacement.
 func (a *applier) promoteReplacement(slot *provisionrv1.Slot, replacement *provisionrv1.Machine, why string) {
 	name, id := slot.GetMetadata().GetName(), replacement.GetMetadata().GetName()
 	copied := a.FeatureLevel() >= state.LevelMoves && replace.Copies(&a.Snapshot, a.Machine(slot.GetHolder()).GetSpec(), replacement.GetSpec())
@@ -129,31 +130,28 @@ func (a *applier) recordNotice(c *raftlogv1.RecordNotice) *errs.Error {
 	return nil
 }
 
-// adoptMachine sets the address of a static machine. The address can be changed until the machine joins.
-func (a *applier) adoptMachine(c *raftlogv1.AdoptMachine) *errs.Error {
+// replaceMachine records or cancels a user's request to replace a machine.
+func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 	m, err := a.machine(c.GetId())
 	if err != nil {
 		return err
 	}
-	slot, phase := m.GetSpec().GetSlot(), m.GetStatus().GetPhase()
-	if phase != provisionrv1.Phase_PHASE_LAUNCHING && phase != provisionrv1.Phase_PHASE_BOOTING || m.GetStatus().GetKeyFingerprint() != "" {
-		return errs.New(errs.Conflict, "%s (%s) is %s: only a machine that has not joined yet can be adopted", slot, c.GetId(), state.PhaseName(phase)).
-			WithHint("to replace the machine, delete it first: its slot then waits for another")
+	slot := m.GetSpec().GetSlot()
+	if m.GetMetadata().GetDeleted() != nil || rules.Rank(m.GetStatus().GetPhase()) > rules.Rank(provisionrv1.Phase_PHASE_FAILED) {
+		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
-	addr, parseErr := netip.ParseAddr(c.GetAddress())
-	network := a.Network(m.GetSpec().GetNetwork())
-	if parsed, err := state.RangeOf(network); parseErr == nil && network != nil && err == nil && !parsed.Usable(addr.Unmap()) {
-		return errs.New(errs.Invalid, "no machine of network %s (%s) can have the address %s", network.GetMetadata().GetName(), parsed.Prefix, addr).
-			WithHint("give the machine's own address within its network")
-	}
-	before := m.GetStatus().GetAddress()
-	if err := a.setAddress(m, c.GetAddress()); err != nil {
-		return err
-	}
-	if m.GetStatus().GetAddress() == before {
+	if m.GetStatus().GetReplace() == c.GetReason() {
 		return nil
 	}
+	if c.GetReason() != "" && replace.Of(&a.Snapshot, m, time.Time{}).Recovers {
+		return a.abandonData(m, clip(c.GetReason(), maxDetail))
+	}
+	m.Status.Replace = clip(c.GetReason(), maxDetail)
 	a.Put(m)
-	a.event("MachineAdopted", fmt.Sprintf("%s will be the machine at %s", slot, m.GetStatus().GetAddress()), false, "", m)
+	if m.Status.Replace == "" {
+		a.event("ReplacementCancelled", slot+" stays", false, "", m)
+	} else {
+		a.event("ReplacementAsked", fmt.Sprintf("%s will be replaced: %s", slot, m.GetStatus().GetReplace()), false, "", m)
+	}
 	return nil
 }

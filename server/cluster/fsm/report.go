@@ -10,7 +10,9 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/network/dnszone"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // Limits on one report and on stored report data; the excess is dropped.
@@ -43,10 +45,8 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 		if agent.ProvenHash != nil {
 			agent.ProvenHash = proto.String(clip(agent.GetProvenHash(), 128))
 		}
-		agent.Failure = cleanFailure(agent.GetFailure())
-		if agent.Reported == nil {
-			agent.Reported = a.now
-		}
+		agent.Failure = rules.CleanFailure(agent.GetFailure())
+		agent.Reported = cmp.Or(agent.Reported, a.now)
 		m.Status.Agent = agent
 		a.endReboot(m)
 	}
@@ -63,11 +63,11 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 		a.noteFactsInDNS(m)
 		a.Put(m)
 	}
-	for _, p := range c.GetProofs()[:min(len(c.GetProofs()), maxReportProofs)] {
+	for _, p := range rules.AtMost(c.GetProofs(), maxReportProofs) {
 		a.prove(m, p)
 	}
-	for _, e := range c.GetEvents()[:min(len(c.GetEvents()), maxReportEvents)] {
-		reported := cleanEvent(e)
+	for _, e := range rules.AtMost(c.GetEvents(), maxReportEvents) {
+		reported := rules.CleanEvent(e)
 		reported.Machine, reported.Slot, reported.Pool = c.GetId(), m.GetSpec().GetSlot(), m.GetSpec().GetPool()
 		if !a.countRepetition(reported) {
 			a.addEvent(reported)
@@ -87,12 +87,10 @@ func (a *applier) noteFactsInDNS(m *provisionrv1.Machine) {
 // prove keeps the newest outcome of one observer; a state of unspecified withdraws it. A proof about a machine that is gone, unknown or
 // of another pool is dropped: only members of a pool observe each other.
 func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
-	observer, id := by.GetMetadata().GetName(), p.GetMachine()
-	if id == "" {
-		id = observer
-	}
+	observer := by.GetMetadata().GetName()
+	id := cmp.Or(p.GetMachine(), observer)
 	subject := a.Machine(id)
-	assumption := safeKey(clip(p.GetAssumption(), 64))
+	assumption := state.SafeKey(clip(p.GetAssumption(), 64))
 	if subject == nil || subject.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE || assumption == "" ||
 		subject.GetSpec().GetPool() != by.GetSpec().GetPool() {
 		return
@@ -110,7 +108,7 @@ func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
 	proof := &provisionrv1.Proof{
 		Machine: id, Assumption: assumption, Observer: observer, State: p.GetState(), Expected: clip(p.GetExpected(), maxDetail),
 		Found: clip(p.GetFound(), maxDetail), Remedy: clip(p.GetRemedy(), maxDetail), At: a.now, DesiredHash: clip(p.GetDesiredHash(), 128),
-		Failure: cleanFailure(p.GetFailure()), Holds: p.Holds,
+		Failure: rules.CleanFailure(p.GetFailure()), Holds: p.Holds,
 	}
 	if present != nil {
 		// The same outcome keeps its time, also under another desired state.
@@ -158,25 +156,10 @@ func (a *applier) proofEvent(m *provisionrv1.Machine, before, after *provisionrv
 	}
 }
 
-// cleanEvent returns a truncated copy of an untrusted event. addEvent fills in its version and unset fields.
-func cleanEvent(e *provisionrv1.Event) *provisionrv1.Event {
-	c := &provisionrv1.Event{
-		Time: e.GetTime(), Reason: clip(e.GetReason(), maxName), Message: clip(e.GetMessage(), maxMessage), Warning: e.GetWarning(),
-		Pool: clip(e.GetPool(), maxName), Machine: clip(e.GetMachine(), maxName), Slot: clip(e.GetSlot(), maxName),
-		Caller: e.GetCaller(), RequestId: clip(e.GetRequestId(), maxName), Failure: cleanFailure(e.GetFailure()),
-		Subject:      clip(e.GetSubject(), maxDetail),
-		NoticeTarget: clip(e.GetNoticeTarget(), maxMessage), NoticeKey: clip(e.GetNoticeKey(), maxMessage),
-	}
-	if c.Time != nil && !c.Time.IsValid() {
-		c.Time = nil
-	}
-	return c
-}
-
 func (a *applier) recordEvent(e *provisionrv1.Event) *errs.Error {
 	if e.GetReason() == "" {
 		return errs.New(errs.Invalid, "an event needs a reason")
 	}
-	a.addEvent(cleanEvent(e))
+	a.addEvent(rules.CleanEvent(e))
 	return nil
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -17,20 +18,18 @@ import (
 func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 	id := wanted.GetId()
 	kind, _, cut := strings.Cut(id, "/")
-	if !cut || kind != "serial" && kind != "key" || len(id) > 128 || safeKey(id) != id {
+	if !cut || kind != "serial" && kind != "key" || len(id) > 128 || state.SafeKey(id) != id {
 		return errs.New(errs.Invalid, "a revocation is of a serial number or of a key, not of %q", clip(id, maxName))
 	}
 	if a.Revocation(id) != nil {
 		return nil
 	}
 	if a.pruneRevocations(kind) >= maxObjects {
-		return full("revocations").WithHint("rotate the authority, which ends all certificates of the one before: provisionr cluster rotate-authority")
+		return full("revocations", maxObjects).WithHint("rotate the authority, which ends all certificates of the one before: provisionr cluster rotate-authority")
 	}
 	r := proto.CloneOf(wanted)
 	r.Subject = clip(r.GetSubject(), 2*maxName)
-	if r.Time == nil {
-		r.Time = a.now
-	}
+	r.Time = cmp.Or(r.Time, a.now)
 	a.Put(r)
 	if kind == "serial" {
 		a.event("CertificateRevoked", fmt.Sprintf("certificate %s is refused from now on", strings.TrimPrefix(id, "serial/")), false, "", nil)

@@ -14,7 +14,6 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
-	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // editRollout returns a copy of a pool with a mutable rollout. The specification is shared.
@@ -22,7 +21,7 @@ func (a *applier) editRollout(name string, generation uint64) (*provisionrv1.Poo
 	present := a.Pool(name)
 	switch {
 	case present == nil:
-		return nil, notFound("pool", name)
+		return nil, rules.NotFound("pool", name)
 	case present.GetMetadata().GetDeleted() != nil:
 		return nil, errs.New(errs.Conflict, "pool %s is being deleted", name)
 	case generation != 0 && generation != present.GetMetadata().GetGeneration():
@@ -181,22 +180,22 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 	if err != nil {
 		return err
 	}
-	name, r := c.GetPool(), pool.Rollout
+	name, generation, r := c.GetPool(), pool.GetMetadata().GetGeneration(), pool.Rollout
 	if c.GetWait() != nil {
 		a.publishWait(pool, c.GetWait())
 		return nil
 	}
 	record := func(reason, message string, warning bool) { a.event(reason, message, warning, name, nil) }
 	if c.Halted != nil && r.GetHalted() != c.GetHalted() {
-		r.Failed, r.Failure = clip(c.GetFailed(), maxName), cleanFailure(c.GetFailure())
+		r.Failed, r.Failure = clip(c.GetFailed(), maxName), rules.CleanFailure(c.GetFailure())
 		if r.Halted = clip(c.GetHalted(), maxMessage); r.Halted != "" {
-			message := fmt.Sprintf("generation %d of pool %s is halted: %s", pool.GetMetadata().GetGeneration(), name, r.GetHalted())
+			message := fmt.Sprintf("generation %d of pool %s is halted: %s", generation, name, r.GetHalted())
 			e := newEvent("RolloutHalted", message, true, name, nil)
 			e.Failure = r.GetFailure()
 			a.addEvent(e)
 		} else {
 			r.Since = a.now
-			record("RolloutResumed", fmt.Sprintf("generation %d of pool %s is resumed", pool.GetMetadata().GetGeneration(), name), false)
+			record("RolloutResumed", fmt.Sprintf("generation %d of pool %s is resumed", generation, name), false)
 		}
 	}
 	if c.Paused != nil && r.GetPaused() != c.GetPaused() {
@@ -206,11 +205,11 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 			record("RolloutResumed", fmt.Sprintf("machines of pool %s have turns again", name), false)
 		}
 	}
-	if generation := pool.GetMetadata().GetGeneration(); c.GetApproved() && r.GetApproved() != generation {
+	if c.GetApproved() && r.GetApproved() != generation {
 		r.Approved = generation
 		record("RolloutApproved", fmt.Sprintf("generation %d of pool %s continues after its first wave", generation, name), false)
 	}
-	if generation := pool.GetMetadata().GetGeneration(); c.GetAtOnce() && r.GetAtOnce() != generation {
+	if c.GetAtOnce() && r.GetAtOnce() != generation {
 		r.Settled, r.AtOnce, r.Halted, r.Failed, r.Failure = generation, generation, "", "", nil
 		record("RolloutAtOnce", fmt.Sprintf("all machines of pool %s take generation %d at once, as requested", name, generation), true)
 		a.fitVpn(nil, pool)
@@ -232,7 +231,7 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 	return nil
 }
 
-// publishWait stores why the leader holds a pool's change back. The pool keeps its version, so that no conditional write fails for it.
+// publishWait stores why the leader holds a pool's rollout back. The pool keeps its version, so that no conditional write fails for it.
 func (a *applier) publishWait(pool *provisionrv1.Pool, w *provisionrv1.RolloutWait) {
 	before := pool.Rollout.GetWait()
 	pool.Metadata, pool.Rollout.Wait = a.Pool(pool.GetMetadata().GetName()).GetMetadata(), nil
@@ -274,32 +273,6 @@ func (a *applier) pauseAll(c *raftlogv1.SteerRollout) *errs.Error {
 		a.event("RolloutResumed", "machines of all pools have turns again", false, "", nil)
 	} else {
 		a.event("RolloutPaused", "no working machine of any pool is interrupted: "+cluster.GetPaused(), true, "", nil)
-	}
-	return nil
-}
-
-// replaceMachine records or cancels a user's request to replace a machine.
-func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
-	m, err := a.machine(c.GetId())
-	if err != nil {
-		return err
-	}
-	slot := m.GetSpec().GetSlot()
-	if m.GetMetadata().GetDeleted() != nil || rules.Rank(m.GetStatus().GetPhase()) > rules.Rank(provisionrv1.Phase_PHASE_FAILED) {
-		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
-	}
-	if m.GetStatus().GetReplace() == c.GetReason() {
-		return nil
-	}
-	if c.GetReason() != "" && replace.Of(&a.Snapshot, m, time.Time{}).Recovers {
-		return a.abandonData(m, clip(c.GetReason(), maxDetail))
-	}
-	m.Status.Replace = clip(c.GetReason(), maxDetail)
-	a.Put(m)
-	if m.Status.Replace == "" {
-		a.event("ReplacementCancelled", slot+" stays", false, "", m)
-	} else {
-		a.event("ReplacementAsked", fmt.Sprintf("%s will be replaced: %s", slot, m.GetStatus().GetReplace()), false, "", m)
 	}
 	return nil
 }

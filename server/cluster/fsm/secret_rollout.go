@@ -21,11 +21,11 @@ func (a *applier) pinSecret(secret *provisionrv1.Secret) (pinned bool) {
 		return false
 	}
 	name := secret.GetMetadata().GetName()
-	for _, pool := range slices.Collect(a.Pools()) {
+	for pool := range a.Pools() {
 		if slices.Contains(state.SecretsOf(pool), name) {
 			a.recordRevision(pool)
 		}
-		for _, r := range slices.Collect(a.Revisions(pool.GetMetadata().GetName())) {
+		for r := range a.Revisions(pool.GetMetadata().GetName()) {
 			if r.GetSecrets()[name] != 0 || !slices.Contains(state.SecretsIn(r.GetSpec()), name) {
 				continue
 			}
@@ -85,7 +85,7 @@ func (a *applier) forgetValue(name string, revision uint64) {
 
 // rollOutSecret gives a new generation to each pool that has an earlier value of a secret.
 func (a *applier) rollOutSecret(name string) *errs.Error {
-	for _, present := range slices.Collect(a.Pools()) {
+	for present := range a.Pools() {
 		if a.CurrentRevision(present).GetSecrets()[name] == 0 || present.GetMetadata().GetDeleted() != nil {
 			continue
 		}

@@ -10,15 +10,11 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Bounds of secrets.
-const (
-	maxSecrets = 1000
-	// maxCiphertext is a value of 64 KiB and what its encryption adds, in bytes.
-	maxCiphertext = 64<<10 + 64
-)
+const maxSecrets = 1000
 
 // putSecret creates a secret, or replaces its value and rolls that out. It refuses the second of two updates based on the same value, and
 // a value encrypted with an outdated data key, which would never be re-encrypted.
@@ -26,25 +22,22 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	wanted := c.GetSecret()
 	name := wanted.GetMetadata().GetName()
 	present := a.Secret(name)
-	last := present.GetRevision()
-	if present == nil {
-		last = a.LastSecret(name).GetRevision()
-	}
+	last := a.LastSecret(name).GetRevision()
 	what, m, err := a.merge("secret", wanted.GetMetadata(), present.GetMetadata(), clip(c.GetUid(), maxName), false)
 	if err != nil {
 		return err
 	}
 	newest := a.SealedKey().GetNewest()
 	switch {
-	case len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > maxCiphertext:
-		return errs.New(errs.Invalid, "secret %s has %d bytes of ciphertext: it must have 1 to %d", name, len(wanted.GetCiphertext()), maxCiphertext)
+	case len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > rules.MaxCiphertext:
+		return errs.New(errs.Invalid, "secret %s has %d bytes of ciphertext: it must have 1 to %d", name, len(wanted.GetCiphertext()), rules.MaxCiphertext)
 	case wanted.GetRevision() != last+1:
 		return errs.New(errs.Conflict, "secret %s is at revision %d", name, last).WithHint("it was changed meanwhile: set it again")
 	case wanted.GetKeyVersion() == 0 || newest != 0 && wanted.GetKeyVersion() != newest:
 		return errs.New(errs.Conflict, "secret %s is encrypted with data key %d, the current one is %d", name, wanted.GetKeyVersion(), newest).
 			WithHint("the data key was rotated meanwhile: set the secret again")
-	case present == nil && count(a.Secrets(), maxSecrets) >= maxSecrets:
-		return errs.New(errs.Exhausted, "there are %d secrets, which is the limit", maxSecrets)
+	case present == nil && atLimit(a.Secrets(), maxSecrets):
+		return full("secrets", maxSecrets)
 	}
 	if c.GetSameValue() && present != nil {
 		return a.rollOutSecret(name)
@@ -75,7 +68,7 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 func (a *applier) deleteSecret(name string) *errs.Error {
 	secret := a.Secret(name)
 	if secret == nil {
-		return notFound("secret", name)
+		return rules.NotFound("secret", name)
 	}
 	for p := range a.PoolsWithSecret(name) {
 		return inUse("secret", name, "pool "+p.GetMetadata().GetName()).WithHint("take it out of the pool's files and templates first")
@@ -91,7 +84,7 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 	a.pinSecret(secret) // What was proven with this value is not proven with that of a later secret of the same name.
 	a.Delete(secret)
 	// A tombstone lets a later secret of the same name continue the numbering. The oldest is dropped when there are too many.
-	if count(a.DeletedSecrets(), maxSecrets) >= maxSecrets {
+	if atLimit(a.DeletedSecrets(), maxSecrets) {
 		a.Delete(slices.MinFunc(slices.Collect(a.DeletedSecrets()), func(x, y *provisionrv1.Secret) int {
 			return cmp.Or(x.GetMetadata().GetDeleted().AsTime().Compare(y.GetMetadata().GetDeleted().AsTime()),
 				cmp.Compare(x.GetMetadata().GetName(), y.GetMetadata().GetName()))
@@ -114,7 +107,7 @@ func (a *applier) reseal(key *raftlogv1.SealedKey, secrets []*provisionrv1.Secre
 		switch {
 		case secret == nil || i < 0:
 			return errs.New(errs.Conflict, "secret %s was changed while the data key was rotated", name).WithHint("try again")
-		case wanted.GetKeyVersion() != key.GetNewest() || len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > maxCiphertext:
+		case wanted.GetKeyVersion() != key.GetNewest() || len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > rules.MaxCiphertext:
 			return errs.New(errs.Invalid, "secret %s is not encrypted with data key %d", name, key.GetNewest())
 		}
 		values[i].Ciphertext, values[i].KeyVersion = wanted.GetCiphertext(), wanted.GetKeyVersion()

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 )
 
 func secret(name string, revision, key uint64, text string) *provisionrv1.Secret {
@@ -34,7 +35,7 @@ func TestSecrets(t *testing.T) {
 	w.refuse(errs.Conflict, putSecret(secret("db", 1, 2, "one")))
 	w.refuse(errs.Invalid, putSecret(secret("db", 1, 1, "")))
 	w.refuse(errs.Invalid, putSecret(secret("Bad name", 1, 1, "one")))
-	w.refuse(errs.Invalid, putSecret(secret("db", 1, 1, strings.Repeat("x", maxCiphertext+1))))
+	w.refuse(errs.Invalid, putSecret(secret("db", 1, 1, strings.Repeat("x", rules.MaxCiphertext+1))))
 	w.must(putSecret(secret("db", 1, 1, "one")))
 	w.refuse(errs.Conflict, putSecret(secret("db", 1, 1, "again")))
 	w.must(putSecret(secret("db", 2, 1, "two")))

@@ -24,7 +24,7 @@ func (a *applier) admitSession(wanted *provisionrv1.Token) *errs.Error {
 	}
 	var others int
 	var own []*provisionrv1.Token
-	for _, t := range slices.Collect(a.Tokens()) {
+	for t := range a.Tokens() {
 		switch {
 		case t.GetSession() == nil:
 		case t.GetExpires().AsTime().Before(a.now.AsTime()):
@@ -42,7 +42,7 @@ func (a *applier) admitSession(wanted *provisionrv1.Token) *errs.Error {
 			return cmp.Or(x.GetExpires().AsTime().Compare(y.GetExpires().AsTime()), cmp.Compare(y.GetParent(), x.GetParent()))
 		}))
 	case others+len(own) >= maxSessions:
-		return full("sessions")
+		return full("sessions", maxObjects)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func (a *applier) spendLink(name string) *errs.Error {
 
 // deleteSessionsOf ends the sessions that were created from a token or another session.
 func (a *applier) deleteSessionsOf(token *provisionrv1.Token) {
-	for _, t := range slices.Collect(a.TokensOf(token.GetUser())) {
+	for t := range a.TokensOf(token.GetUser()) {
 		if name := token.GetMetadata().GetName(); t.GetSession().GetToken() == name || t.GetParent() == name {
 			a.Delete(t)
 		}

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -26,11 +25,11 @@ func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
 	if err := rules.Routes("vpn "+name, prefix, wanted.GetSpec().GetRoutes()); err != nil {
 		return err
 	}
-	if err := a.judge(func() *errs.Error { return rules.Overlap(&a.Snapshot, "vpn", name, prefix) }); err != nil {
+	if err := a.checkLast(func() *errs.Error { return rules.Overlap(&a.Snapshot, "vpn", name, prefix) }); err != nil {
 		return err
 	}
-	if present == nil && count(a.Vpns(), maxObjects) >= maxObjects {
-		return full("vpns")
+	if present == nil && atLimit(a.Vpns(), maxObjects) {
+		return full("vpns", maxObjects)
 	}
 	if err := rules.KeepsVpnAddresses(&a.Snapshot, present, prefix); err != nil {
 		return err
@@ -69,11 +68,11 @@ func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.E
 	if err := rules.Routes("vpn peer "+name, prefix, spec.GetRoutes()); err != nil {
 		return err
 	}
-	if err := a.judge(func() *errs.Error { return rules.PeerIsUnique(&a.Snapshot, name, spec) }); err != nil {
+	if err := a.checkLast(func() *errs.Error { return rules.PeerIsUnique(&a.Snapshot, name, spec) }); err != nil {
 		return err
 	}
-	if present == nil && count(a.VpnPeers(), maxObjects) >= maxObjects {
-		return full("vpn peers")
+	if present == nil && atLimit(a.VpnPeers(), maxObjects) {
+		return full("vpn peers", maxObjects)
 	}
 	address := present.GetAddress()
 	if present.GetSpec().GetVpn() != spec.GetVpn() {
@@ -89,7 +88,7 @@ func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.E
 func (a *applier) deleteVpn(name string) *errs.Error {
 	vpn := a.Vpn(name)
 	if vpn == nil {
-		return notFound("vpn", name)
+		return rules.NotFound("vpn", name)
 	}
 	uses := func(p *provisionrv1.Pool) bool {
 		return p.GetSpec().GetVpn().GetName() == name || a.VpnOf(p, nil) == name
@@ -107,7 +106,7 @@ func (a *applier) deleteVpn(name string) *errs.Error {
 func (a *applier) deleteVpnPeer(name string) *errs.Error {
 	peer := a.VpnPeer(name)
 	if peer == nil {
-		return notFound("vpn peer", name)
+		return rules.NotFound("vpn peer", name)
 	}
 	a.Delete(peer)
 	a.admitWaiting(peer.GetSpec().GetVpn())
@@ -161,7 +160,7 @@ func waitsForVpn(m *provisionrv1.Machine) bool {
 
 // admitWaiting gives addresses to the machines that found none free.
 func (a *applier) admitWaiting(vpn string) {
-	for _, pool := range slices.Collect(a.Pools()) {
+	for pool := range a.Pools() {
 		if pool.GetSpec().GetVpn().GetName() == vpn {
 			a.enterAll(pool, waitsForVpn)
 		}
@@ -189,7 +188,7 @@ func (a *applier) enterAll(pool *provisionrv1.Pool, which func(*provisionrv1.Mac
 		room, _ = a.VpnAllocator(vpn) // enterVpn reports the error for each machine.
 	}
 	given, missing, why := 0, 0, ""
-	for _, row := range slices.Collect(a.MachinesOf(name)) {
+	for row := range a.MachinesOf(name) {
 		if !which(row) {
 			continue
 		}

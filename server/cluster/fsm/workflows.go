@@ -8,8 +8,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/cluster/fsm/runs"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/feature"
 )
 
 const maxWorkflows = 1000
@@ -17,14 +18,14 @@ const maxWorkflows = 1000
 func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Error {
 	name := w.GetMetadata().GetName()
 	present := a.Workflow(name)
-	if err := a.mayChangeWorkflow(present); err != nil {
+	if err := a.runs().MayChangeWorkflow(present); err != nil {
 		return err
 	}
 	what, m, err := a.merge("workflow", w.GetMetadata(), present.GetMetadata(), uid, proto.Equal(w.GetSpec(), present.GetSpec()))
 	if err != nil || what == unchanged {
 		return err
 	}
-	if present == nil && count(a.Workflows(), maxWorkflows) >= maxWorkflows {
+	if present == nil && atLimit(a.Workflows(), maxWorkflows) {
 		return errs.New(errs.Exhausted, "cannot create workflow %s: the limit is %d workflows", name, maxWorkflows).WithHint("delete one that is not used")
 	}
 	status := present.GetStatus()
@@ -43,43 +44,18 @@ func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Erro
 	return nil
 }
 
-// storeMeanings records the meaning of workflows and active runs, while the feature level and the events still tell it.
-func (a *applier) storeMeanings() {
-	for _, r := range slices.Collect(a.ActiveRuns()) {
-		r = state.ShallowCopy(r)
-		r.WrittenFor = string(feature.RunWrittenFor(&a.Snapshot, r))
-		a.Put(r)
-	}
-	for _, w := range slices.Collect(a.Workflows()) {
-		a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.WrittenFor = string(feature.WrittenFor(&a.Snapshot, w)) })
-	}
-}
-
 func (a *applier) deleteWorkflow(name string) *errs.Error {
 	w := a.Workflow(name)
 	if w == nil {
-		return notFound("workflow", name)
+		return rules.NotFound("workflow", name)
 	}
-	if err := a.mayChangeWorkflow(w); err != nil {
+	if err := a.runs().MayChangeWorkflow(w); err != nil {
 		return err
 	}
 	a.Delete(w)
 	return nil
 }
 
-// mayChangeWorkflow keeps an operator from replacing or deleting a workflow that is reserved for admins.
-func (a *applier) mayChangeWorkflow(present *provisionrv1.Workflow) *errs.Error {
-	if caller, required := a.request.GetCaller(), present.GetSpec().GetRole(); caller.GetKind() != "" && caller.GetRole() < required {
-		return errs.New(errs.Denied, "cannot change workflow %s: it requires the role %s", present.GetMetadata().GetName(), state.RoleName(required))
-	}
-	return nil
-}
-
-func (a *applier) editWorkflowStatus(w *provisionrv1.Workflow, edit func(*provisionrv1.WorkflowStatus)) {
-	status := &provisionrv1.WorkflowStatus{}
-	proto.Merge(status, w.GetStatus())
-	edit(status)
-	w = state.ShallowCopy(w)
-	w.Status = status
-	a.Put(w)
+func (a *applier) runs() *runs.Applier {
+	return &runs.Applier{Tx: a.Tx, Caller: a.request.GetCaller(), Now: a.now, Position: a.version, Record: a.addEvent}
 }

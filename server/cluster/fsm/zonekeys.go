@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -67,10 +68,10 @@ func (a *applier) createZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 			WithHint("activate that first: provisionr dns activate %s %d", origin, published.GetTag())
 	case wanted.GetState() != state.KeyActive && wanted.GetState() != state.KeyPublished:
 		return errs.New(errs.Invalid, "a new zone key is published or active, not %q", clip(wanted.GetState(), maxName))
-	case count(a.ZoneKeysOf(origin), maxKeysOf) >= maxKeysOf:
+	case atLimit(a.ZoneKeysOf(origin), maxKeysOf):
 		return errs.New(errs.Exhausted, "zone %s has %d keys, which is the limit", origin, maxKeysOf).WithHint("wait until retired ones are removed")
-	case count(a.ZoneKeys(), maxZoneKeys) >= maxZoneKeys:
-		return errs.New(errs.Exhausted, "there are %d zone keys, which is the limit", maxZoneKeys)
+	case atLimit(a.ZoneKeys(), maxZoneKeys):
+		return full("zone keys", maxZoneKeys)
 	}
 	key := &provisionrv1.ZoneKey{
 		Metadata: &provisionrv1.Metadata{Name: name, Generation: 1, Created: a.now},
@@ -112,9 +113,7 @@ func (a *applier) moveZoneKey(present, wanted *provisionrv1.ZoneKey) *errs.Error
 func (a *applier) putKey(key *provisionrv1.ZoneKey, to string, signed *timestamppb.Timestamp) {
 	key.State, key.Since, key.Signed = to, a.now, nil
 	if to == state.KeyActive {
-		if key.Signed = a.now; signed != nil {
-			key.Signed = signed
-		}
+		key.Signed = cmp.Or(signed, a.now)
 	}
 	key.Metadata.Version = a.version
 	a.Put(key)
@@ -133,11 +132,12 @@ func (a *applier) keyIn(origin, in string) *provisionrv1.ZoneKey {
 
 // removeZoneKey deletes a key that is retired or whose zone is no longer signed.
 func (a *applier) removeZoneKey(name string) *errs.Error {
-	key := a.ZoneKey(clip(safeKey(name), 2*rules.MaxFullName))
+	key := a.ZoneKey(clip(state.SafeKey(name), 2*rules.MaxFullName))
 	if key == nil {
-		return notFound("zone key", name)
+		return rules.NotFound("zone key", name)
 	}
-	if key.GetState() != state.KeyRetired && slices.ContainsFunc(dnszone.Signed(&a.Snapshot), func(z dnszone.SignedZone) bool { return z.Origin == key.GetOrigin() }) {
+	itsZone := func(z dnszone.SignedZone) bool { return z.Origin == key.GetOrigin() }
+	if key.GetState() != state.KeyRetired && slices.ContainsFunc(dnszone.Signed(&a.Snapshot), itsZone) {
 		return errs.New(errs.Conflict, "zone key %s is %s, and its zone is signed", key.GetMetadata().GetName(), key.GetState()).
 			WithHint("activate another key first")
 	}
@@ -150,7 +150,7 @@ func (a *applier) removeZoneKey(name string) *errs.Error {
 // resealZoneKeys stores zone keys that were re-encrypted with a new data key.
 func (a *applier) resealZoneKeys(key *raftlogv1.SealedKey, zoneKeys []*provisionrv1.ZoneKey) *errs.Error {
 	for _, wanted := range zoneKeys {
-		name := clip(safeKey(wanted.GetMetadata().GetName()), 2*rules.MaxFullName)
+		name := clip(state.SafeKey(wanted.GetMetadata().GetName()), 2*rules.MaxFullName)
 		present := a.ZoneKey(name)
 		switch {
 		case present == nil || !bytes.Equal(present.GetPublicKey(), wanted.GetPublicKey()):

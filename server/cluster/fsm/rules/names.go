@@ -24,15 +24,13 @@ const (
 	maxServices    = 32
 	maxCAA         = 16
 	maxCAAText     = 255
-	// maxName bounds one label.
-	maxName = 63
 	// MaxFullName bounds a whole name without final dot (RFC 1035 section 2.3.4).
 	MaxFullName = 253
 )
 
 // ValidName reports whether s is a DNS label of lower case (RFC 1123 section 2.1).
 func ValidName(s string) bool {
-	if len(s) == 0 || len(s) > maxName || s[0] == '-' || s[len(s)-1] == '-' {
+	if len(s) == 0 || len(s) > MaxName || s[0] == '-' || s[len(s)-1] == '-' {
 		return false
 	}
 	for _, c := range []byte(s) {
@@ -48,8 +46,8 @@ func Name(kind, name string) *errs.Error {
 	if ValidName(name) {
 		return nil
 	}
-	return errs.New(errs.Invalid, "%q is not a name for a %s", text.Head(name, maxName), kind).
-		WithHint("a name is a DNS label: a-z, 0-9 and dashes, at most %d characters", maxName)
+	return errs.New(errs.Invalid, "%q is not a name for a %s", text.Head(name, MaxName), kind).
+		WithHint("a name is a DNS label: a-z, 0-9 and dashes, at most %d characters", MaxName)
 }
 
 // validRecordName reports whether s is a DNS name. Labels may contain underscores (RFC 8552).
@@ -58,7 +56,7 @@ func validRecordName(s string) bool {
 		return false
 	}
 	for label := range strings.SplitSeq(s, ".") {
-		if len(label) == 0 || len(label) > maxName || label[0] == '-' || label[len(label)-1] == '-' || !ValidName(strings.ReplaceAll(label, "_", "x")) {
+		if !ValidName(strings.ReplaceAll(label, "_", "x")) {
 			return false
 		}
 	}
@@ -88,7 +86,7 @@ func (o recordOwner) checkRecords(records []*provisionrv1.StaticRecord) *errs.Er
 	seen := make(map[string]bool, len(records))
 	for _, r := range records {
 		if seen[r.GetName()] {
-			return errs.New(errs.Invalid, "%s has two records %s", o.text, text.Head(r.GetName(), maxName)).WithHint("give one record with all its data")
+			return errs.New(errs.Invalid, "%s has two records %s", o.text, text.Head(r.GetName(), MaxName)).WithHint("give one record with all its data")
 		}
 		seen[r.GetName()] = true
 		if err := o.checkRecord(r); err != nil {
@@ -101,7 +99,7 @@ func (o recordOwner) checkRecords(records []*provisionrv1.StaticRecord) *errs.Er
 func (o recordOwner) checkRecord(r *provisionrv1.StaticRecord) *errs.Error {
 	name, apex := r.GetName(), r.GetName() == "@"
 	refuse := func(format string, args ...any) *errs.Error {
-		return errs.New(errs.Invalid, "record %s of %s: %s", text.Head(name, maxName), o.text, fmt.Sprintf(format, args...))
+		return errs.New(errs.Invalid, "record %s of %s: %s", text.Head(name, MaxName), o.text, fmt.Sprintf(format, args...))
 	}
 	switch {
 	case apex && !o.apex:
@@ -120,7 +118,7 @@ func (o recordOwner) checkRecord(r *provisionrv1.StaticRecord) *errs.Error {
 	case cname != "" && others > 0:
 		return refuse("an alias excludes everything else (RFC 1034 section 3.6.2)")
 	case cname != "" && (!o.target(cname) || dnszone.Target(cname, o.domain) == name+"."+o.domain):
-		return refuse("%q is not another name", text.Head(cname, maxName))
+		return refuse("%q is not another name", text.Head(cname, MaxName))
 	}
 	return o.checkData(r, refuse)
 }
@@ -131,7 +129,7 @@ func (o recordOwner) checkData(r *provisionrv1.StaticRecord, refuse func(string,
 	}
 	for _, address := range r.GetAddresses() {
 		if addr, err := netip.ParseAddr(address); err != nil || addr.Zone() != "" {
-			return refuse("%q is not an address", text.Head(address, maxName))
+			return refuse("%q is not an address", text.Head(address, MaxName))
 		}
 	}
 	for _, t := range r.GetText() {
@@ -141,13 +139,13 @@ func (o recordOwner) checkData(r *provisionrv1.StaticRecord, refuse func(string,
 	}
 	for _, s := range r.GetServices() {
 		if port := s.GetPort(); port == 0 || max(port, s.GetPriority(), s.GetWeight()) > 65535 || !o.target(s.GetTarget()) {
-			return refuse("%d %d %d %q is not a service", s.GetPriority(), s.GetWeight(), port, text.Head(s.GetTarget(), maxName)).
+			return refuse("%d %d %d %q is not a service", s.GetPriority(), s.GetWeight(), port, text.Head(s.GetTarget(), MaxName)).
 				WithHint("give a port of at least 1, and a DNS name as the target")
 		}
 	}
 	for _, caa := range r.GetCaa() {
 		if _, _, _, ok := dnszone.ParseCAA(caa); !ok || len(caa) > maxCAAText {
-			return refuse("%q is not a caa", text.Head(caa, maxName)).WithHint(`write it as 0 issue "ca.example.net"`)
+			return refuse("%q is not a caa", text.Head(caa, MaxName)).WithHint(`write it as 0 issue "ca.example.net"`)
 		}
 	}
 	return nil
@@ -171,7 +169,7 @@ func PoolNames(s *state.Snapshot, p *provisionrv1.Pool) *errs.Error {
 		switch protocol := e.GetProtocol(); {
 		case !ValidName(e.GetService()) || len(e.GetService()) > 15 || protocol != "" && protocol != "tcp" && protocol != "udp" ||
 			e.GetPort() == 0 || e.GetPort() > 65535:
-			return errs.New(errs.Invalid, "endpoint %s of %s is not valid", text.Head(e.GetService(), maxName), owner.text).
+			return errs.New(errs.Invalid, "endpoint %s of %s is not valid", text.Head(e.GetService(), MaxName), owner.text).
 				WithHint("an endpoint is a service name of at most 15 characters (RFC 6335), tcp or udp, and a port")
 		case len(name)+1+len(owner.domain) > MaxFullName:
 			return errs.New(errs.Invalid, "endpoint %s of %s: its name would be too long", e.GetService(), owner.text)

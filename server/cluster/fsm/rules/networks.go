@@ -41,7 +41,7 @@ func Routes(what string, own netip.Prefix, routes []string) *errs.Error {
 	for _, written := range routes {
 		route, err := netip.ParsePrefix(written)
 		if err != nil || route.Addr().Is4In6() || route != route.Masked() {
-			return errs.New(errs.Invalid, "%s: the route %q is not a range", what, text.Head(written, maxName)).WithHint("give a range as 10.20.0.0/16")
+			return errs.New(errs.Invalid, "%s: the route %q is not a range", what, text.Head(written, MaxName)).WithHint("give a range as 10.20.0.0/16")
 		}
 		if route.Overlaps(own) && route.Bits() >= own.Bits() {
 			return errs.New(errs.Invalid, "%s: the route %s lies within the vpn's own range %s", what, route, own)
@@ -68,7 +68,7 @@ func KeepsVpnAddresses(s *state.Snapshot, present *provisionrv1.Vpn, prefix neti
 // one.
 func PeerIsUnique(s *state.Snapshot, name string, spec *provisionrv1.VpnPeerSpec) *errs.Error {
 	if !ValidVpnKey(spec.GetPublicKey()) {
-		return errs.New(errs.Invalid, "vpn peer %s: %q is not a public key", name, text.Head(spec.GetPublicKey(), maxName)).
+		return errs.New(errs.Invalid, "vpn peer %s: %q is not a public key", name, text.Head(spec.GetPublicKey(), MaxName)).
 			WithHint("a key is 32 bytes in base64, as `wg pubkey` prints them")
 	}
 	for p := range s.VpnPeersOf(spec.GetVpn()) {
@@ -107,7 +107,7 @@ func Reverse(n *provisionrv1.Network, parsed state.Range) *errs.Error {
 	case reverse == "" || reverse == "octet":
 		return nil
 	case reverse != "classless":
-		return errs.New(errs.Invalid, "network %s: reverse is octet or classless, not %q", name, text.Head(reverse, maxName))
+		return errs.New(errs.Invalid, "network %s: reverse is octet or classless, not %q", name, text.Head(reverse, MaxName))
 	case n.GetWritten().GetCidr() != "" && parsed.Prefix.IsValid() && (!parsed.Prefix.Addr().Is4() || parsed.Prefix.Bits() <= 24):
 		return errs.New(errs.Invalid, "network %s: %s has whole reverse zones", name, parsed.Prefix).
 			WithHint("classless reverse zones (RFC 2317) are for IPv4 ranges longer than 24 bits")

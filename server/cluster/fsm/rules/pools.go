@@ -15,7 +15,7 @@ func References(s *state.Snapshot, objects []*provisionrv1.Object) *errs.Error {
 	for _, o := range objects {
 		if n := o.GetNetwork(); n != nil {
 			if p := n.GetSpec().GetProvider(); p != "" && s.Provider(p) == nil {
-				return errs.New(errs.Invalid, "network %s names provider %s, which does not exist", n.GetMetadata().GetName(), text.Head(p, maxName))
+				return errs.New(errs.Invalid, "network %s names provider %s, which does not exist", n.GetMetadata().GetName(), text.Head(p, MaxName))
 			}
 		}
 		p := o.GetPool()
@@ -28,7 +28,7 @@ func References(s *state.Snapshot, objects []*provisionrv1.Object) *errs.Error {
 			}
 		}
 		if vpn := p.GetSpec().GetVpn(); vpn != nil && s.Vpn(vpn.GetName()) == nil {
-			return errs.New(errs.Invalid, "pool %s names vpn %s, which does not exist", p.GetMetadata().GetName(), text.Head(vpn.GetName(), maxName))
+			return errs.New(errs.Invalid, "pool %s names vpn %s, which does not exist", p.GetMetadata().GetName(), text.Head(vpn.GetName(), MaxName))
 		}
 	}
 	return nil
@@ -38,11 +38,11 @@ func References(s *state.Snapshot, objects []*provisionrv1.Object) *errs.Error {
 func placeExists(s *state.Snapshot, pool *provisionrv1.Pool, provider string) *errs.Error {
 	name, p := pool.GetMetadata().GetName(), state.At(pool, provider)
 	if s.Provider(provider) == nil {
-		return errs.New(errs.Invalid, "pool %s names provider %s, which does not exist", name, text.Head(provider, maxName))
+		return errs.New(errs.Invalid, "pool %s names provider %s, which does not exist", name, text.Head(provider, MaxName))
 	}
 	network := s.NetworkOf(p)
 	if network == nil && p.GetSpec().GetNetwork() != "" {
-		return errs.New(errs.Invalid, "pool %s names network %s, which does not exist", name, text.Head(p.GetSpec().GetNetwork(), maxName))
+		return errs.New(errs.Invalid, "pool %s names network %s, which does not exist", name, text.Head(p.GetSpec().GetNetwork(), MaxName))
 	}
 	if owner := network.GetSpec().GetProvider(); owner != "" && owner != provider {
 		return errs.New(errs.Invalid, "pool %s is of provider %s, its network %s of provider %s",

@@ -13,15 +13,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxObject bounds the kind and name in a message, in bytes.
-const maxObject = 1024
-
 // Precondition refuses a conditional write whose object is not as expected. p may be nil.
 func Precondition(s *state.Snapshot, p *raftlogv1.Precondition) *errs.Error {
 	if p == nil {
 		return nil
 	}
-	m, object := metadataOf(s, p.GetKind(), p.GetName()), text.Head(strings.TrimSuffix(p.GetKind(), "s")+" "+p.GetName(), maxObject)
+	m, object := metadataOf(s, p.GetKind(), p.GetName()), text.Head(strings.TrimSuffix(p.GetKind(), "s")+" "+p.GetName(), MaxDetail)
 	current := func(v *provisionrv1.Version) bool { return proto.Equal(v, m.GetVersion()) }
 	switch {
 	case p.GetAbsent() && m != nil:
@@ -68,4 +65,9 @@ func metadataOf(s *state.Snapshot, kind, name string) *provisionrv1.Metadata {
 		}
 	}
 	return nil
+}
+
+// NotFound refuses a request for an object that does not exist.
+func NotFound(kind, name string) *errs.Error {
+	return errs.New(errs.NotFound, "%s %s does not exist", kind, text.Head(name, 4*MaxName))
 }

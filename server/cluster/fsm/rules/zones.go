@@ -19,7 +19,7 @@ func Zone(present, zone *provisionrv1.Zone) *errs.Error {
 		return errs.New(errs.Invalid, "zone %s: the domain %s is reserved for reverse DNS", name, domain).
 			WithHint("the reverse zones of all networks are created automatically")
 	case !slices.Contains([]string{"", "off", "presigned", "online"}, spec.GetDnssec()):
-		return errs.New(errs.Invalid, "zone %s: dnssec is off, presigned or online, not %q", name, text.Head(spec.GetDnssec(), maxName))
+		return errs.New(errs.Invalid, "zone %s: dnssec is off, presigned or online, not %q", name, text.Head(spec.GetDnssec(), MaxName))
 	case spec.GetDnssec() == "online" && spec.GetTransfer() != nil:
 		return errs.New(errs.Invalid, "zone %s is signed online: it cannot be transferred", name).WithHint("set dnssec to presigned, or remove transfer")
 	}
@@ -28,19 +28,14 @@ func Zone(present, zone *provisionrv1.Zone) *errs.Error {
 
 // maxDomain leaves room for one label within the limit of 253 characters (RFC 1035 section 2.3.4). A longer name would fail the build of
 // all zones.
-const maxDomain = 253 - 1 - maxName
+const maxDomain = 253 - 1 - MaxName
 
 // Domain validates a zone's domain.
 func Domain(domain string) *errs.Error {
-	bad := errs.New(errs.Invalid, "%q is not a domain", text.Head(domain, 256)).WithHint("a domain is a list of labels separated by dots, such as provisionr.internal")
-	labels := 0
-	for label := range strings.SplitSeq(domain, ".") {
-		if labels++; !ValidName(label) {
-			return bad
-		}
-	}
-	if len(domain) > maxDomain || labels < 2 {
-		return bad
+	labels := strings.Split(domain, ".")
+	if len(domain) > maxDomain || len(labels) < 2 || slices.ContainsFunc(labels, func(label string) bool { return !ValidName(label) }) {
+		return errs.New(errs.Invalid, "%q is not a domain", text.Head(domain, 256)).
+			WithHint("a domain is a list of labels separated by dots, such as provisionr.internal")
 	}
 	return nil
 }
@@ -66,9 +61,11 @@ func Nesting(s *state.Snapshot, present, zone *provisionrv1.Zone) *errs.Error {
 	was := present != nil && present.GetSpec().GetDomain() == domain
 	for other := range s.Zones() {
 		theirs := other.GetSpec().GetDomain()
-		if other.GetMetadata().GetName() == zone.GetMetadata().GetName() || !signed && !state.Signed(other) ||
-			!strings.HasSuffix(domain, "."+theirs) && !strings.HasSuffix(theirs, "."+domain) ||
-			was && (state.Signed(present) || state.Signed(other)) {
+		itself := other.GetMetadata().GetName() == zone.GetMetadata().GetName()
+		nested := strings.HasSuffix(domain, "."+theirs) || strings.HasSuffix(theirs, "."+domain)
+		eitherSigned := signed || state.Signed(other)
+		tolerated := was && (state.Signed(present) || state.Signed(other))
+		if itself || !nested || !eitherSigned || tolerated {
 			continue
 		}
 		where := "around"

@@ -1,4 +1,4 @@
-package fsm
+package runs
 
 import (
 	"fmt"
@@ -8,13 +8,15 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/runstate"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// answerGate records an approval or a rejection. It is validated here because the log orders concurrent answers.
-func (a *applier) answerGate(c *raftlogv1.AnswerGate) *errs.Error {
+// AnswerGate records an approval or a rejection. It is validated here because the log orders concurrent answers.
+func (a *Applier) AnswerGate(c *raftlogv1.AnswerGate) *errs.Error {
 	r, err := a.editRun(c.GetRun())
 	if err != nil {
 		return err
@@ -24,7 +26,8 @@ func (a *applier) answerGate(c *raftlogv1.AnswerGate) *errs.Error {
 	}
 	given, step := c.GetAnswer(), state.CurrentStep(r)
 	answer := &provisionrv1.ApprovalAnswer{
-		Caller: a.request.GetCaller(), Time: a.now, From: clip(given.GetFrom(), maxName), Approved: given.GetApproved(), Comment: clip(given.GetComment(), maxDetail),
+		Caller: a.Caller, Time: a.Now, From: text.Head(given.GetFrom(), rules.MaxName),
+		Approved: given.GetApproved(), Comment: text.Head(given.GetComment(), rules.MaxDetail),
 	}
 	step.Gate = state.ShallowCopy(step.Gate)
 	step.Gate.Answers = append(slices.Clone(step.Gate.Answers), answer)
@@ -33,15 +36,16 @@ func (a *applier) answerGate(c *raftlogv1.AnswerGate) *errs.Error {
 	return nil
 }
 
-func (a *applier) checkAnswer(r *provisionrv1.WorkflowRun, c *raftlogv1.AnswerGate) *errs.Error {
-	name, caller, step := c.GetRun(), a.request.GetCaller(), state.CurrentStep(r)
+func (a *Applier) checkAnswer(r *provisionrv1.WorkflowRun, c *raftlogv1.AnswerGate) *errs.Error {
+	name, caller, step := c.GetRun(), a.Caller, state.CurrentStep(r)
 	gate := step.GetGate()
 	answers := gate.GetAnswers()
-	decided := len(answers) >= state.Quorum(gate.GetApproval()) || slices.ContainsFunc(answers, func(x *provisionrv1.ApprovalAnswer) bool { return !x.GetApproved() })
+	rejected := slices.ContainsFunc(answers, func(x *provisionrv1.ApprovalAnswer) bool { return !x.GetApproved() })
+	decided := rejected || len(answers) >= state.Quorum(gate.GetApproval())
 	switch denied := state.MayAnswer(r, gate.GetApproval(), caller); {
 	case step.GetState() != runstate.Waiting || r.GetOutcome() != "" || decided:
 		return errs.New(errs.Conflict, "run %s is not waiting for approval%s", name, lastAnswer(r))
-	case !a.now.AsTime().Before(gate.GetExpires().AsTime()):
+	case !a.Now.AsTime().Before(gate.GetExpires().AsTime()):
 		return errs.New(errs.Conflict, "the approval request of run %s has expired", name).WithHint("start a new run")
 	case len(c.GetShown()) > 0 && !slices.Equal(c.GetShown(), gate.GetShown()):
 		return errs.New(errs.Conflict, "the approval request of run %s has changed since it was shown", name).WithHint("review it with `provisionr workflow show %s`", name)
@@ -73,13 +77,13 @@ func lastAnswer(r *provisionrv1.WorkflowRun) string {
 	return ""
 }
 
-// steerRun pauses, resumes or cancels a run, or retries or skips what blocks it. The first three are idempotent.
-func (a *applier) steerRun(c *raftlogv1.SteerRun) *errs.Error {
+// SteerRun pauses, resumes or cancels a run, or retries or skips what blocks it. The first three are idempotent.
+func (a *Applier) SteerRun(c *raftlogv1.SteerRun) *errs.Error {
 	r, err := a.editRun(c.GetRun())
 	if err != nil {
 		return err
 	}
-	by := strings.TrimSuffix("by "+a.request.GetCaller().GetName()+": "+c.GetReason(), ": ")
+	by := strings.TrimSuffix("by "+a.Caller.GetName()+": "+c.GetReason(), ": ")
 	to, reason, concluded := runstate.Running, "resumed "+by, r.GetOutcome() != ""
 	switch c.GetAction() {
 	case "pause":
@@ -107,7 +111,7 @@ func (a *applier) steerRun(c *raftlogv1.SteerRun) *errs.Error {
 			r.Outcome, reason = runstate.Cancelled, "cancelled "+by
 		}
 	default:
-		return errs.New(errs.Invalid, "unknown action %q", clip(c.GetAction(), maxName)).WithHint("use pause, resume, retry, skip or cancel")
+		return errs.New(errs.Invalid, "unknown action %q", text.Head(c.GetAction(), rules.MaxName)).WithHint("use pause, resume, retry, skip or cancel")
 	}
 	if concluded {
 		reason = r.GetReason() // The run will end with the cause of its outcome.
@@ -121,7 +125,7 @@ func (a *applier) steerRun(c *raftlogv1.SteerRun) *errs.Error {
 }
 
 // unblockRun retries or skips the current step or, if it has machines, those that failed or have an unknown result.
-func (a *applier) unblockRun(r *provisionrv1.WorkflowRun, skip bool, reason string) {
+func (a *Applier) unblockRun(r *provisionrv1.WorkflowRun, skip bool, reason string) {
 	step := state.CurrentStep(r)
 	switch {
 	case skip && len(step.GetMachines()) == 0:
@@ -131,7 +135,7 @@ func (a *applier) unblockRun(r *provisionrv1.WorkflowRun, skip bool, reason stri
 		r.Steps = r.Steps[:len(r.Steps)-1]
 		return
 	}
-	step.State, step.Started = runstate.Running, a.now
+	step.State, step.Started = runstate.Running, a.Now
 	step.Reason, step.Output, step.Handle, step.Deadline, step.Ended = "", "", "", nil, nil
 	step.Attempt++
 	step.Machines = slices.Clone(step.Machines)

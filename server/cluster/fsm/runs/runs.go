@@ -1,29 +1,45 @@
-package fsm
+package runs
 
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/runstate"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/feature"
 )
 
-// startRun records a new run. It fails with kind Exists if a run of the workflow has the same key.
-func (a *applier) startRun(c *raftlogv1.StartRun) *errs.Error {
+// Applier applies one request within its transaction. After an error, the caller aborts that.
+type Applier struct {
+	*state.Tx
+	// Caller, Now and Position are the request's sender, time and place in the log.
+	Caller   *provisionrv1.Caller
+	Now      *timestamppb.Timestamp
+	Position *provisionrv1.Version
+	// Record appends an event that the request has caused.
+	Record func(*provisionrv1.Event)
+}
+
+// StartRun records a new run. It fails with kind Exists if a run of the workflow has the same key.
+func (a *Applier) StartRun(c *raftlogv1.StartRun) *errs.Error {
 	r := c.GetRun()
 	w := a.Workflow(r.GetWorkflow())
 	switch {
 	case w == nil:
-		return notFound("workflow", r.GetWorkflow())
-	case r.GetKey() != "" && a.RunWithKey(r.GetWorkflow(), safeKey(r.GetKey())) != nil:
-		return errs.New(errs.Exists, "workflow %s already has a run with the key %q", r.GetWorkflow(), clip(r.GetKey(), maxName))
+		return rules.NotFound("workflow", r.GetWorkflow())
+	case r.GetKey() != "" && a.RunWithKey(r.GetWorkflow(), state.SafeKey(r.GetKey())) != nil:
+		return errs.New(errs.Exists, "workflow %s already has a run with the key %q", r.GetWorkflow(), text.Head(r.GetKey(), rules.MaxName))
 	case w.GetMetadata().GetGeneration() != c.GetGeneration():
 		return errs.New(errs.Conflict, "workflow %s changed while the run was being started", r.GetWorkflow()).WithHint("review it and start it again")
 	case a.suspends(w, c):
@@ -37,7 +53,7 @@ func (a *applier) startRun(c *raftlogv1.StartRun) *errs.Error {
 	name, number := "", w.GetStatus().GetRuns()
 	for name == "" || a.Run(name) != nil {
 		number++
-		name = fmt.Sprintf("%s-%d", clip(r.GetWorkflow(), maxName-8), number)
+		name = fmt.Sprintf("%s-%d", text.Head(r.GetWorkflow(), rules.MaxName-8), number)
 	}
 	if err := a.putRunSecrets(name, c.GetSecrets()); err != nil {
 		return err
@@ -46,37 +62,37 @@ func (a *applier) startRun(c *raftlogv1.StartRun) *errs.Error {
 		s.Runs = number
 		if c.Trigger != nil {
 			s.Firings = slices.DeleteFunc(s.Firings, func(f *provisionrv1.TriggerFiring) bool { return f.GetTrigger() == c.GetTrigger() })
-			s.Firings = append(s.Firings, &provisionrv1.TriggerFiring{Trigger: c.GetTrigger(), Time: a.now, Run: name})
+			s.Firings = append(s.Firings, &provisionrv1.TriggerFiring{Trigger: c.GetTrigger(), Time: a.Now, Run: name})
 		}
 	})
-	uid := fmt.Sprintf("r-%d-%d-%d", a.version.GetIncarnation(), a.version.GetIndex(), a.version.GetSub())
+	uid := fmt.Sprintf("r-%d-%d-%d", a.Position.GetIncarnation(), a.Position.GetIndex(), a.Position.GetSub())
 	a.Put(&provisionrv1.WorkflowRun{
-		Metadata: &provisionrv1.Metadata{Name: name, Uid: uid, Version: a.version, Created: a.now},
+		Metadata: &provisionrv1.Metadata{Name: name, Uid: uid, Version: a.Position, Created: a.Now},
 		Workflow: r.GetWorkflow(), Spec: w.GetSpec(), Parameters: r.GetParameters(), Selected: r.GetSelected(),
-		Starter: r.GetStarter(), Cause: clip(r.GetCause(), maxDetail), Parent: r.GetParent(), Key: safeKey(r.GetKey()),
-		State: runstate.Running, Started: a.now, Since: a.now, Revision: 1, WrittenFor: w.GetStatus().GetWrittenFor(),
+		Starter: r.GetStarter(), Cause: text.Head(r.GetCause(), rules.MaxDetail), Parent: r.GetParent(), Key: state.SafeKey(r.GetKey()),
+		State: runstate.Running, Started: a.Now, Since: a.Now, Revision: 1, WrittenFor: w.GetStatus().GetWrittenFor(),
 	})
 	a.runEvent(name, "WorkflowStarted", fmt.Sprintf("run %s was started by %s", name, cmp.Or(r.GetCause(), r.GetStarter().GetName())), false)
 	return nil
 }
 
-func (a *applier) runEvent(run, reason, message string, warning bool) {
-	a.addEvent(&provisionrv1.Event{Reason: reason, Message: clip(strings.TrimSuffix(message, ": "), maxMessage), Warning: warning, Run: run})
+func (a *Applier) runEvent(run, reason, message string, warning bool) {
+	a.Record(&provisionrv1.Event{Reason: reason, Message: text.Head(strings.TrimSuffix(message, ": "), rules.MaxMessage), Warning: warning, Run: run})
 }
 
 // editRun returns the next revision of an active run. Its own fields and those of its current step may be assigned; everything
 // that they point to still belongs to the state.
-func (a *applier) editRun(name string) (*provisionrv1.WorkflowRun, *errs.Error) {
+func (a *Applier) editRun(name string) (*provisionrv1.WorkflowRun, *errs.Error) {
 	present := a.Run(name)
 	if present == nil {
-		return nil, notFound("run", name)
+		return nil, rules.NotFound("run", name)
 	}
 	if present.GetEnded() != nil {
 		return nil, errs.New(errs.Conflict, "run %s has already ended as %s%s", name, present.GetState(), lastAnswer(present))
 	}
 	r := state.ShallowCopy(present)
 	r.Metadata, r.Steps = state.ShallowCopy(r.Metadata), slices.Clone(r.Steps)
-	r.Metadata.Version = a.version
+	r.Metadata.Version = a.Position
 	r.Revision++
 	if n := len(r.Steps); n > 0 {
 		r.Steps[n-1] = state.ShallowCopy(r.Steps[n-1])
@@ -85,22 +101,22 @@ func (a *applier) editRun(name string) (*provisionrv1.WorkflowRun, *errs.Error) 
 }
 
 // setRunState records a change of state with the event Workflow<State>.
-func (a *applier) setRunState(r *provisionrv1.WorkflowRun, to, reason string) {
-	r.Reason = clip(reason, maxMessage)
+func (a *Applier) setRunState(r *provisionrv1.WorkflowRun, to, reason string) {
+	r.Reason = text.Head(reason, rules.MaxMessage)
 	if r.GetState() == to {
 		return
 	}
-	r.State, r.Since = to, a.now
+	r.State, r.Since = to, a.Now
 	if runstate.Final(to) {
-		r.Ended = a.now
+		r.Ended = a.Now
 	}
 	name := r.GetMetadata().GetName()
 	warning := slices.Contains([]string{runstate.Waiting, runstate.Paused, runstate.Failed, runstate.Rejected, runstate.Expired}, to)
 	a.runEvent(name, "Workflow"+strings.ToUpper(to[:1])+to[1:], runstate.Describe(name, to, reason), warning)
 }
 
-// advanceRun applies the leader's plan for a run, unless the run has changed since the plan was made.
-func (a *applier) advanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
+// AdvanceRun applies the leader's plan for a run, unless the run has changed since the plan was made.
+func (a *Applier) AdvanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 	r, err := a.editRun(c.GetRun())
 	if err != nil {
 		return err
@@ -127,8 +143,8 @@ func (a *applier) advanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 	}
 	for _, e := range c.GetEvents() {
 		e = proto.CloneOf(e)
-		e.Run, e.Message = c.GetRun(), clip(e.GetMessage(), maxMessage)
-		a.addEvent(e)
+		e.Run, e.Message = c.GetRun(), text.Head(e.GetMessage(), rules.MaxMessage)
+		a.Record(e)
 	}
 	if r.GetEnded() != nil {
 		r.Kept = uint64(proto.Size(r))
@@ -141,7 +157,7 @@ func (a *applier) advanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 }
 
 // advanceRunMachines replaces machines of the current step by name, and appends their results to those already recorded.
-func (a *applier) advanceRunMachines(r *provisionrv1.WorkflowRun, updates []*provisionrv1.MachineRun) *errs.Error {
+func (a *Applier) advanceRunMachines(r *provisionrv1.WorkflowRun, updates []*provisionrv1.MachineRun) *errs.Error {
 	step := state.CurrentStep(r)
 	if step == nil || len(updates) == 0 {
 		return nil
@@ -170,11 +186,13 @@ func (a *applier) advanceRunMachines(r *provisionrv1.WorkflowRun, updates []*pro
 }
 
 // pruneRuns makes room in the history for one more run of that size, by deleting the runs that ended first.
-func (a *applier) pruneRuns(size uint64) {
+func (a *Applier) pruneRuns(size uint64) {
 	var ended []*provisionrv1.WorkflowRun
 	for r := range a.Runs() {
 		// A parent may not have seen the result of its child yet.
-		if parent := a.Run(r.GetParent()); r.GetEnded() != nil && (parent.GetEnded() != nil || state.CurrentStep(parent).GetHandle() != r.GetMetadata().GetName()) {
+		parent := a.Run(r.GetParent())
+		awaited := parent.GetEnded() == nil && state.CurrentStep(parent).GetHandle() == r.GetMetadata().GetName()
+		if r.GetEnded() != nil && !awaited {
 			ended, size = append(ended, r), size+r.GetKept()
 		}
 	}
@@ -182,5 +200,43 @@ func (a *applier) pruneRuns(size uint64) {
 	for ended = a.landmarksLast(ended); len(ended) >= state.MaxEndedRuns || len(ended) > 0 && size > state.MaxEndedRunBytes; ended = ended[1:] {
 		size -= ended[0].GetKept()
 		a.Delete(ended[0])
+	}
+}
+
+// putRunSecrets stores the values of a run's secret parameters as secrets, so that a new data key encrypts them again.
+func (a *Applier) putRunSecrets(run string, secrets []*provisionrv1.Secret) *errs.Error {
+	for _, s := range secrets {
+		name := state.SafeKey(s.GetMetadata().GetName())
+		switch {
+		case !state.IsRunSecret(name) || a.LastSecret(name) != nil || len(s.GetCiphertext()) > rules.MaxCiphertext:
+			return errs.New(errs.Invalid, "cannot store %q as the value of a parameter", text.Head(name, rules.MaxName))
+		case s.GetKeyVersion() < a.SealedKey().GetNewest():
+			return errs.New(errs.Conflict, "the data key was rotated while the run was being started").WithHint("start it again")
+		}
+		s = state.ShallowCopy(s)
+		s.Metadata = &provisionrv1.Metadata{Name: name, Version: a.Position, Annotations: map[string]string{state.RunSecretOwner: run}}
+		a.Put(s)
+	}
+	return nil
+}
+
+// deleteRunSecrets deletes the values that a run was given, but not those that it has from its parent.
+func (a *Applier) deleteRunSecrets(r *provisionrv1.WorkflowRun) {
+	for _, name := range slices.Sorted(maps.Values(r.GetParameters())) {
+		if secret, owner := a.RunSecret(name); owner == r.GetMetadata().GetName() {
+			a.Delete(secret)
+		}
+	}
+}
+
+// StoreMeanings records the meaning of workflows and active runs, while the feature level and the events still tell it.
+func (a *Applier) StoreMeanings() {
+	for r := range a.ActiveRuns() {
+		r = state.ShallowCopy(r)
+		r.WrittenFor = string(feature.RunWrittenFor(&a.Snapshot, r))
+		a.Put(r)
+	}
+	for w := range a.Workflows() {
+		a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.WrittenFor = string(feature.WrittenFor(&a.Snapshot, w)) })
 	}
 }

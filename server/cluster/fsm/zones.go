@@ -1,0 +1,105 @@
+package fsm
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
+	name := wanted.GetMetadata().GetName()
+	present := a.Zone(name)
+	same := proto.Equal(state.WithoutRecords(wanted).GetSpec(), present.GetSpec()) && a.Records(name).Same(wanted.GetSpec().GetRecords())
+	what, m, err := a.merge("zone", wanted.GetMetadata(), present.GetMetadata(), uid, same)
+	if err != nil || what == unchanged {
+		return err
+	}
+	domain := wanted.GetSpec().GetDomain()
+	if err := rules.Domain(domain); err != nil {
+		return err
+	}
+	if err := a.checkLast(func() *errs.Error { return rules.DomainIsFree(&a.Snapshot, name, domain) }); err != nil {
+		return err
+	}
+	if present == nil && atLimit(a.Zones(), maxObjects) {
+		return full("zones", maxObjects)
+	}
+	if present != nil && present.GetSpec().GetDomain() != domain {
+		if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return a.ZoneName(p) == name }); pool != "" {
+			return inUse("zone", name, "pool "+pool).WithHint("its domain cannot change while machines have names in it: make another zone")
+		}
+	}
+	zone := &provisionrv1.Zone{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()}
+	if err := a.claimRecords(present, zone); err != nil {
+		return err
+	}
+	a.holdDomain(domain)
+	// Storing the zone registers its records' names, so a clash with a name server is detected below.
+	a.Put(zone)
+	for m := range a.Members() {
+		if err := a.claimName(state.MemberName(name, m)); err != nil {
+			return err
+		}
+	}
+	a.names = true
+	a.changed(what, "Zone", name, "")
+	return nil
+}
+
+// claimRecords validates a zone's DNSSEC mode, its place among the other zones and its records, and claims their names.
+func (a *applier) claimRecords(present, zone *provisionrv1.Zone) *errs.Error {
+	if err := rules.Zone(present, zone); err != nil {
+		return err
+	}
+	if err := a.checkLast(func() *errs.Error { return rules.Nesting(&a.Snapshot, present, zone) }); err != nil {
+		return err
+	}
+	if err := rules.ZoneRecords(zone); err != nil {
+		return err
+	}
+	for n := range state.ZoneNames(zone) {
+		if err := a.claimName(n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *applier) deleteZone(name string) *errs.Error {
+	zone := a.Zone(name)
+	if zone == nil {
+		return rules.NotFound("zone", name)
+	}
+	if name == a.DefaultZoneName() {
+		return errs.New(errs.Conflict, "zone %s is the cluster's default zone", name)
+	}
+	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return a.ZoneName(p) == name }); pool != "" {
+		return inUse("zone", name, "pool "+pool)
+	}
+	for m := range a.Members() {
+		a.ReleaseName(state.MemberName(name, m))
+	}
+	a.Delete(zone)
+	a.names = true
+	return nil
+}
+
+// setRecord edits the zone as it is now, so that concurrent changes of different names all survive.
+func (a *applier) setRecord(c *raftlogv1.SetRecord) *errs.Error {
+	present := a.WholeZone(c.GetZone())
+	if present == nil {
+		return rules.NotFound("zone", c.GetZone())
+	}
+	zone, existed := state.WithRecord(present, c.GetName(), c.GetRecord())
+	switch {
+	case c.GetRecord() == nil && !existed:
+		return rules.NotFound("static record", c.GetName())
+	case len(zone.GetSpec().GetRecords()) > maxObjects:
+		return full("records in the zone", maxObjects)
+	}
+	return a.applyObjects([]*provisionrv1.Object{state.ObjectOf(zone)}, nil)
+}
