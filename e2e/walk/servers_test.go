@@ -23,7 +23,7 @@ import (
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api"
 	"github.com/provisionr/provisionr/server/cluster"
-	"github.com/provisionr/provisionr/server/cluster/alpn"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/pool/bake"
 	"github.com/provisionr/provisionr/server/pool/reconcile"
@@ -91,7 +91,7 @@ func (w *walk) serveAPI() {
 		},
 	}))
 	w.actor = service.Actor()
-	go service.Run(w.ctx, alpn.NewQueue(&net.TCPAddr{}), &tls.Config{}) // Nobody connects, but only its end stops the workers.
+	go service.Run(w.ctx, transport.NewQueue(&net.TCPAddr{}), &tls.Config{}) // Nobody connects, but only its end stops the workers.
 }
 
 func (w *walk) observe(ctx context.Context, method string) (context.Context, func(error)) {

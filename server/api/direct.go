@@ -13,14 +13,14 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
 
-	"github.com/provisionr/provisionr/server/cluster/alpn"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
 // directOptions configure the server of [pki.DirectGRPC] connections, with the same bounds as the HTTP server. It uses gRPC's own
 // HTTP/2 transport, which needs far fewer goroutines and writes per call. See docs/adr/0014-direct-grpc.md.
 func (a *API) directOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
-		grpc.Creds(alpn.Credentials()), grpc.InTapHandle(a.admitDirect),
+		grpc.Creds(transport.Credentials()), grpc.InTapHandle(a.admitDirect),
 		grpc.ConnectionTimeout(headerTimeout), grpc.MaxHeaderListSize(maxHeaders), grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTimeout, Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingAfter / 6, PermitWithoutStream: true}),
@@ -45,7 +45,7 @@ func (a *API) admitDirect(ctx context.Context, call *tap.Info) (context.Context,
 }
 
 // serveDirect returns a handler for http.Server.TLSNextProto. The HTTP server closes a connection when its handler returns.
-func serveDirect(queue *alpn.Queue) func(*http.Server, *tls.Conn, http.Handler) {
+func serveDirect(queue *transport.Queue) func(*http.Server, *tls.Conn, http.Handler) {
 	return func(_ *http.Server, conn *tls.Conn, _ http.Handler) {
 		released := make(chan struct{})
 		queue.Put(borrowedConn{conn, sync.OnceFunc(func() { close(released) })})

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api/rest"
-	"github.com/provisionr/provisionr/server/cluster/alpn"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
 // Handler serves all of port 7443. Its connections must be TLS ones that ask for client certificates.
@@ -92,7 +92,7 @@ func (a *API) Run(ctx context.Context, listener net.Listener, config *tls.Config
 	base, cancelCalls := context.WithCancel(context.WithoutCancel(ctx))
 	stop := func() { cancelCalls(); a.direct.Stop() }
 	defer stop()
-	direct := alpn.NewQueue(listener.Addr())
+	direct := transport.NewQueue(listener.Addr())
 	background.Go(func() { _ = a.direct.Serve(direct) }) // Only stopping the server closes the queue.
 	server := &http.Server{
 		Handler: a.handler, TLSConfig: config, Protocols: new(http.Protocols),

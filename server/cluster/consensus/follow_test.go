@@ -17,8 +17,8 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/cluster/alpn"
 	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -57,14 +57,14 @@ func follow(t *testing.T, test func(*script)) {
 }
 
 func (s *script) start() {
-	store, log, queue := state.New(), slog.New(slog.DiscardHandler), alpn.NewQueue(address("follower"))
+	store, log, queue := state.New(), slog.New(slog.DiscardHandler), transport.NewQueue(address("follower"))
 	node, err := Open(Config{
 		Name: "follower", Address: "follower", DataDir: s.dir, Listener: queue, Conns: struct{ Conns }{},
 		Dial:  func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported },
 		Store: store, FSM: fsm.New(store, fsm.Level, log), Logger: log, MinFree: 1,
 	})
 	must(s, err)
-	s.node, s.network = node, raft.NewNetworkTransport(dialer{alpn.NewQueue(address("leader")), pipes{queue}}, 0, time.Hour, io.Discard)
+	s.node, s.network = node, raft.NewNetworkTransport(dialer{transport.NewQueue(address("leader")), pipes{queue}}, 0, time.Hour, io.Discard)
 }
 
 // dialer listens in one place and connects to another.

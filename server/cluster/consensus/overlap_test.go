@@ -10,11 +10,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/provisionr/provisionr/server/cluster/alpn"
+	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
 // pipes is a network in which every connection leads back to its listener.
-type pipes struct{ *alpn.Queue }
+type pipes struct{ *transport.Queue }
 
 func (p pipes) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	client, server := net.Pipe()
@@ -52,7 +52,7 @@ func TestNothingPassesAnOverlappedSync(t *testing.T) {
 				defer l.Close()
 				var fatal error
 				l.overlap.allowed, l.overlap.fatal = func() bool { return true }, func(err error) { fatal = err }
-				network := raft.NewNetworkTransport(pipes{alpn.NewQueue(address("a"))}, 0, time.Minute, t.Output())
+				network := raft.NewNetworkTransport(pipes{transport.NewQueue(address("a"))}, 0, time.Minute, t.Output())
 				defer network.Close()
 				r := newRelay(network, l.overlap.wait)
 

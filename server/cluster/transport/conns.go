@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/cluster/alpn"
 )
 
 // MaxMessage bounds a gRPC message between members, in bytes. It holds the largest request that consensus takes.
@@ -77,7 +76,7 @@ func (c *Conns) Conn(_ context.Context, member string) (*grpc.ClientConn, error)
 			}
 			return c.dial(ctx, member, address, ProtocolGRPC)
 		}),
-		grpc.WithTransportCredentials(alpn.Credentials()),
+		grpc.WithTransportCredentials(Credentials()),
 		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(MaxMessage),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage)),
 		// A member that is back should be found within a second; one that hangs should be noticed soon.
@@ -120,16 +119,6 @@ func (c *Conns) dial(ctx context.Context, member, address, protocol string) (net
 		return nil, errs.New(errs.Unavailable, "server %s at %s does not speak %s", member, address, protocol)
 	}
 	return conn, nil
-}
-
-// Forget closes the connection to a member that was removed.
-func (c *Conns) Forget(member string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if conn := c.conns[member]; conn != nil {
-		_ = conn.Close()
-		delete(c.conns, member)
-	}
 }
 
 // Close closes all connections; calls on them fail.

@@ -13,7 +13,6 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
-	"github.com/provisionr/provisionr/server/cluster/alpn"
 )
 
 // TestOnlyMembers: the certificate of a server that was removed is good for nothing, long before it ends.
@@ -48,7 +47,7 @@ func TestOnlyMembers(t *testing.T) {
 			return errs.New(errs.Denied, "removed")
 		}
 		return nil
-	}), grpc.Creds(alpn.Credentials()))...)
+	}), grpc.Creds(Credentials()))...)
 	memberv1.RegisterMemberServiceServer(rpc, memberv1.UnimplementedMemberServiceServer{})
 	go func() { _ = rpc.Serve(&handshaking{inner, server}) }()
 	t.Cleanup(rpc.Stop)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/cluster/alpn"
 )
 
 // The protocols of the port, by ALPN.
@@ -46,7 +45,7 @@ type Listener struct {
 	log     *slog.Logger
 	removed func(*x509.Certificate) bool
 
-	raft, grpc *alpn.Queue
+	raft, grpc *Queue
 	handshakes chan struct{}
 	wg         sync.WaitGroup
 
@@ -84,14 +83,14 @@ func NewListener(c ListenerConfig) (*Listener, error) {
 		c.Removed = func(*x509.Certificate) bool { return false }
 	}
 	l := &Listener{inner: c.Inner, tls: config, log: c.Logger, removed: c.Removed, handshakes: make(chan struct{}, maxHandshakes), open: map[*link]*x509.Certificate{}}
-	l.raft, l.grpc = alpn.NewQueue(c.Inner.Addr()), alpn.NewQueue(c.Inner.Addr())
+	l.raft, l.grpc = NewQueue(c.Inner.Addr()), NewQueue(c.Inner.Addr())
 	return l, nil
 }
 
 // Raft returns the listener of Raft's connections.
 func (l *Listener) Raft() net.Listener { return l.raft }
 
-// GRPC returns the listener of gRPC connections. They are past their handshake: serve them with [alpn.Credentials].
+// GRPC returns the listener of gRPC connections. They are past their handshake: serve them with [Credentials].
 func (l *Listener) GRPC() net.Listener { return l.grpc }
 
 // Run accepts until the context ends or the inner listener fails; then it closes everything and returns why.

@@ -91,8 +91,6 @@ func (c *consensus) ProposeLocal(ctx context.Context, requests []*raftlogv1.Requ
 	return []*memberv1.Result{{Version: &provisionrv1.Version{Index: 9}}}, nil
 }
 
-func (*consensus) Committed() *memberv1.LogPosition { return nil }
-
 func (*consensus) ReadIndexLocal(context.Context, bool) (uint64, error) {
 	return 0, errs.New(errs.Unavailable, "not the leader").WithHint("ask another")
 }
@@ -374,13 +372,6 @@ func TestClosedConns(t *testing.T) {
 	client := f.client(conns, "s1")
 	if _, err := client.Status(t.Context(), &memberv1.StatusRequest{}); err != nil {
 		t.Fatal(err)
-	}
-	conns.Forget("s1")
-	if _, err := client.Status(t.Context(), &memberv1.StatusRequest{}); err == nil {
-		t.Error("a forgotten connection works")
-	}
-	if _, err := f.client(conns, "s1").Status(t.Context(), &memberv1.StatusRequest{}); err != nil {
-		t.Errorf("a new connection after Forget: %v", err)
 	}
 	if err := conns.Close(); err != nil {
 		t.Fatal(err)

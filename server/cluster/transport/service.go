@@ -8,12 +8,10 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/cluster/alpn"
 )
 
 // Consensus serves other members' requests. On a follower, the methods named Local return Unavailable, and the caller finds the leader.
@@ -45,7 +43,7 @@ type Service struct {
 	ReadCopy func(*agentv1.ReadOutput) (*agentv1.OutputPart, error)
 }
 
-// NewService returns the service. Sessions may be nil: then this member has none.
+// NewService returns the service. Sessions may be nil if only package consensus calls it.
 func NewService(consensus Consensus, sessions Sessions) *Service {
 	return &Service{consensus: consensus, sessions: sessions}
 }
@@ -53,7 +51,7 @@ func NewService(consensus Consensus, sessions Sessions) *Service {
 // NewServer returns a gRPC server for [Listener.GRPC] with the bounds of this package and the service registered.
 func NewServer(s *Service, options ...grpc.ServerOption) *grpc.Server {
 	options = append([]grpc.ServerOption{
-		grpc.Creds(alpn.Credentials()), grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage), grpc.MaxConcurrentStreams(4096),
+		grpc.Creds(Credentials()), grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage), grpc.MaxConcurrentStreams(4096),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(MaxMessage), grpc.NumStreamWorkers(4),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingAfter / 2}),
 	}, options...)
@@ -142,9 +140,6 @@ func (s *Service) Status(context.Context, *memberv1.StatusRequest) (*provisionrv
 
 // Sessions implements MemberService.
 func (s *Service) Sessions(_ context.Context, req *memberv1.SessionsRequest) (*memberv1.SessionsResponse, error) {
-	if s.sessions == nil {
-		return &memberv1.SessionsResponse{Revision: 1, Unchanged: req.GetRevision() == 1}, nil
-	}
 	revision, machines := s.sessions.Sessions()
 	if revision == req.GetRevision() {
 		return &memberv1.SessionsResponse{Revision: revision, Unchanged: true}, nil
@@ -154,17 +149,11 @@ func (s *Service) Sessions(_ context.Context, req *memberv1.SessionsRequest) (*m
 
 // Exec implements MemberService.
 func (s *Service) Exec(req *memberv1.ExecRequest, stream grpc.ServerStreamingServer[provisionrv1.ExecResponse]) error {
-	if s.sessions == nil {
-		return noSession(req.GetMachineId())
-	}
 	return s.sessions.Exec(stream.Context(), req.GetMachineId(), req.GetSlot(), req.GetExec(), stream.Send)
 }
 
 // Verify implements MemberService.
 func (s *Service) Verify(ctx context.Context, req *memberv1.VerifyRequest) (*memberv1.VerifyResponse, error) {
-	if s.sessions == nil {
-		return nil, noSession(req.GetMachineId())
-	}
 	ctx, cancel := within(ctx, req.GetTimeout())
 	defer cancel()
 	return &memberv1.VerifyResponse{}, s.sessions.Verify(ctx, req.GetMachineId())
@@ -172,9 +161,6 @@ func (s *Service) Verify(ctx context.Context, req *memberv1.VerifyRequest) (*mem
 
 // Ask implements MemberService.
 func (s *Service) Ask(ctx context.Context, req *memberv1.AskRequest) (*agentv1.Answer, error) {
-	if s.sessions == nil {
-		return nil, noSession(req.GetMachineId())
-	}
 	ctx, cancel := within(ctx, req.GetTimeout())
 	defer cancel()
 	return s.sessions.Ask(ctx, req.GetMachineId(), req.GetAsk())
@@ -201,8 +187,4 @@ func within(ctx context.Context, wait *durationpb.Duration) (context.Context, co
 		return context.WithTimeout(ctx, wait.AsDuration())
 	}
 	return ctx, func() {}
-}
-
-func noSession(machine string) error {
-	return errs.New(errs.Unavailable, "machine %s has no session with this server", machine)
 }
