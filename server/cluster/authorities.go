@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/ca"
@@ -75,10 +76,7 @@ func (a *authorities) change(ctx context.Context) (wait time.Duration, err error
 // laggingMembers returns the members that do not answer or may not have the newest authority.
 func (a *authorities) laggingMembers(ctx context.Context) (names []string) {
 	index := a.store.Read().Version().GetIndex()
-	select {
-	case <-ctx.Done():
-	case <-time.After(followerLag):
-	}
+	times.Sleep(ctx, followerLag)
 	members, err := a.members(ctx)
 	if err != nil {
 		return []string{"every server"}

@@ -21,6 +21,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 	"github.com/provisionr/provisionr/server/cluster/fsm"
 	"github.com/provisionr/provisionr/server/cluster/transport"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // entry takes a server into a cluster: a new one, or one that it joins.
@@ -49,7 +50,7 @@ func (e entry) prepare(ctx context.Context) (*ca.Material, error) {
 			Id:           strings.ToLower(rand.Text()[:8]),
 			Name:         e.config.Bootstrap.Name,
 			FeatureLevel: fsm.Level,
-			DefaultZone:  "default",
+			DefaultZone:  state.DefaultZone,
 		},
 		Objects:   e.config.Bootstrap.Objects,
 		Member:    e.self.wanted(),

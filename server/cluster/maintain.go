@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/ca"
 	"github.com/provisionr/provisionr/server/state"
@@ -88,10 +89,7 @@ func (m *Member) catchUpAndRegister(ctx context.Context, check func(*state.Snaps
 			return nil
 		}
 		m.config.Logger.Info("the cluster is not ready; waiting", "err", err)
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		times.Sleep(ctx, 200*time.Millisecond)
 	}
 	return nil
 }

@@ -47,7 +47,8 @@ func (s *strayWatch) run(ctx context.Context) error {
 	for {
 		alone := s.node.Leader() == ""
 		// The vote is removed after the record, and that change may still need this member's vote.
-		removed := s.known.current.Load() && s.config.Store.Read().Member(s.config.Name) == nil && (alone || !slices.Contains(s.node.Servers(), s.config.Name))
+		unrecorded := s.known.current.Load() && s.config.Store.Read().Member(s.config.Name) == nil
+		removed := unrecorded && (alone || !slices.Contains(s.node.Servers(), s.config.Name))
 		if !removed && alone {
 			removed = s.askOthers(ctx)
 		}

@@ -4,6 +4,7 @@ import (
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
+	"slices"
 	"strings"
 	"time"
 
@@ -85,8 +86,8 @@ func Bootstrap(c BootstrapConfig) (*Material, error) {
 		Commands: []*raftlogv1.Command{
 			{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{Cluster: cluster, Objects: withAdmin(c.Objects)}}},
 			{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: c.Member}}},
-			{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: keyRow}}},
-			{Kind: &raftlogv1.Command_PutAuthority{PutAuthority: &raftlogv1.PutAuthority{Authority: authorityRow}}},
+			putSealedKey(keyRow),
+			putAuthority(authorityRow),
 		},
 		Certificate: chainPEM(pki.Server, cert, authority.Cert),
 		Roots:       pki.EncodeCerts(authority.Cert),
@@ -111,7 +112,7 @@ func withAdmin(objects []*provisionrv1.Object) []*provisionrv1.Object {
 			return objects
 		}
 	}
-	return append(objects[:len(objects):len(objects)], &provisionrv1.Object{Kind: &provisionrv1.Object_User{User: &provisionrv1.User{
+	return append(slices.Clip(objects), &provisionrv1.Object{Kind: &provisionrv1.Object_User{User: &provisionrv1.User{
 		ApiVersion: "provisionr/v1", Kind: "User",
 		Metadata: &provisionrv1.Metadata{Name: Admin},
 		Spec:     &provisionrv1.UserSpec{Role: provisionrv1.Role_ROLE_ADMIN},

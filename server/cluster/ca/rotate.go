@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -88,9 +89,7 @@ func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time,
 				return []*raftlogv1.Command{putAuthority(row)}, false, now, nil
 			}
 		case end.After(now):
-			if end.Before(next) {
-				next = end
-			}
+			next = times.Earliest(next, end)
 		default:
 			commands = append(commands, move(row, Retired))
 		}

@@ -1,7 +1,6 @@
 package ca
 
 import (
-	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -77,7 +76,7 @@ func reseal(records Records, old, ring *seal.Ring) ([][]*provisionrv1.Secret, er
 		parts[last] = append(parts[last], again)
 		size += len(again.Ciphertext)
 	}
-	return slices.Clip(parts), nil
+	return parts, nil
 }
 
 // sealedKeys returns the commands that store a ring of the old and new keys, together with the resealed secrets and zone keys.

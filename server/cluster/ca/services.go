@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/times"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -84,8 +85,8 @@ func (a *CA) DueServices() (commands []*raftlogv1.Command, next time.Time, err e
 	}
 	signer := all[0]
 	due := func(at time.Time) bool {
-		if at.After(now) && (next.IsZero() || at.Before(next)) {
-			next = at
+		if at.After(now) {
+			next = times.Earliest(next, at)
 		}
 		return !at.After(now)
 	}

@@ -2,7 +2,8 @@ package consensus
 
 import (
 	"errors"
-	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
 )
 
 const (
@@ -21,10 +22,8 @@ func (n *Node) snapshotEarly() {
 		if err != nil { // Raft has logged it.
 			pause, err = n.config.SnapshotInterval, nil
 		}
-		select {
-		case <-n.ctx.Done():
+		if !times.Sleep(n.ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 		s := n.config.Store.Read()
 		switch index := s.Version().GetIndex(); {

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -77,24 +78,17 @@ func (c *Config) check() error {
 	if c.Fatal == nil {
 		c.Fatal = func(error) {}
 	}
-	setDefault(&c.HeartbeatTimeout, 500*time.Millisecond)
-	setDefault(&c.ElectionTimeout, 500*time.Millisecond)
-	setDefault(&c.LeaseTimeout, 500*time.Millisecond)
-	setDefault(&c.CommitInterval, commitTimeout)
-	setDefault(&c.SnapshotThreshold, 8192)
-	setDefault(&c.SnapshotBytes, 128<<20)
-	setDefault(&c.SnapshotRows, 1<<17)
-	setDefault(&c.SnapshotInterval, time.Minute)
-	setDefault(&c.MinFree, minFree)
+	c.HeartbeatTimeout = cmp.Or(c.HeartbeatTimeout, 500*time.Millisecond)
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, 500*time.Millisecond)
+	c.LeaseTimeout = cmp.Or(c.LeaseTimeout, 500*time.Millisecond)
+	c.CommitInterval = cmp.Or(c.CommitInterval, commitTimeout)
+	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, 8192)
+	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 128<<20)
+	c.SnapshotRows = cmp.Or(c.SnapshotRows, 1<<17)
+	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, time.Minute)
+	c.MinFree = cmp.Or(c.MinFree, minFree)
 	return nil
 }
 
 // minFree is how many bytes of the disk are kept free by default.
 const minFree = 16 << 20
-
-func setDefault[T comparable](v *T, value T) {
-	var zero T
-	if *v == zero {
-		*v = value
-	}
-}

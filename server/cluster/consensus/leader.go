@@ -58,7 +58,7 @@ func (l *leading) gain() {
 	l.node.config.Logger.Info("this member leads", "member", l.node.config.Name)
 	l.node.background.Go(func() {
 		// The barrier commits an entry of the new term, and with it those of former leaders.
-		barrier := func() error { return l.node.await(term, l.node.raft.Load().Barrier(0)) }
+		barrier := func() error { return await(term, l.node.raft.Load().Barrier(0)) }
 		if err := afterOldTransfer(term, barrier); err != nil {
 			if err == errStuckTransfer {
 				l.node.stop(err)
@@ -134,7 +134,7 @@ func (n *Node) VerifyLeader(ctx context.Context) error {
 	}
 	// Raft's own check also counts non-voters, and answers to heartbeats that were sent before this call.
 	for before := n.transport.sent.Load(); ; {
-		if err := n.await(ctx, n.raft.Load().VerifyLeader()); err != nil {
+		if err := await(ctx, n.raft.Load().VerifyLeader()); err != nil {
 			return raftError("confirm leadership", err)
 		}
 		confirmed := n.transport.confirmedAfter(before, n.config.Name, n.voters())

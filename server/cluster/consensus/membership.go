@@ -2,8 +2,8 @@ package consensus
 
 import (
 	"context"
+	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -91,7 +91,7 @@ func (n *Node) Servers() []string {
 }
 
 func (n *Node) awaitChange(ctx context.Context, what string, future raft.Future) error {
-	if err := n.await(ctx, future); err != nil {
+	if err := await(ctx, future); err != nil {
 		return raftError(what, err)
 	}
 	return nil
@@ -121,10 +121,9 @@ func (n *Node) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error
 		}
 	}
 	leader := n.Leader()
-	var mu sync.Mutex
-	var all []*provisionrv1.MemberStatus
+	all := make([]*provisionrv1.MemberStatus, len(known))
 	var wg sync.WaitGroup
-	for name, member := range known {
+	for i, name := range slices.Sorted(maps.Keys(known)) {
 		wg.Go(func() {
 			var status *provisionrv1.MemberStatus
 			var err error
@@ -134,15 +133,10 @@ func (n *Node) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error
 				status = &provisionrv1.MemberStatus{Health: state.MemberUnreachable}
 			}
 			// This member's view of the configuration counts, not each member's view of itself.
-			status.Member, status.Leader, status.Voter = member, name == leader, n.suffrage(name) == raft.Voter
-			mu.Lock()
-			defer mu.Unlock()
-			all = append(all, status)
+			status.Member, status.Leader, status.Voter = known[name], name == leader, n.suffrage(name) == raft.Voter
+			all[i] = status
 		})
 	}
 	wg.Wait()
-	slices.SortFunc(all, func(a, b *provisionrv1.MemberStatus) int {
-		return strings.Compare(a.GetMember().GetMetadata().GetName(), b.GetMember().GetMetadata().GetName())
-	})
 	return all, nil
 }

@@ -26,6 +26,14 @@ const (
 	maxRetryDelay = 250 * time.Millisecond
 )
 
+// withDefaultTimeout bounds a context that has no deadline.
+func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, timeout)
+}
+
 // Propose commits requests in one log entry through the leader, and returns their results in order. It retries after a leader change, which
 // request IDs make safe. Missing IDs, times and feature levels are filled in. A Timeout error means that the outcome is unknown.
 func (n *Node) Propose(ctx context.Context, requests ...*raftlogv1.Request) ([]fsm.Result, error) {
@@ -75,11 +83,8 @@ func (n *Node) forward(ctx context.Context, requests []*raftlogv1.Request) ([]fs
 // Do commits one command for a caller and waits until the local state has it. An empty request id is filled in. It
 // returns the command's own error where it was refused.
 func (n *Node) Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, writeTimeout)
-		defer cancel()
-	}
+	ctx, cancel := withDefaultTimeout(ctx, writeTimeout)
+	defer cancel()
 	// The write would be committed, but never arrive here.
 	if err := n.canFollow(); err != nil {
 		return nil, err
@@ -149,11 +154,8 @@ func toLeader[T any](ctx context.Context, n *Node, timeout time.Duration, what s
 // untilAnswered repeats an attempt, whenever a leader is known, for as long as it fails in a way that another leader might not.
 func untilAnswered[T any](ctx context.Context, n *Node, timeout time.Duration, what string, attempt func(context.Context) (T, error)) (T, error) {
 	var none T
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
+	ctx, cancel := withDefaultTimeout(ctx, timeout)
+	defer cancel()
 	var tried error
 	for delay := retryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		_, changed := n.leading.now()
@@ -173,18 +175,14 @@ func untilAnswered[T any](ctx context.Context, n *Node, timeout time.Duration, w
 		} else if full := n.storage.logs.failed.Load(); full != nil && n.alone() {
 			return none, full
 		}
-		wait := time.NewTimer(delay)
 		select {
 		case <-changed:
-		case <-wait.C:
+		case <-time.After(delay):
 		case <-n.ctx.Done():
-			wait.Stop()
 			return none, errs.New(errs.Unavailable, "cannot %s: this server is stopping", what)
 		case <-ctx.Done():
-			wait.Stop()
 			return none, n.deadlineError(ctx, what, leader, tried)
 		}
-		wait.Stop()
 	}
 }
 

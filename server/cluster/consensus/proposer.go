@@ -132,7 +132,7 @@ func (n *Node) appendEntry(data []byte) ([]fsm.Result, error) {
 		return nil, storageError{full}
 	}
 	future := n.raft.Load().ApplyLog(raft.Log{Data: data, Extensions: checksum(data)}, enqueueTimeout)
-	if err := n.await(n.ctx, future); err != nil {
+	if err := await(n.ctx, future); err != nil {
 		if n.ctx.Err() != nil {
 			return nil, raft.ErrRaftShutdown
 		}

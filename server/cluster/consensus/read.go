@@ -16,11 +16,8 @@ func (n *Node) Sync(ctx context.Context, c provisionrv1.Consistency) error {
 	if c == provisionrv1.Consistency_CONSISTENCY_STALE {
 		return nil
 	}
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, readTimeout)
-		defer cancel()
-	}
+	ctx, cancel := withDefaultTimeout(ctx, readTimeout)
+	defer cancel()
 	verify := c == provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE
 	index, err := toLeader(ctx, n, readTimeout, "read",
 		func(ctx context.Context) (uint64, error) { return n.ReadIndexLocal(ctx, verify) },

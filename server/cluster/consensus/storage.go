@@ -119,10 +119,10 @@ func openVotes(path string) (*raftboltdb.BoltStore, error) {
 	}
 	// Raft panics where it cannot write a vote. Pages that were written once are reused, also on a full disk.
 	reserve := []byte("reserve")
-	if err := votes.Set(reserve, make([]byte, 256<<10)); err != nil {
-		return nil, errors.Join(diskError("write the Raft votes", err), votes.Close())
+	if err = votes.Set(reserve, make([]byte, 256<<10)); err == nil {
+		err = votes.Set(reserve, nil)
 	}
-	if err := votes.Set(reserve, nil); err != nil {
+	if err != nil {
 		return nil, errors.Join(diskError("write the Raft votes", err), votes.Close())
 	}
 	return votes, nil
@@ -253,9 +253,7 @@ func (l *guardedLog) tryToStore(entries []*raft.Log) error {
 		l.failed.Store(failed)
 		return failed
 	}
-	if l.failed.Load() != nil {
-		l.failed.Store(nil)
-	}
+	l.failed.Store(nil)
 	return nil
 }
 

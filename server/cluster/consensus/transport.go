@@ -79,7 +79,7 @@ func (n *Node) memberAt(target raft.ServerAddress) string {
 
 // await waits for a Raft future or the end of ctx. Its goroutine is not joined, because Raft never completes some futures during a
 // shutdown.
-func (n *Node) await(ctx context.Context, future raft.Future) error {
+func await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- future.Error() }()
 	select {
@@ -103,8 +103,6 @@ func kindOfRaft(err error) errs.Kind {
 	case raft.ErrAbortedByRestore:
 		// The caller must look at the restored state before it retries.
 		return errs.Conflict
-	case raft.ErrCantBootstrap:
-		return errs.Exists
 	}
 	return errs.KindOf(err)
 }

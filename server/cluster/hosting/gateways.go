@@ -113,12 +113,6 @@ func (g *Gateways) publish(ctx context.Context) bool {
 // serve listens on a gateway. It returns false if the host does not have the address yet.
 func (g *Gateways) serve(ctx context.Context, group *errgroup.Group, gateway netip.Addr) bool {
 	opened := map[uint16]net.Listener{}
-	fail := func() bool {
-		for _, l := range opened {
-			l.Close()
-		}
-		return false
-	}
 	if g.Listening(gateway) {
 		// The TCP ports are already open. DNS needs the address itself.
 		if !hasAddress(gateway) {
@@ -128,7 +122,10 @@ func (g *Gateways) serve(ctx context.Context, group *errgroup.Group, gateway net
 		for port := range g.Ports {
 			l, err := net.Listen("tcp", netip.AddrPortFrom(gateway, port).String())
 			if err != nil {
-				return fail()
+				for _, l := range opened {
+					l.Close()
+				}
+				return false
 			}
 			opened[port] = l
 		}
