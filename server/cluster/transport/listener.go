@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 )
 
 // The protocols of the port, by ALPN.
@@ -24,6 +25,8 @@ const (
 	// maxHandshakes is how many connections may be in their TLS handshake or wait for their server. More wait in the kernel's queue.
 	maxHandshakes    = 128
 	handshakeTimeout = 10 * time.Second
+	// acceptRetry is the pause after a temporary failure to accept.
+	acceptRetry = 250 * time.Millisecond
 )
 
 // ListenerConfig says what to listen on.
@@ -107,11 +110,14 @@ func (l *Listener) Run(ctx context.Context) error {
 			}
 			return ctx.Err()
 		}
+		// As in net/http, a lack of file descriptors is waited out. Returning would stop the whole server.
+		var failure interface{ Temporary() bool }
+		if errors.As(err, &failure) && failure.Temporary() {
+			l.log.Warn("cannot accept a member's connection; trying again", "error", err)
+			times.Sleep(ctx, acceptRetry)
+			continue
+		}
 		if err != nil {
-			var temporary net.Error
-			if errors.As(err, &temporary) && temporary.Timeout() {
-				continue
-			}
 			return errs.New(errs.Unavailable, "cannot accept connections of members: %w", err)
 		}
 		select {
