@@ -30,9 +30,18 @@ type authorities struct {
 	log     *slog.Logger
 }
 
+// keepSSH activates an SSH authority whenever there is none, while this member leads.
 func (a *authorities) keepSSH(ctx context.Context) error {
-	changed := func() <-chan struct{} { return a.store.Watch(state.TableAuthorities, state.TableCluster) }
-	return a.ca.KeepSSH(ctx, changed, a.commit)
+	return a.follow(ctx, func(ctx context.Context) (time.Duration, error) {
+		command, err := a.ca.EnsureSSHAuthority()
+		if err != nil {
+			return authorityRetry, err
+		}
+		if command == nil {
+			return 0, nil
+		}
+		return authorityRetry, a.commit(ctx, command)
+	}, state.TableCluster)
 }
 
 // keep retires old authorities and replaces those that expire soon, while this member leads.

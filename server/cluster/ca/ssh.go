@@ -1,7 +1,6 @@
 package ca
 
 import (
-	"context"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/rsa"
@@ -110,28 +109,6 @@ func (a *CA) newSSHAuthority(records Records) (*raftlogv1.Authority, error) {
 		return nil, err
 	}
 	return &raftlogv1.Authority{Id: id, Certificate: wire.Marshal(), SealedKey: sealed, Purpose: purposeSSH}, nil
-}
-
-// KeepSSH runs on the leader until ctx ends, and activates an SSH authority whenever there is none. changed returns a channel that is
-// closed when the authorities or the cluster change.
-func (a *CA) KeepSSH(ctx context.Context, changed func() <-chan struct{}, put func(context.Context, *raftlogv1.Command) error) error {
-	for {
-		wake := changed()
-		command, err := a.EnsureSSHAuthority()
-		if err == nil && command != nil {
-			err = put(ctx, command)
-		}
-		var again <-chan time.Time
-		if err != nil && !errs.Is(err, errs.Conflict) {
-			again = time.After(renewRetry)
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-wake:
-		case <-again:
-		}
-	}
 }
 
 // SSHAuthorities returns the trusted SSH CA keys in authorized_keys(5) format without newlines, the signing key first.

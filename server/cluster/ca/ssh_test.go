@@ -2,16 +2,13 @@ package ca
 
 import (
 	"bytes"
-	"context"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/rsa"
-	"errors"
 	"math/big"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -220,26 +217,6 @@ func TestKeysThatAreCertified(t *testing.T) {
 		case tt.good && c.checker(t, now).CheckCert("x", parseCert(t, got.Line)) != nil:
 			t.Errorf("%s: the certificate does not hold", name)
 		}
-	}
-}
-
-func TestKeepSSH(t *testing.T) {
-	c, _ := newCluster(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error)
-	never := make(chan struct{})
-	go func() {
-		done <- c.cas["a"].KeepSSH(ctx, func() <-chan struct{} { return never }, func(_ context.Context, cmd *raftlogv1.Command) error {
-			c.apply(t, cmd)
-			cancel()
-			return nil
-		})
-	}()
-	if err := <-done; !errors.Is(err, context.Canceled) {
-		t.Errorf("KeepSSH: %v", err)
-	}
-	if lines := c.cas["a"].SSHAuthorities(); len(lines) != 1 || !strings.HasPrefix(lines[0], "ssh-ed25519 ") {
-		t.Errorf("authorities: %q", lines)
 	}
 }
 
