@@ -67,16 +67,28 @@ func (l *listing) backups(was, is *provisionrv1.Backups) {
 	}
 }
 
-// backupNames keeps people's workflows apart from those that the servers make for a pool.
-func backupNames(s *state.Snapshot, o *provisionrv1.Object) error {
-	owner := func(w *provisionrv1.Workflow) string { return w.GetMetadata().GetAnnotations()[spec.BackupsAnnotation] }
-	if was := s.Workflow(o.GetWorkflow().GetMetadata().GetName()); owner(was) != "" && len(spec.Diff(state.ObjectOf(was), o)) > 0 {
-		return errs.New(errs.Conflict, "cannot change workflow %s: it follows from the backups of pool %s", spec.Name(o), owner(was)).
+// backupVerbs name the workflows that the servers make for a pool with backups.
+var backupVerbs = []string{"save", "restore", "drill"}
+
+// BackupOwner returns the pool for whose backups the servers made a workflow, or "". A person's copy of one has the annotation too,
+// but another name. w may be nil.
+func BackupOwner(w *provisionrv1.Workflow) string {
+	pool := w.GetMetadata().GetAnnotations()[spec.BackupsAnnotation]
+	if slices.ContainsFunc(backupVerbs, func(verb string) bool { return w.GetMetadata().GetName() == spec.BackupWorkflow(pool, verb) }) {
+		return pool
+	}
+	return ""
+}
+
+// checkBackupNames keeps people's workflows apart from those that the servers make for a pool.
+func checkBackupNames(s *state.Snapshot, o *provisionrv1.Object) error {
+	if was := s.Workflow(o.GetWorkflow().GetMetadata().GetName()); BackupOwner(was) != "" && len(spec.Diff(state.ObjectOf(was), o)) > 0 {
+		return errs.New(errs.Conflict, "cannot change workflow %s: it follows from the backups of pool %s", spec.Name(o), BackupOwner(was)).
 			WithHint("change the pool, or give the workflow another name")
 	}
-	for _, verb := range []string{"save", "restore", "drill"} {
+	for _, verb := range backupVerbs {
 		name := spec.BackupWorkflow(spec.Name(o), verb)
-		if w := s.Workflow(name); w != nil && owner(w) == "" && spec.BackedUp(o.GetPool().GetSpec()) {
+		if w := s.Workflow(name); w != nil && BackupOwner(w) == "" && spec.BackedUp(o.GetPool().GetSpec()) {
 			return errs.New(errs.Conflict, "the backups of pool %s need the name of workflow %s", spec.Name(o), name).WithHint("rename that workflow")
 		}
 	}

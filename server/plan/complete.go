@@ -110,7 +110,7 @@ func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv
 			return nil, errs.New(errs.Conflict, "cannot change %s %q: it is being deleted", spec.KindOf(o), spec.Name(o)).
 				WithHint("wait until it is gone, or choose another name")
 		}
-		if err := backupNames(snapshot, o); err != nil {
+		if err := checkBackupNames(snapshot, o); err != nil {
 			return nil, err
 		}
 		if p := o.GetProvider(); p != nil {

@@ -3,7 +3,6 @@ package workflow
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -12,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
@@ -76,11 +76,8 @@ func backupChores(s *state.Snapshot) (commands []*raftlogv1.Command) {
 	return commands
 }
 
-// derived reports whether a workflow follows from a pool. A person's copy of one has another name.
-func derived(w *provisionrv1.Workflow) bool {
-	verb, ok := strings.CutPrefix(w.GetMetadata().GetName(), spec.BackupWorkflow(w.GetMetadata().GetAnnotations()[spec.BackupsAnnotation], ""))
-	return ok && (verb == "save" || verb == "restore" || verb == "drill")
-}
+// derived reports whether a workflow follows from a pool's backups.
+func derived(w *provisionrv1.Workflow) bool { return plan.BackupOwner(w) != "" }
 
 // backupFlows writes the workflows of one pool.
 type backupFlows struct {

@@ -38,8 +38,8 @@ type view struct {
 	vault *vault
 }
 
-// plan is what to do next for one run.
-type plan struct {
+// decision is what to do next for one run.
+type decision struct {
 	// change is the command to commit, or nil. Operations that it leads to appear in the following plan.
 	change *raftlogv1.AdvanceRun
 	// operations are all that should be in flight. The loop cancels any other.
@@ -50,7 +50,7 @@ type plan struct {
 
 type planner struct {
 	view
-	plan
+	decision
 	run *provisionrv1.WorkflowRun
 	// step is the current step as committed, or nil before the first.
 	step *provisionrv1.StepRun
@@ -63,7 +63,7 @@ type planner struct {
 }
 
 // next plans an active run. It does no I/O, and the same arguments give the same plan, but for the nonces of what it seals.
-func next(v view, run *provisionrv1.WorkflowRun) plan {
+func next(v view, run *provisionrv1.WorkflowRun) decision {
 	p := &planner{view: v, run: run, step: state.CurrentStep(run)}
 	switch {
 	case p.step.GetState() == runstate.Running || p.step.GetState() == runstate.Waiting:
@@ -75,7 +75,7 @@ func next(v view, run *provisionrv1.WorkflowRun) plan {
 	default:
 		p.beginStep()
 	}
-	return p.plan
+	return p.decision
 }
 
 func (p *planner) name() string { return p.run.GetMetadata().GetName() }
