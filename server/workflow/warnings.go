@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,7 +14,8 @@ import (
 
 // warn adds a warning to the current step, once. Everybody can read it, so it must not contain output.
 func (p *planner) warn(warning string) {
-	if p.snapshot.FeatureLevel() >= state.LevelRunDetails && !slices.Contains(p.step.GetWarnings(), warning) {
+	step := cmp.Or(p.change.GetStep(), p.step) // Another machine may have caused it in this same plan.
+	if p.snapshot.FeatureLevel() >= state.LevelRunDetails && !slices.Contains(step.GetWarnings(), warning) {
 		s := p.editStep()
 		s.Warnings = append(slices.Clip(s.Warnings), warning)
 	}
