@@ -169,26 +169,15 @@ func (q *inquiry) providerObject(name string) *provisionrv1.Provider {
 	return q.snapshot.Provider(name)
 }
 
-// network returns the pool's network, from the manifest or else from the state.
+// network returns the network that the pool will have, as the manifest has it if it does, or nil.
 func (q *inquiry) network() *provisionrv1.Network {
-	named := q.pool.GetSpec().GetNetwork()
-	var first *provisionrv1.Network
+	network := q.after.NetworkOf(q.pool)
 	for _, o := range q.objects {
-		n := o.GetNetwork()
-		switch {
-		case n == nil:
-		case named != "" && n.GetMetadata().GetName() == named:
+		if n := o.GetNetwork(); n != nil && n.GetMetadata().GetName() == network.GetMetadata().GetName() {
 			return n
-		case named == "" && n.GetSpec().GetProvider() == state.ProviderName(q.pool):
-			if first == nil || n.GetMetadata().GetName() == state.ProviderName(q.pool) || n.GetMetadata().GetName() < first.GetMetadata().GetName() {
-				first = n
-			}
 		}
 	}
-	if n := q.snapshot.NetworkOf(q.pool); n != nil && (first == nil || n.GetMetadata().GetName() != first.GetMetadata().GetName()) {
-		return n
-	}
-	return first
+	return network
 }
 
 func completed(ctx context.Context, p provider.Provider, n *provisionrv1.Network) (*provisionrv1.Network, error) {

@@ -31,3 +31,22 @@ func TestSilentProvider(t *testing.T) {
 		}
 	})
 }
+
+func TestProviderIsAskedAboutTheNetworkThatThePoolGets(t *testing.T) {
+	store := state.New()
+	q := &inquiry{snapshot: store.Read(), pool: &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Provider: "cloud"}}}
+	tx := store.Begin()
+	for _, name := range []string{"cloud", "another"} {
+		n := &provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.NetworkSpec{Provider: "cloud"}}
+		tx.Put(n)
+		q.objects = append(q.objects, state.ObjectOf(n))
+	}
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+	q.after = store.Read()
+	if got := q.network(); got != q.objects[0].GetNetwork() {
+		t.Errorf("got %v, want the network that has the provider's name", got)
+	}
+}
