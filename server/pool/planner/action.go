@@ -20,7 +20,7 @@ type Op string
 
 // The operations. Each says which fields of Action it uses.
 const (
-	// Create records a machine for a free slot, or as the replacement of one that is held: Pool, Index, Generation, AsReplacement.
+	// Create records a machine for a free slot, or as the replacement of a slot's holder: Pool, Index, Generation, AsReplacement.
 	Create Op = "create"
 	// Ensure makes a network usable: Network, Provider, Generation.
 	Ensure Op = "ensure"
@@ -44,7 +44,7 @@ const (
 	Prune Op = "prune"
 	// Identify records a machine's instance: Machine, ProviderID, Phase (unchanged).
 	Identify Op = "identify"
-	// HandOver gives a slot from its holder to its replacement: Pool, Index, Machine (the holder), Heir, Reason, InTurn.
+	// HandOver gives a slot from its holder to its replacement: Pool, Index, Machine (the holder), Replacement, Reason, InTurn.
 	HandOver Op = "hand over"
 	// AbortCopy returns a holder that has stopped its services for a copy to service, and halts the rollout: Machine, Reason.
 	AbortCopy Op = "abort copy"
@@ -71,8 +71,8 @@ const (
 	Publish Op = "publish"
 	// Knock tries the ports of a machine whose agent is silent: Machine, Ports.
 	Knock Op = "knock"
-	// Cross proves the paths between a replacement and the machines in other places: Machine.
-	Cross Op = "cross"
+	// ProveRoutes proves the routes between a replacement and the machines in other places: Machine.
+	ProveRoutes Op = "prove routes"
 	// Undo reverts a pool to its last proven generation: Pool, Generation, Undo.
 	Undo Op = "undo"
 	// Examine runs a pool's checks on its machines: Pool.
@@ -107,9 +107,9 @@ type Action struct {
 	ProviderID string
 	Attempt    uint32
 	Deadline   time.Time
-	// AsReplacement makes Create create a replacement. Heir is the machine to which HandOver gives the slot.
+	// AsReplacement makes Create add a machine beside the slot's holder. Replacement is the one to which HandOver gives the slot.
 	AsReplacement bool
-	Heir          string
+	Replacement   string
 	// InTurn makes HandOver fail if the budget has no room.
 	InTurn bool
 	// SpotOnly makes Begin give the machine up unless there is spot capacity.
@@ -143,7 +143,7 @@ func (a Action) Key() string {
 		return fmt.Sprintf("slot/%s-%d", a.Pool, a.Index)
 	case RecordProven:
 		return fmt.Sprintf("proven/%s/%d/%d", a.Pool, a.Generation, a.Index)
-	case Notice, Identify, Knock, Cross, Grow, EndHold:
+	case Notice, Identify, Knock, ProveRoutes, Grow, EndHold:
 		return string(a.Op) + "/" + a.Machine
 	case EnsureFirewall, DeleteFirewall:
 		return "firewall/" + a.Provider + "/" + a.Pool
@@ -167,7 +167,7 @@ func (a Action) String() string {
 		}
 		return fmt.Sprintf("create %s-%d", a.Pool, a.Index)
 	case HandOver:
-		return fmt.Sprintf("hand over %s-%d to %s: %s", a.Pool, a.Index, a.Heir, a.Reason)
+		return fmt.Sprintf("hand over %s-%d to %s: %s", a.Pool, a.Index, a.Replacement, a.Reason)
 	case RecordProven:
 		return fmt.Sprintf("record generation %d of %s as proven on %d machines", a.Generation, a.Pool, len(a.Machines))
 	case Prune:

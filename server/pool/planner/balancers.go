@@ -15,8 +15,8 @@ const forgetMemberAfter = 7 * 24 * time.Hour
 
 // planStages lets the turns begin of machines that have left their load balancers. One that is on its way back leaves again if it needs
 // another interruption, such as the correction of a change that the balancer rejects.
-func (p *planner) planStages(b *budget, slots []rollout.Slot) {
-	balanced := spec.Balanced(b.pool.GetSpec())
+func (p *planner) planStages(ps *poolState, slots []rollout.Slot) {
+	balanced := spec.Balanced(ps.pool.GetSpec())
 	for _, s := range slots {
 		switch stage := s.Turn.GetStage(); {
 		case p.busy[s.Machine]:
@@ -37,9 +37,9 @@ func getsRequests(m *provisionrv1.Machine) bool {
 }
 
 // endTurn ends the turn of a machine that is at rest, once it is back in its load balancers.
-func (p *planner) endTurn(b *budget, m *provisionrv1.Machine) {
+func (p *planner) endTurn(ps *poolState, m *provisionrv1.Machine) {
 	switch {
-	case b.view.Slot(m.GetSpec().GetIndex()).Unbalanced == nil:
+	case ps.view.Slot(m.GetSpec().GetIndex()).Unbalanced == nil:
 		p.steerTurn(EndTurn, m, provisionrv1.Turn_STAGE_UNSPECIFIED)
 	case m.GetStatus().GetTurn().GetStage() != provisionrv1.Turn_STAGE_RETURNING:
 		p.steerTurn(StageTurn, m, provisionrv1.Turn_STAGE_RETURNING)

@@ -23,15 +23,15 @@ type diagnosis struct {
 }
 
 // diagnose returns what is wrong with a machine whose agent is connected. objection is that of its proofs, or nil.
-func (p *planner) diagnose(b *budget, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
-	d := diagnosis{warnings: p.warnings(b, m)}
+func (p *planner) diagnose(ps *poolState, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
+	d := diagnosis{warnings: p.warnings(ps, m)}
 	agent, step := m.GetStatus().GetAgent(), stepFailure(m)
 	f := poolview.Root(step, objection)
-	if f == nil && b.agentTooOld(p, m) {
-		f = oldAgentFailure(b.pool, m)
+	if f == nil && ps.agentTooOld(p, m) {
+		f = oldAgentFailure(ps.pool, m)
 	}
 	if f == nil {
-		f = cmp.Or(p.blockFailure(b, m), p.growthFailure(b, m))
+		f = cmp.Or(p.blockFailure(ps, m), p.growthFailure(ps, m))
 	}
 	if f == nil {
 		return d
@@ -41,7 +41,7 @@ func (p *planner) diagnose(b *budget, m *provisionrv1.Machine, objection *provis
 	// A failed proof outlives the report of the generation that corrects it, until the proofs have been repeated.
 	d.failure.Generation = m.GetStatus().GetFailure().GetGeneration()
 	current := f == step || agent.ProvenHash == nil || agent.GetProvenHash() == agent.GetDesiredHash()
-	if wanted := state.Wanted(b.pool, m); current && applied(m, wanted, p.DesiredHash) {
+	if wanted := state.Wanted(ps.pool, m); current && applied(m, wanted, p.DesiredHash) {
 		d.failure.Generation = wanted
 	}
 	return d
@@ -74,7 +74,7 @@ func (p *planner) since(m *provisionrv1.Machine, f *provisionrv1.Failure) *times
 }
 
 // warnings returns what needs attention on a machine although it stays in service.
-func (p *planner) warnings(b *budget, m *provisionrv1.Machine) (all []*provisionrv1.Failure) {
+func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provisionrv1.Failure) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	add := func(w *provisionrv1.Failure, since *timestamppb.Timestamp) {
 		w.Since = since
@@ -86,7 +86,7 @@ func (p *planner) warnings(b *budget, m *provisionrv1.Machine) (all []*provision
 		all = append(all, w)
 	}
 	if status.GetNotice() != nil {
-		add(p.noticeWarning(b, m), timestamppb.New(p.now))
+		add(p.noticeWarning(ps, m), timestamppb.New(p.now))
 	}
 	if proof := p.Snapshot.Proof(id, "services", id); poolview.Warning(proof) {
 		add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
@@ -95,10 +95,10 @@ func (p *planner) warnings(b *budget, m *provisionrv1.Machine) (all []*provision
 	if proof := p.Snapshot.Proof(id, "certificates", id); proof.GetFailure() != nil && poolview.Objection(proof, nil) == nil {
 		add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
 	}
-	if w := p.cutOff(b, m); w != nil {
+	if w := p.routeWarning(ps, m); w != nil {
 		add(w, w.GetSince())
 	}
-	if w := poolview.BackupWarning(p.Snapshot, b.pool, m, p.due); w != nil {
+	if w := poolview.BackupWarning(p.Snapshot, ps.pool, m, p.due); w != nil {
 		add(w, timestamppb.New(p.now))
 	}
 	for _, w := range poolview.BalancerWarnings(m) {
@@ -131,7 +131,7 @@ func (d diagnosis) in(set *raftlogv1.SetPhase) *raftlogv1.SetPhase {
 
 // moveFor plans a change of phase whose reason is a failure.
 func (p *planner) moveFor(m *provisionrv1.Machine, to provisionrv1.Phase, d diagnosis, deadline time.Time) {
-	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: d.in(SetPhase(m, to, findings.Line(d.failure), deadline))})
+	p.setPhase(d.in(SetPhase(m, to, findings.Line(d.failure), deadline)))
 }
 
 // show keeps a machine in its phase, and plans to store a diagnosis if it is news. The rollout reads it in this same plan.
@@ -151,7 +151,7 @@ func (p *planner) showUntil(m *provisionrv1.Machine, d diagnosis, deadline *time
 	if phase := status.GetPhase(); (phase == degraded || phase == unreachable) && d.failure != nil {
 		set.Reason = findings.Line(d.failure)
 	}
-	p.add(Action{Op: Move, Machine: id, Phase: set})
+	p.setPhase(set)
 }
 
 // stay returns a change of phase that changes nothing.

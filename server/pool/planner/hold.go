@@ -54,7 +54,7 @@ func (p *planner) planHold(m *provisionrv1.Machine) {
 }
 
 // upgradesFirst reports whether a run's turn waits for the upgrade of an agent that could not hold the machine.
-func (b *budget) upgradesFirst(p *planner, m *provisionrv1.Machine) bool {
+func (ps *poolState) upgradesFirst(p *planner, m *provisionrv1.Machine) bool {
 	w, wanted := p.works[m.GetMetadata().GetName()]
 	waits := wanted && !w.Running() && !w.Settles && m.GetStatus().GetTurn() == nil
 	return waits && p.Snapshot.FeatureLevel() >= state.LevelHolds && m.GetStatus().GetAgent() != nil && !p.Snapshot.CanHold(m)

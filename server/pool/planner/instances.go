@@ -33,10 +33,10 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 	listing := p.Listings[m.GetSpec().GetProvider()]
 	instance, listed := listing.Instances[id]
 	readdressed := instance.Public.Is4() && instance.Public.String() != status.GetPublicAddress() && p.Snapshot.FeatureLevel() >= state.LevelPaths
-	if !listing.Known || !listed || !live(instance) || instance.ProviderID == "" || instance.ProviderID == status.GetProviderId() && !readdressed {
-		return
-	}
-	if !listing.Started.After(p.recall(id).Pruned) {
+	fresh := listing.Known && listing.Started.After(p.recall(id).Pruned)
+	found := listed && live(instance) && instance.ProviderID != ""
+	differs := instance.ProviderID != status.GetProviderId() || readdressed
+	if !fresh || !found || !differs {
 		return
 	}
 	set := stay(m)
@@ -48,18 +48,6 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 		set.Address, set.Address6 = instance.Address.Unmap().String(), Address6(instance)
 	}
 	p.add(Action{Op: Identify, Machine: id, ProviderID: instance.ProviderID, Phase: set})
-}
-
-// refused reports whether the provider refused the current launch attempt and there is no sign of an instance. A refusal alone is not
-// proof: it may answer the retry of a call that succeeded.
-func (p *planner) refused(m *provisionrv1.Machine) bool {
-	attempt := p.recall(m.GetMetadata().GetName()).Refused
-	return attempt != 0 && attempt == m.GetStatus().GetAttempt() && !HasContacted(m) && !p.Listings[m.GetSpec().GetProvider()].running(m.GetMetadata().GetName())
-}
-
-// HasContacted reports whether a machine has contacted a server during its current launch attempt.
-func HasContacted(m *provisionrv1.Machine) bool {
-	return m.GetStatus().GetBootStage() != "" || m.GetStatus().GetKeyFingerprint() != ""
 }
 
 // Address6 returns an instance's additional IPv6 address, or "".

@@ -37,10 +37,10 @@ func mayRunJob(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 }
 
 // planSurvey plans to ask a pool's machines about their jobs, or to clear records that no longer apply.
-func (p *planner) planSurvey(b *budget) {
-	name, every := b.name, max(minPolling, b.pool.GetSpec().GetJobs().GetEvery().AsDuration())
-	relevant := func(m *provisionrv1.Machine) bool { return TakesJobs(b.pool, m) || m.GetStatus().GetJob() != nil }
-	asks := slices.ContainsFunc(b.considered, func(s *slot) bool { return slices.ContainsFunc(s.machines, relevant) })
+func (p *planner) planSurvey(ps *poolState) {
+	name, every := ps.name, max(minPolling, ps.pool.GetSpec().GetJobs().GetEvery().AsDuration())
+	relevant := func(m *provisionrv1.Machine) bool { return TakesJobs(ps.pool, m) || m.GetStatus().GetJob() != nil }
+	asks := slices.ContainsFunc(ps.considered, func(s *slot) bool { return slices.ContainsFunc(s.machines, relevant) })
 	if asks && p.due(p.Surveys[name].Ended.Add(every)) {
 		p.add(Action{Op: Survey, Pool: name})
 	}
@@ -55,18 +55,18 @@ func (p *planner) seenIdle(m *provisionrv1.Machine, after time.Time) bool {
 
 // awaitsSurvey reports whether a restart or reboot must wait until the machine is seen idle. A failing machine does not wait for that,
 // because the change may be what lets it answer.
-func (p *planner) awaitsSurvey(b *budget, m *provisionrv1.Machine, kind rollout.Kind) bool {
-	return (kind == rollout.InPlace || kind == rollout.Reboot) && TakesJobs(b.pool, m) && m.GetStatus().GetPhase() == ready && !p.seenIdle(m, time.Time{})
+func (p *planner) awaitsSurvey(ps *poolState, m *provisionrv1.Machine, kind rollout.Kind) bool {
+	return (kind == rollout.InPlace || kind == rollout.Reboot) && TakesJobs(ps.pool, m) && m.GetStatus().GetPhase() == ready && !p.seenIdle(m, time.Time{})
 }
 
 // jobEnded reports whether a draining machine has no job left to wait for. It must be seen idle after beforeLeaving has stopped it
 // from taking new ones.
-func (p *planner) jobEnded(b *budget, m *provisionrv1.Machine) bool {
+func (p *planner) jobEnded(ps *poolState, m *provisionrv1.Machine) bool {
 	since := m.GetStatus().GetSince().AsTime()
-	if !mayRunJob(b.pool, m) || p.seenIdle(m, later(since, p.recall(m.GetMetadata().GetName()).Left)) || p.diedDraining(b, m) {
+	if !mayRunJob(ps.pool, m) || p.seenIdle(m, later(since, p.recall(m.GetMetadata().GetName()).Left)) || p.diedDraining(ps, m) {
 		return true
 	}
-	limit := b.pool.GetSpec().GetJobs().GetFinishWithin()
+	limit := ps.pool.GetSpec().GetJobs().GetFinishWithin()
 	if limit == nil || !p.due(since.Add(limit.AsDuration())) {
 		return false
 	}
@@ -76,14 +76,14 @@ func (p *planner) jobEnded(b *budget, m *provisionrv1.Machine) bool {
 
 // diedDraining reports whether a draining machine is lost, by the same measures as for a repair. A job can outlive its agent's
 // connection.
-func (p *planner) diedDraining(b *budget, m *provisionrv1.Machine) bool {
+func (p *planner) diedDraining(ps *poolState, m *provisionrv1.Machine) bool {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	seen, known := p.Presence[id]
-	if !known || seen.Connected || !listing.Known || !p.due(seen.SilentSince.Add(b.safety.silentAfter)) {
+	if !known || seen.Connected || !listing.Known || !p.due(seen.SilentSince.Add(ps.safety.silentAfter)) {
 		return false
 	}
-	if p.stopped(m) && p.confirmed(listing, seen.SilentSince.Add(b.safety.silentAfter)) {
+	if p.stopped(m) && p.confirmed(listing, seen.SilentSince.Add(ps.safety.silentAfter)) {
 		return true
 	}
-	return !seen.Unsure && p.due(seen.SilentSince.Add(hardSilence*b.safety.silentAfter)) && p.outageHold(b, m) == ""
+	return !seen.Unsure && p.due(seen.SilentSince.Add(hardSilence*ps.safety.silentAfter)) && p.outageHold(ps, m) == ""
 }

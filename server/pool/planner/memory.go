@@ -16,7 +16,7 @@ type Memory struct {
 	Presence map[string]Presence
 	// LastReturn is when an agent that was backing off last connected.
 	LastReturn time.Time
-	// Published is when this leader last stored why a pool's change waits.
+	// Published is when this leader last stored why a pool's rollout waits.
 	Published map[string]time.Time
 	// Ensured is the generation of each network that its provider has set up.
 	Ensured map[string]uint64
@@ -53,9 +53,9 @@ type MachineMemory struct {
 	// Knocking is what its ports answered at Knocked, if its agent is silent.
 	Knocking *Knocking
 	Knocked  time.Time
-	// Crossed is when the paths of a replacement in another place were last tried. Barrier is what was wrong then, or nil.
-	Crossed time.Time
-	Barrier *provisionrv1.Failure
+	// RoutesTried is when the routes of a replacement in another place were last tried. RouteFailure is what was wrong then, or nil.
+	RoutesTried  time.Time
+	RouteFailure *provisionrv1.Failure
 	// MayInterrupt is set while a machine has its turn or is coming up, and afterwards until it has reported on the current desired
 	// state. A change that is committed just before that time ends still reaches the agent with permission to interrupt. A new leader
 	// assumes that this may have happened to any machine.

@@ -30,58 +30,58 @@ func (s *slot) awaitsReplacement(m *provisionrv1.Machine) bool {
 
 // planArrival plans a replacement in another place that is converging, and shows in its status what keeps it from taking over. Once it is
 // prepared it has no deadline, because its turn may be days away.
-func (p *planner) planArrival(b *budget, s *slot) {
+func (p *planner) planArrival(ps *poolState, s *slot) {
 	m := s.replacement
-	if s.prepared = p.prepared(b, m); !s.prepared {
+	if s.prepared = p.prepared(ps, m); !s.prepared {
 		catchesUp := m.GetStatus().GetDeadline() == nil && p.Presence[m.GetMetadata().GetName()].Connected
-		if !catchesUp || p.outdated(b, m) != "" || p.diagnoseReplacement(b, m).failure != nil {
-			p.planStartup(b, m)
+		if !catchesUp || p.outdated(ps, m) != "" || p.diagnoseReplacement(ps, m).failure != nil {
+			p.planStartup(ps, m)
 		}
 		return
 	}
 	var d diagnosis
-	if d.failure, s.prepared = p.crossingObstacle(s); d.failure == nil {
+	if d.failure, s.prepared = p.routeObstacle(s); d.failure == nil {
 		d.failure = p.copyFailure(s)
 	}
 	p.showUntil(m, d, nil)
 }
 
 // diagnoseReplacement returns what is wrong with a converging replacement, other than that it lacks the name.
-func (p *planner) diagnoseReplacement(b *budget, m *provisionrv1.Machine) diagnosis {
-	objection, _ := p.judgeReplacement(b, m)
+func (p *planner) diagnoseReplacement(ps *poolState, m *provisionrv1.Machine) diagnosis {
+	objection, _ := p.judgeReplacement(ps, m)
 	if !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
 		objection = nil // Proofs fail as a matter of course until then.
 	}
-	return p.diagnose(b, m, objection)
+	return p.diagnose(ps, m, objection)
 }
 
 // servicesStopped reports whether the agent of a holder that stands by has stopped its services. Unless data depends on that, it is
 // waited for no longer than a drain.
-func (p *planner) servicesStopped(b *budget, s *slot) bool {
+func (p *planner) servicesStopped(ps *poolState, s *slot) bool {
 	status := s.holder.GetStatus()
 	if agent := status.GetAgent(); agent.GetConverged() && agent.GetDesiredHash() == p.DesiredHash(s.holder.GetMetadata().GetName()) {
 		return true
 	}
-	return !s.copying() && p.due(status.GetStandby().AsTime().Add(leaveWithin(b.pool.GetSpec().GetRollout())))
+	return !s.copying() && p.due(status.GetStandby().AsTime().Add(leaveWithin(ps.pool.GetSpec().GetRollout())))
 }
 
 // promoteMover plans the next step towards a prepared replacement in another place. If that needs a turn, it only sets s.cleared.
-func (b *budget) promoteMover(p *planner, s *slot) {
+func (ps *poolState) promoteMover(p *planner, s *slot) {
 	phase, standsBy := s.holder.GetStatus().GetPhase(), s.holder.GetStatus().GetStandby() != nil
 	if !s.prepared || phase == draining && !s.drained {
 		return
 	}
-	if standsBy && !p.servicesStopped(b, s) {
+	if standsBy && !p.servicesStopped(ps, s) {
 		s.doing = "its agent has yet to stop its services"
 		return
 	}
-	if s.doing = p.copyObstacle(b, s); s.doing != "" {
+	if s.doing = p.copyObstacle(ps, s); s.doing != "" {
 		return
 	}
 	if phase == draining && !standsBy && s.Order == replace.StopThenRename {
 		set := stay(s.holder)
 		set.StandBy = true
-		p.add(Action{Op: Move, Machine: set.GetId(), Phase: set})
+		p.setPhase(set)
 		return
 	}
 	s.cleared = true
@@ -109,49 +109,49 @@ func (p *planner) beginMove(s *slot, step rollout.Step) {
 	}
 	set := SetPhase(s.holder, draining, "replaced: "+step.Reason, time.Time{})
 	set.InTurn = true
-	p.add(Action{Op: Move, Machine: step.Machine, Phase: set})
+	p.setPhase(set)
 }
 
-// makeMovers plans replacements for slots that move, in the order of their turns, while the pool has fewer than its surge. A holder that is out
-// of service would block the others' turns, so its replacement counts as a repair instead.
-func (b *budget) makeMovers(p *planner, slots []*slot, surge int) {
-	r := b.rollout
-	r.Health = p.Health[b.name]
+// makeMovers plans replacements for slots that move, in the order of their turns, while the pool has fewer than its surge. A holder that is
+// out of service would block the others' turns, so its replacement counts as a repair instead.
+func (ps *poolState) makeMovers(p *planner, slots []*slot, surge int) {
+	r := ps.rollout
+	r.Health = p.Health[ps.name]
 	serves := func(s *slot) bool { return s.holder.GetStatus().GetPhase() == ready }
 	repairs := 0
-	for _, s := range b.considered {
+	for _, s := range ps.considered {
 		if s.awaitsReplacement(s.holder) && s.replacement != nil && !serves(s) {
 			repairs++
 		}
 	}
 	for _, last := range []bool{false, true} {
 		for _, s := range slots {
-			wanted := state.Wanted(b.pool, s.holder)
+			wanted := state.Wanted(ps.pool, s.holder)
 			drains := s.holder.GetStatus().GetPhase() == draining
 			braked := r.Paused != "" || r.Halted != "" && r.Failed != s.holder.GetSpec().GetSlot()
 			switch {
 			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
 			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
 				if !braked && drains { // The waves wait for a machine that leaves.
-					p.add(Action{Op: Release, Pool: b.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
+					p.add(Action{Op: Release, Pool: ps.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
 				}
 			case braked && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
-			case !serves(s) && !drains && repairs >= max(1, b.safety.maxUnavailable): // Repairs wait for one that drains.
-			case !b.hasRoom(p, s, wanted):
-				b.crowded = cmp.Or(b.crowded, s)
+			case !serves(s) && !drains && repairs >= max(1, ps.safety.maxUnavailable): // Repairs wait for one that drains.
+			case !ps.hasRoom(p, s, wanted):
+				ps.crowded = cmp.Or(ps.crowded, s)
 			case serves(s):
 				surge++
-				b.makeReplacement(p, s.index)
+				ps.makeReplacement(p, s.index)
 			default:
 				repairs++
-				b.makeReplacement(p, s.index)
+				ps.makeReplacement(p, s.index)
 			}
 		}
 	}
 }
 
 // describeMove adds a slot's move to the input for package rollout.
-func (b *budget) describeMove(p *planner, s *slot, out *rollout.Slot) {
+func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 	for _, m := range s.machines {
 		if s.holder != nil && LiveRecord(m) && state.PlaceOf(m) != state.PlaceOf(s.holder) {
 			out.Remains = fmt.Sprintf("machine %s at %s is %s", m.GetMetadata().GetName(), state.PlaceOf(m), state.PhaseName(m.GetStatus().GetPhase()))
@@ -164,11 +164,11 @@ func (b *budget) describeMove(p *planner, s *slot, out *rollout.Slot) {
 		return
 	}
 	// It is at rest only to end a turn that it has for something else, such as a workflow's step.
-	out.Wanted, out.AtRest, out.Behind = state.Wanted(b.pool, s.holder), out.AtRest && out.Turn != nil, time.Time{}
+	out.Wanted, out.AtRest, out.Behind = state.Wanted(ps.pool, s.holder), out.AtRest && out.Turn != nil, time.Time{}
 	if out.Proven == out.Wanted {
 		out.Proven = 0 // It has recovered the slot's data with that generation.
 	}
-	out.Move = &rollout.Move{Heir: s.replacement != nil, Doing: s.doing}
+	out.Move = &rollout.Move{HasReplacement: s.replacement != nil, Doing: s.doing}
 	if s.replacement == nil || s.replacement.GetStatus().GetPhase() == terminating {
 		return
 	}
@@ -182,7 +182,8 @@ func (b *budget) describeMove(p *planner, s *slot, out *rollout.Slot) {
 	}
 }
 
-// replacementBehind returns since when a slot's replacements have not been fit to take over, or zero if its replacement only catches up with a change.
+// replacementBehind returns since when a slot's replacements have not been fit to take over, or zero if its replacement only catches up
+// with a change.
 func (p *planner) replacementBehind(s *slot, f *provisionrv1.Failure) time.Time {
 	replacement := s.replacement
 	if phase := replacement.GetStatus().GetPhase(); phase == converging || phase == unreachable {
@@ -203,23 +204,23 @@ func (p *planner) replacementBehind(s *slot, f *provisionrv1.Failure) time.Time 
 
 // blameRoom makes the first slot that can get no replacement for lack of room fail its move. That is not kept with the slot, which is not
 // planned again when there is room.
-func (b *budget) blameRoom(p *planner, slots []rollout.Slot) {
-	if b.crowded == nil {
+func (ps *poolState) blameRoom(p *planner, slots []rollout.Slot) {
+	if ps.crowded == nil {
 		return
 	}
-	pool := state.At(b.poolFor(p, b.crowded.holder), b.crowded.To.GetProvider())
-	if i := slices.IndexFunc(slots, func(s rollout.Slot) bool { return s.Index == b.crowded.index }); i >= 0 {
-		slots[i].Move = &rollout.Move{To: poolview.Places(p.Snapshot.NamedPlaces(pool)), Behind: b.rollout.Since, Doing: state.Sentence(p.Snapshot.Room(pool))}
+	pool := state.At(ps.poolFor(p, ps.crowded.holder), ps.crowded.To.GetProvider())
+	if i := slices.IndexFunc(slots, func(s rollout.Slot) bool { return s.Index == ps.crowded.index }); i >= 0 {
+		slots[i].Move = &rollout.Move{To: poolview.Places(p.Snapshot.NamedPlaces(pool)), Behind: ps.rollout.Since, Doing: state.Sentence(p.Snapshot.Room(pool))}
 	}
 }
 
 // successorGeneration returns the generation that a machine which has not come up would be made again with.
-func (b *budget) successorGeneration(p *planner, m *provisionrv1.Machine) uint64 {
-	switch s := b.slots[m.GetSpec().GetIndex()]; {
+func (ps *poolState) successorGeneration(p *planner, m *provisionrv1.Machine) uint64 {
+	switch s := ps.slots[m.GetSpec().GetIndex()]; {
 	case m == s.replacement && s.Moves:
-		return state.Wanted(b.pool, s.holder)
-	case p.decided(b, m).Recovers:
+		return state.Wanted(ps.pool, s.holder)
+	case p.decided(ps, m).Recovers:
 		return m.GetSpec().GetPoolGeneration()
 	}
-	return b.generationOf(p, m.GetSpec().GetIndex())
+	return ps.generationOf(p, m.GetSpec().GetIndex())
 }

@@ -34,7 +34,7 @@ func sameNotice(listed, recorded *provisionrv1.Notice) bool {
 }
 
 // noticeWarning describes the notice of a machine that stays in service, and what comes of it.
-func (p *planner) noticeWarning(b *budget, m *provisionrv1.Machine) *provisionrv1.Failure {
+func (p *planner) noticeWarning(ps *poolState, m *provisionrv1.Machine) *provisionrv1.Failure {
 	notice, from := m.GetStatus().GetNotice(), "now"
 	if at := notice.GetAt(); at != nil {
 		from = "at " + state.Moment(at.AsTime().Add(-replace.NoticeAhead))
@@ -42,12 +42,12 @@ func (p *planner) noticeWarning(b *budget, m *provisionrv1.Machine) *provisionrv
 	switch {
 	case !provider.TakesAway(notice):
 		return noticeFailure(m, "the machine keeps its disks, and is not replaced for this")
-	case !b.safety.repair:
+	case !ps.safety.repair:
 		return noticeFailure(m, "the provider takes the machine away, and safety.repairDisabled prevents its replacement")
 	case p.reclaimed(m):
 		return noticeFailure(m, "its pool has no other machine, so it serves until one is ready or it is time to drain; its data is lost")
-	case p.decided(b, m).Exclusive:
-		return noticeFailure(m, "it is replaced once the provider has taken it away; its data is lost"+p.decided(b, m).Exceptions())
+	case p.decided(ps, m).Exclusive:
+		return noticeFailure(m, "it is replaced once the provider has taken it away; its data is lost"+p.decided(ps, m).Exceptions())
 	}
 	return noticeFailure(m, fmt.Sprintf("its replacement starts %s; its data is lost", from))
 }

@@ -18,13 +18,13 @@ type sessions struct {
 
 // observe brings the memory up to date before a plan, for the machines of stale slots. Those include all that are silent, except
 // ready ones whose agents are known to back off.
-func (mem *Memory) observe(v View, pools []*budget, agents sessions, now time.Time) {
+func (mem *Memory) observe(v View, pools []*poolState, agents sessions, now time.Time) {
 	var silent []*provisionrv1.Machine
-	for _, b := range pools {
-		for _, s := range b.stale {
+	for _, ps := range pools {
+		for _, s := range ps.stale {
 			for _, m := range s.machines {
-				if b.pool != nil && LiveRecord(m) {
-					mem.trackProgress(v, b.pool, m, now)
+				if ps.pool != nil && LiveRecord(m) {
+					mem.trackProgress(v, ps.pool, m, now)
 				}
 				if mem.trackPresence(m, agents, now) {
 					silent = append(silent, m)
@@ -60,7 +60,7 @@ func (mem *Memory) trackOrphans(s *state.Snapshot, providerName string, l Listin
 		if LiveRecord(s.Machine(id)) || s.Baking(id) {
 			continue
 		}
-		if key := instanceKey(providerName, id); mem.Unexplained[key].IsZero() {
+		if key := providerName + "/" + id; mem.Unexplained[key].IsZero() {
 			mem.Unexplained[key] = l.Started
 		}
 	}

@@ -104,11 +104,11 @@ func (mem *Memory) agentsAround(s *state.Snapshot) map[failureDomain]*agentCount
 
 // outageHold returns why a silent machine is not repaired yet, or "": an outage is in progress, or machines are returning from
 // one. Each return restarts the grace period of the others, up to ten periods in total.
-func (p *planner) outageHold(b *budget, m *provisionrv1.Machine) string {
+func (p *planner) outageHold(ps *poolState, m *provisionrv1.Machine) string {
 	if cutOff(p.Snapshot, p.agentsAround(p.Snapshot), m) {
 		return "many machines are silent but seem to run, so a network outage is likely; `provisionr delete machine NAME` replaces one that is lost"
 	}
-	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, b.safety.silentAfter)
+	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, ps.safety.silentAfter)
 	if seen.CutOff == 0 {
 		return ""
 	}

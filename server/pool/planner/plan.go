@@ -1,10 +1,8 @@
 package planner
 
 import (
-	"cmp"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -23,12 +21,12 @@ func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
 }
 
 // readAll returns all pools by name, each set up to be planned without any shortcut.
-func readAll(s *state.Snapshot) (pools []*budget) {
+func readAll(s *state.Snapshot) (pools []*poolState) {
 	for _, name := range slices.Sorted(maps.Keys(poolNames(s))) {
-		b := newBudget(s, name)
-		b.needsAll = true
-		b.read(s)
-		pools = append(pools, b)
+		ps := newPoolState(s, name)
+		ps.needsAll = true
+		ps.read(s)
+		pools = append(pools, ps)
 	}
 	return pools
 }
@@ -54,14 +52,14 @@ func newPlanner(v View, now time.Time, firewalls map[string][]*compiledFirewall)
 }
 
 // plan plans some pools, and all that belongs to none.
-func (p *planner) plan(pools []*budget) (actions []Action, wake time.Time) {
+func (p *planner) plan(pools []*poolState) (actions []Action, wake time.Time) {
 	p.planNetworks()
 	p.planFirewalls()
 	if len(pools) > 0 {
 		p.works = p.Snapshot.Works()
 	}
-	for _, b := range pools {
-		p.planPool(b)
+	for _, ps := range pools {
+		p.planPool(ps)
 	}
 	p.planOrphans()
 	return p.actions, p.wake
@@ -78,10 +76,8 @@ type planner struct {
 	hasTurns, storesFailures bool
 	// failures holds what this plan has found wrong with machines, by id. It is ahead of what their status says.
 	failures map[string]*provisionrv1.Failure
-	// holders and replacements index the machines of the pool being planned by id. peers counts its live holders.
-	holders      map[string]*provisionrv1.Machine
-	replacements map[string]bool
-	peers        int
+	// current is the pool that is being planned.
+	current *poolState
 	// opinions is a buffer that judge reuses.
 	opinions []opinion
 	// required remembers the last result of requiredProofs.
@@ -121,9 +117,14 @@ func (p *planner) due(t time.Time) bool {
 // passed is due for a timestamp that may be unset.
 func (p *planner) passed(t *timestamppb.Timestamp) bool { return t != nil && p.due(t.AsTime()) }
 
+// setPhase plans to write a machine's status.
+func (p *planner) setPhase(set *raftlogv1.SetPhase) {
+	p.add(Action{Op: Move, Machine: set.GetId(), Phase: set})
+}
+
 // move plans a change of phase. A zero deadline means none.
 func (p *planner) move(m *provisionrv1.Machine, to provisionrv1.Phase, reason string, deadline time.Time) {
-	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: SetPhase(m, to, reason, deadline)})
+	p.setPhase(SetPhase(m, to, reason, deadline))
 }
 
 // fail plans to mark a machine as failed, keeping its console output.
@@ -154,57 +155,3 @@ func (p *planner) warn(reason, pool string, m *provisionrv1.Machine, message str
 		Reason: reason, Message: message, Warning: true, Pool: pool, Machine: m.GetMetadata().GetName(), Slot: m.GetSpec().GetSlot(),
 	}})
 }
-
-// planNetworks plans to set up every network that is not usable yet, if its provider answers.
-func (p *planner) planNetworks() {
-	for n := range p.Snapshot.Networks() {
-		name, generation := n.GetMetadata().GetName(), n.GetMetadata().GetGeneration()
-		if p.Listings[n.GetSpec().GetProvider()].Known && !p.usable(n) {
-			p.add(Action{Op: Ensure, Network: name, Provider: n.GetSpec().GetProvider(), Generation: generation})
-		}
-	}
-}
-
-// usable reports whether the provider has set up the network's current generation. A nil network is usable.
-func (p *planner) usable(n *provisionrv1.Network) bool {
-	if n.GetSpec().GetProvider() == "" {
-		return true
-	}
-	done, ok := p.Ensured[n.GetMetadata().GetName()]
-	return ok && done == n.GetMetadata().GetGeneration()
-}
-
-// hasRoom reports whether the pool can have another machine, and plans a warning if it cannot.
-func (p *planner) hasRoom(pool *provisionrv1.Pool) bool {
-	err := p.Snapshot.Room(pool)
-	if err != nil {
-		p.warn("NoRoom", pool.GetMetadata().GetName(), nil, "machines are missing: "+state.Sentence(err))
-	}
-	return err == nil
-}
-
-// planOrphans plans to terminate instances that carry this cluster's tags but have no machine record.
-func (p *planner) planOrphans() {
-	grace := cmp.Or(p.OrphanGrace, DefaultOrphanGrace)
-	whose := "that is not on record"
-	if p.Snapshot.Cluster().GetIncarnation() > 1 {
-		grace, whose = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
-	}
-	for _, key := range slices.Sorted(maps.Keys(p.Unexplained)) {
-		name, id, _ := strings.Cut(key, "/")
-		instance, listed := p.Listings[name].Instances[id]
-		if !p.Listings[name].Known || !listed || LiveRecord(p.Snapshot.Machine(id)) {
-			continue
-		}
-		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
-		// A machine that was declared lost gets no grace period: its replacement may already be running.
-		if !p.Snapshot.Machine(id).GetStatus().GetLost() && !p.due(p.Unexplained[key].Add(grace)) {
-			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
-			continue
-		}
-		p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: instance.ProviderID})
-	}
-}
-
-// LiveRecord reports whether the record exists and is not gone, so that its instance is no orphan.
-func LiveRecord(m *provisionrv1.Machine) bool { return m != nil && m.GetStatus().GetPhase() != gone }

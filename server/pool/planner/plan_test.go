@@ -325,7 +325,7 @@ func TestOrphansOfARestore(t *testing.T) {
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", Incarnation: incarnation})
 		s.view.Listings["local"].Instances["m-orphan"] = provider.Instance{MachineID: "m-orphan", State: provider.Running}
 		s.view.Unexplained["local/m-orphan"] = epoch
-		if got := s.plan(t, epoch.Add(planner.DefaultOrphanGrace)); !slices.Equal(got, []string{want}) {
+		if got := s.plan(t, epoch.Add(planner.OrphanGrace)); !slices.Equal(got, []string{want}) {
 			t.Errorf("incarnation %d: %q", incarnation, got)
 		}
 	}
@@ -448,7 +448,7 @@ func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int,
 		if a.Op == planner.Create && (held[a.Index] || int(a.Index) > size) {
 			t.Fatalf("%v although the slot is held or not wanted", a)
 		}
-		if a.Op == planner.Reap && now.Sub(s.view.Unexplained["local/m-orphan"]) < planner.DefaultOrphanGrace {
+		if a.Op == planner.Reap && now.Sub(s.view.Unexplained["local/m-orphan"]) < planner.OrphanGrace {
 			t.Fatalf("%v within the grace period", a)
 		}
 		if a.Op != planner.Move || a.Phase.GetTo() != provisionrv1.Phase_PHASE_TERMINATING || int(indexOf[a.Machine]) > size {

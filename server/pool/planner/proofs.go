@@ -46,7 +46,7 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 	id := m.GetMetadata().GetName()
 	slices.SortFunc(peers, func(a, b opinion) int { return cmp.Compare(a.observer, b.observer) })
 	for _, o := range peers {
-		peer := p.holders[o.observer]
+		peer := p.current.holders[o.observer]
 		switch {
 		case !p.live(peer):
 		case o.bad == nil:
@@ -57,8 +57,8 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.bad.GetCause())
 		}
 	}
-	live := p.peers
-	if p.live(p.holders[id]) {
+	live := p.current.peers
+	if p.live(p.current.holders[id]) {
 		live--
 	}
 	switch {
@@ -213,10 +213,10 @@ func (p *planner) live(m *provisionrv1.Machine) bool {
 
 // provableFirst puts those lost machines last whose replacements no live peer would probe. Such a one would never be proven, and would
 // take the budget that the repair of its peers needs.
-func (b *budget) provableFirst(lost []candidate) []candidate {
+func (ps *poolState) provableFirst(lost []candidate) []candidate {
 	var first, last []candidate
 	for _, c := range lost {
-		if b.isProbed(b.slots[c.machine.GetSpec().GetIndex()]) {
+		if ps.isProbed(ps.slots[c.machine.GetSpec().GetIndex()]) {
 			first = append(first, c)
 		} else {
 			last = append(last, c)
@@ -226,14 +226,14 @@ func (b *budget) provableFirst(lost []candidate) []candidate {
 }
 
 // isProbed reports whether a slot has a live machine close enough before it in the ring: see [roster.AppendPeers].
-func (b *budget) isProbed(s *slot) bool {
-	size := len(b.ordered)
+func (ps *poolState) isProbed(s *slot) bool {
+	size := len(ps.ordered)
 	if size <= roster.AllPeers {
 		return true
 	}
-	at, _ := slices.BinarySearchFunc(b.ordered, s, byIndex)
+	at, _ := slices.BinarySearchFunc(ps.ordered, s, byIndex)
 	for back := 1; back <= roster.RingPeers; back++ {
-		if b.ordered[(at+size-back)%size].witness.id != "" {
+		if ps.ordered[(at+size-back)%size].witness.id != "" {
 			return true
 		}
 	}

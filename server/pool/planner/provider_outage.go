@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -52,8 +53,7 @@ func (p *planner) providerOutage(name string) string {
 	if !failing || !p.due(u.Since.Add(unansweredFor)) {
 		return ""
 	}
-	why := strings.ToValidUTF8(u.Why[:min(len(u.Why), maxWhy)], "")
-	return fmt.Sprintf("no answer since %s: %s", u.Since.UTC().Format(time.RFC3339), why)
+	return fmt.Sprintf("no answer since %s: %s", u.Since.UTC().Format(time.RFC3339), text.Head(u.Why, maxWhy))
 }
 
 // outageMark separates a machine's own reason from the part that showProviderOutage adds.
@@ -84,7 +84,7 @@ func (p *planner) showProviderOutage(m *provisionrv1.Machine) bool {
 	if set.Reason == m.GetStatus().GetReason() && proto.Equal(set.Failure, m.GetStatus().GetFailure()) {
 		return false
 	}
-	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
+	p.setPhase(set)
 	return true
 }
 

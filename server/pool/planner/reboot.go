@@ -30,12 +30,12 @@ func silentBeforeReboot(m *provisionrv1.Machine, seen Presence) bool {
 }
 
 // askReboot repeats the request for a committed reboot until the boot id changes.
-func (p *planner) askReboot(b *budget, m *provisionrv1.Machine) {
+func (p *planner) askReboot(ps *poolState, m *provisionrv1.Machine) {
 	id, r := m.GetMetadata().GetName(), m.GetStatus().GetReboot()
 	if !p.rebooting(m) || !p.Presence[id].Connected || m.GetStatus().GetAgent().GetBootId() != r.GetBootId() {
 		return
 	}
-	if p.hasTurns && !p.advanceDrain(b, m, r.GetSince().AsTime()) {
+	if p.hasTurns && !p.advanceDrain(ps, m, r.GetSince().AsTime()) {
 		return
 	}
 	if p.due(later(r.GetSince().AsTime().Add(askGrace), p.recall(id).RebootAsked.Add(askAgain))) {
@@ -43,8 +43,8 @@ func (p *planner) askReboot(b *budget, m *provisionrv1.Machine) {
 	}
 }
 
-// overdue returns the failure of a missed reboot deadline, or nil. It applies until the machine reboots or, if no reboot is required, until the
-// record is closed.
+// overdue returns the failure of a missed reboot deadline, or nil. It applies until the machine reboots or, if no reboot is required, until
+// the record is closed.
 func (p *planner) overdue(m *provisionrv1.Machine) *provisionrv1.Failure {
 	r, last := m.GetStatus().GetReboot(), m.GetStatus().GetLastReboot()
 	switch {
@@ -61,11 +61,11 @@ func (p *planner) overdue(m *provisionrv1.Machine) *provisionrv1.Failure {
 }
 
 // mustReboot returns why a machine needs a coordinated reboot now, or "".
-func (b *budget) mustReboot(p *planner, m *provisionrv1.Machine) string {
+func (ps *poolState) mustReboot(p *planner, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
 	why, boot, last := status.GetFacts().GetRebootRequired(), status.GetAgent().GetBootId(), status.GetLastReboot()
 	switch {
-	case why == "" || b.poolFor(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
+	case why == "" || ps.poolFor(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
 	case status.GetPhase() != ready || status.GetReboot() != nil || boot == "" || !p.settled(m):
 	case last != nil && (last.GetBootId() == boot || !p.due(last.GetSince().AsTime().Add(rebootRest))):
 	default:

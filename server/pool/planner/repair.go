@@ -35,11 +35,11 @@ func (r repair) deadline() time.Time {
 }
 
 // repairOf returns the next step for a silent machine. serves is set if it seems to serve.
-func (p *planner) repairOf(b *budget, m *provisionrv1.Machine, serves bool) repair {
-	if !b.safety.repair || p.Listings[m.GetSpec().GetProvider()].Capabilities.Adopted {
+func (p *planner) repairOf(ps *poolState, m *provisionrv1.Machine, serves bool) repair {
+	if !ps.safety.repair || p.Listings[m.GetSpec().GetProvider()].Capabilities.Adopted {
 		return repair{}
 	}
-	r := repair{at: p.patienceEnds(b, m)}
+	r := repair{at: p.patienceEnds(ps, m)}
 	if hold := p.holdAgainstRepair(m); hold != nil {
 		r.restarts, r.held = true, findings.HoldLine(m.GetSpec().GetSlot(), hold)
 		return r
@@ -47,7 +47,7 @@ func (p *planner) repairOf(b *budget, m *provisionrv1.Machine, serves bool) repa
 	if p.stopped(m) {
 		return r
 	}
-	r.restarts, r.held = p.needsRestart(m), p.repairHold(b, m, serves)
+	r.restarts, r.held = p.needsRestart(m), p.repairHold(ps, m, serves)
 	switch status := m.GetStatus(); {
 	case status.GetPhase() != unreachable, r.held != "":
 	case status.GetDeadline() != nil:
@@ -59,19 +59,19 @@ func (p *planner) repairOf(b *budget, m *provisionrv1.Machine, serves bool) repa
 }
 
 // patienceEnds returns until when a silent machine may come back by itself.
-func (p *planner) patienceEnds(b *budget, m *provisionrv1.Machine) time.Time {
+func (p *planner) patienceEnds(ps *poolState, m *provisionrv1.Machine) time.Time {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	seen, notice := p.Presence[id], status.GetNotice()
-	wait := hardSilence * b.safety.silentAfter
+	wait := hardSilence * ps.safety.silentAfter
 	switch {
 	case notice != nil && !provider.TakesAway(notice) && p.due(notice.GetAt().AsTime()):
-		wait = max(wait, b.safety.bootDeadline) // Some clouds list a machine as stopped while they reboot it.
-	case p.stopped(m), p.replacements[id]:
-		wait = b.safety.silentAfter
+		wait = max(wait, ps.safety.bootDeadline) // Some clouds list a machine as stopped while they reboot it.
+	case p.stopped(m), ps.replacements[id]:
+		wait = ps.safety.silentAfter
 	}
 	end := later(seen.SilentSince, p.recall(id).Released).Add(wait)
 	if restart := status.GetRestart(); restart != nil {
-		end = later(end, restart.GetSince().AsTime().Add(b.safety.bootDeadline))
+		end = later(end, restart.GetSince().AsTime().Add(ps.safety.bootDeadline))
 	}
 	if reboot := status.GetReboot(); reboot != nil && !silentBeforeReboot(m, seen) {
 		end = later(end, reboot.GetDeadline().AsTime())
@@ -94,13 +94,13 @@ func (p *planner) needsRestart(m *provisionrv1.Machine) bool {
 }
 
 // repairHold returns why a silent machine that seems to run is left alone, or "".
-func (p *planner) repairHold(b *budget, m *provisionrv1.Machine, serves bool) string {
-	others := b.view.Budget
-	others.Remove(b.view.Slot(m.GetSpec().GetIndex()))
-	switch outage := p.outageHold(b, m); {
+func (p *planner) repairHold(ps *poolState, m *provisionrv1.Machine, serves bool) string {
+	others := ps.view.Budget
+	others.Remove(ps.view.Slot(m.GetSpec().GetIndex()))
+	switch outage := p.outageHold(ps, m); {
 	case p.Snapshot.Cluster().GetPaused() != "":
 		return "all rollouts are paused until `provisionr rollout resume --all`"
-	case p.Snapshot.Paused(b.pool):
+	case p.Snapshot.Paused(ps.pool):
 		return fmt.Sprintf("the pool is paused until `provisionr rollout resume %s`", m.GetSpec().GetPool())
 	case p.providerOutage(m.GetSpec().GetProvider()) != "":
 		return "the provider cannot be reached"
@@ -115,7 +115,7 @@ func (p *planner) repairHold(b *budget, m *provisionrv1.Machine, serves bool) st
 }
 
 // planRepair plans the restart of a silent machine, or queues it for replacement, if that is due.
-func (p *planner) planRepair(b *budget, m *provisionrv1.Machine, r repair) {
+func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	seen, known := p.Presence[id]
 	switch {
@@ -126,17 +126,17 @@ func (p *planner) planRepair(b *budget, m *provisionrv1.Machine, r repair) {
 	case r.restarts:
 		p.add(Action{Op: Restart, Machine: id, Provider: m.GetSpec().GetProvider(), Since: m.GetStatus().GetRestart().GetSince()})
 	case m.GetStatus().GetRestart().GetAccepted():
-		b.lost = append(b.lost, candidate{m, "the agent is still silent after a restart", seen.SilentSince})
+		ps.lost = append(ps.lost, candidate{m, "the agent is still silent after a restart", seen.SilentSince})
 	case !p.stopped(m):
-		b.lost = append(b.lost, candidate{m, "the agent has been silent for too long", seen.SilentSince})
+		ps.lost = append(ps.lost, candidate{m, "the agent has been silent for too long", seen.SilentSince})
 	case listing.Started.After(m.GetStatus().GetSince().AsTime()) && p.confirmed(listing, r.at):
-		b.lost = append(b.lost, candidate{m, "the agent is silent and the instance is not running", seen.SilentSince})
+		ps.lost = append(ps.lost, candidate{m, "the agent is silent and the instance is not running", seen.SilentSince})
 	}
 }
 
 // describeRepair says when what happens to a silent machine, what is lost, and how to prevent it.
-func (p *planner) describeRepair(b *budget, m *provisionrv1.Machine, r repair) string {
-	loss := "everything on its disks is lost" + p.decided(b, m).Exceptions()
+func (p *planner) describeRepair(ps *poolState, m *provisionrv1.Machine, r repair) string {
+	loss := "everything on its disks is lost" + p.decided(ps, m).Exceptions()
 	restart, at := m.GetStatus().GetRestart(), state.Moment(r.at)
 	step, hold := "it is restarted at ", fmt.Sprintf("`provisionr rollout pause %s` holds that", m.GetSpec().GetPool())
 	if restart != nil {
@@ -151,7 +151,7 @@ func (p *planner) describeRepair(b *budget, m *provisionrv1.Machine, r repair) s
 		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.held, loss)
 	case r.restarts:
 		return fmt.Sprintf("%s%s; if that does not bring its agent back, it is replaced at %s and %s; %s",
-			step, at, state.Moment(r.at.Add(b.safety.bootDeadline)), loss, hold)
+			step, at, state.Moment(r.at.Add(ps.safety.bootDeadline)), loss, hold)
 	case p.stopped(m):
 		return fmt.Sprintf("it is replaced at %s, within safety.maxUnavailable, and %s; safety.repairDisabled in its pool prevents that", at, loss)
 	case restart.GetAccepted():

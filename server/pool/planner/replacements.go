@@ -16,8 +16,8 @@ import (
 // address, and the replacement's /etc/hosts its own.
 var nameProofs = []string{"dns.forward", "dns.reverse", "resolver", "hadoop.address", "hadoop.ptr", "hadoop.getent"}
 
-// living reports whether the replacement can still become ready.
-func (s *slot) living() bool {
+// replacementViable reports whether the replacement can still become ready.
+func (s *slot) replacementViable() bool {
 	switch s.replacement.GetStatus().GetPhase() {
 	case pending, launching, booting, joining, converging:
 		return s.replacement.GetMetadata().GetDeleted() == nil && s.replacement.GetStatus().GetQuarantined() == ""
@@ -26,12 +26,12 @@ func (s *slot) living() bool {
 }
 
 // decideSlot asks what becomes of a slot's holder.
-func (p *planner) decideSlot(b *budget, s *slot) {
+func (p *planner) decideSlot(ps *poolState, s *slot) {
 	m := s.holder
 	if m == nil {
 		return
 	}
-	s.Decision = replace.Decide(p.Snapshot, replace.Slot{Pool: b.poolFor(p, m), Index: s.index, Old: m, New: s.replacement, Now: p.now})
+	s.Decision = replace.Decide(p.Snapshot, replace.Slot{Pool: ps.poolFor(p, m), Index: s.index, Old: m, New: s.replacement, Now: p.now})
 	p.due(s.Until)
 	// A replacement is kept even while its holder is unreachable.
 	phase := m.GetStatus().GetPhase()
@@ -42,12 +42,12 @@ func (p *planner) decideSlot(b *budget, s *slot) {
 			s.outdated = s.Differs
 		}
 	}
-	s.returns = p.mayReturn(b, s)
+	s.returns = p.mayReturn(ps, s)
 }
 
 // decided returns what becomes of any machine.
-func (p *planner) decided(b *budget, m *provisionrv1.Machine) replace.Decision {
-	if s := b.slots[m.GetSpec().GetIndex()]; m == s.holder {
+func (p *planner) decided(ps *poolState, m *provisionrv1.Machine) replace.Decision {
+	if s := ps.slots[m.GetSpec().GetIndex()]; m == s.holder {
 		return s.Decision
 	}
 	return replace.Of(p.Snapshot, m, p.now)
@@ -68,18 +68,18 @@ func handOver(s *slot, reason string) Action {
 	spec := s.holder.GetSpec()
 	return Action{
 		Op: HandOver, Pool: spec.GetPool(), Index: spec.GetIndex(), Machine: s.holder.GetMetadata().GetName(),
-		Heir: s.replacement.GetMetadata().GetName(), Reason: reason,
+		Replacement: s.replacement.GetMetadata().GetName(), Reason: reason,
 	}
 }
 
 // planReplacement plans the next step of a slot's replacement.
-func (p *planner) planReplacement(b *budget, s *slot) {
+func (p *planner) planReplacement(ps *poolState, s *slot) {
 	m, status := s.replacement, s.replacement.GetStatus()
 	if s.keepsName() && s.Announced == "" && s.outdated == "" && !s.returnsWithReplacement() {
-		p.move(m, p.exitPhase(b, m), "this replacement is no longer needed", time.Time{})
+		p.move(m, p.exitPhase(ps, m), "this replacement is no longer needed", time.Time{})
 		return
 	}
-	if !s.keepsName() && s.living() && !s.copying() && !p.drainsFirst(s) {
+	if !s.keepsName() && s.replacementViable() && !s.copying() && !p.drainsFirst(s) {
 		why := "its machine is " + state.PhaseName(s.holder.GetStatus().GetPhase())
 		if s.holder.GetMetadata().GetDeleted() != nil {
 			why = "its machine was deleted"
@@ -88,31 +88,29 @@ func (p *planner) planReplacement(b *budget, s *slot) {
 	}
 	switch status.GetPhase() {
 	case pending:
-		p.beginLaunch(b, m)
+		p.beginLaunch(ps, m)
 	case launching:
-		p.launch(b, m)
+		p.launch(ps, m)
 	case booting, joining:
-		p.planStartup(b, m)
+		p.planStartup(ps, m)
 	case converging:
 		if s.Moves {
-			p.planArrival(b, s)
+			p.planArrival(ps, s)
 			return
 		}
-		if p.prepared(b, m) {
-			s.prepared = true
-			return
+		if s.prepared = p.prepared(ps, m); !s.prepared {
+			p.planStartup(ps, m)
 		}
-		p.planStartup(b, m)
 	case unreachable:
 		seen, known := p.Presence[m.GetMetadata().GetName()]
 		switch {
 		case seen.Connected:
-			p.move(m, converging, "the agent is back", p.now.Add(b.safety.convergeDeadline))
-		case known && p.due(seen.SilentSince.Add(b.safety.silentAfter)) && p.outageHold(b, m) == "":
+			p.move(m, converging, "the agent is back", p.now.Add(ps.safety.convergeDeadline))
+		case known && p.due(seen.SilentSince.Add(ps.safety.silentAfter)) && p.outageHold(ps, m) == "":
 			p.move(m, terminating, "the agent of this replacement is silent", time.Time{})
 		}
 	case failed:
-		b.replaceFailed(p, m)
+		ps.replaceFailed(p, m)
 	default:
 		p.move(m, terminating, "a replacement cannot be "+state.PhaseName(status.GetPhase()), time.Time{})
 	}
@@ -120,106 +118,107 @@ func (p *planner) planReplacement(b *budget, s *slot) {
 
 // prepared reports whether a replacement can take over: its agent is connected and has converged, and all its own proofs hold except
 // nameProofs.
-func (p *planner) prepared(b *budget, m *provisionrv1.Machine) bool {
+func (p *planner) prepared(ps *poolState, m *provisionrv1.Machine) bool {
 	id := m.GetMetadata().GetName()
-	if !p.Presence[id].Connected || p.outdated(b, m) != "" || p.duplicated(m) || !p.converged(m) {
+	if !p.Presence[id].Connected || p.outdated(ps, m) != "" || p.duplicated(m) || !p.converged(m) {
 		return false
 	}
-	objection, proofs := p.judgeReplacement(b, m)
+	objection, proofs := p.judgeReplacement(ps, m)
 	return objection == nil && proofs > 0
 }
 
 // judgeReplacement returns the objection of a replacement's own proofs except nameProofs, or nil, and how many there are.
-func (p *planner) judgeReplacement(b *budget, m *provisionrv1.Machine) (objection *provisionrv1.Failure, proofs int) {
+func (p *planner) judgeReplacement(ps *poolState, m *provisionrv1.Machine) (objection *provisionrv1.Failure, proofs int) {
 	id := m.GetMetadata().GetName()
 	for proof := range p.Snapshot.Proofs(id) {
 		if proof.GetObserver() == id && !slices.Contains(nameProofs, proof.GetAssumption()) {
-			objection = poolview.Root(objection, poolview.Objection(proof, b.pool.GetSpec().GetVerify().GetUnprovable()))
+			objection = poolview.Root(objection, poolview.Objection(proof, ps.pool.GetSpec().GetVerify().GetUnprovable()))
 			proofs++
 		}
 	}
 	return objection, proofs
 }
 
-// planReplacements plans to create replacements and to hand slots over to them. Replacements for machines that the provider will take away count against
-// maxUnavailable, but one is always allowed, and so are all for reclaimed spot machines. Other replacements count against maxSurge.
-func (b *budget) planReplacements(p *planner) {
+// planReplacements plans to create replacements and to hand slots over to them. Replacements for machines that the provider will take away
+// count against maxUnavailable, but one is always allowed, and so are all for reclaimed spot machines. Other replacements count against
+// maxSurge.
+func (ps *poolState) planReplacements(p *planner) {
 	announced, surge := 0, 0
-	for _, s := range b.considered {
+	for _, s := range ps.considered {
 		surge += s.leaving
 		switch {
 		case s.replacement == nil:
 		case s.Announced != "":
 			announced++
-			b.countReplacement(s.index)
+			ps.countReplacement(s.index)
 		default:
 			surge++
 		}
 	}
 	held := 0
 	var movers []*slot
-	for _, s := range b.considered {
-		switch number := s.index; {
+	for _, s := range ps.considered {
+		switch {
 		case s.replacement == nil && s.Announced == "" && s.outdated == "":
 		case s.holder == nil || !s.keepsName(), s.blocked():
-		case b.view.Slot(number).Hold != nil && !s.reclaimed:
+		case ps.view.Slot(s.index).Hold != nil && !s.reclaimed:
 		case s.replacement != nil && s.awaitsReplacement(s.holder) && s.Announced == "":
-			b.promoteMover(p, s)
+			ps.promoteMover(p, s)
 		case s.replacement != nil:
-			b.promoteReplacement(p, s)
-		case s.Announced != "" && !s.reclaimed && announced > 0 && !b.view.Budget.MayReplace():
+			ps.promoteReplacement(p, s)
+		case s.Announced != "" && !s.reclaimed && announced > 0 && !ps.view.Budget.MayReplace():
 			held++
 		case s.Announced != "":
 			announced++
-			b.countReplacement(number)
-			b.makeReplacement(p, number)
+			ps.countReplacement(s.index)
+			ps.makeReplacement(p, s.index)
 		case s.Moves:
 			movers = append(movers, s)
 		case s.outdated != "" && surge < s.Surge:
 			surge++
-			b.makeReplacement(p, number)
+			ps.makeReplacement(p, s.index)
 		}
 	}
 	if len(movers) > 0 {
-		b.makeMovers(p, movers, surge)
+		ps.makeMovers(p, movers, surge)
 	} else if announced+surge == 0 {
-		b.planReturn(p)
+		ps.planReturn(p)
 	}
 	if held > 0 {
-		p.warn("RepairHeld", b.pool.GetMetadata().GetName(), nil, fmt.Sprintf(
-			"the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (%d): the others wait", b.safety.maxUnavailable))
+		p.warn("RepairHeld", ps.name, nil, fmt.Sprintf(
+			"the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (%d): the others wait", ps.safety.maxUnavailable))
 	}
 }
 
-func (b *budget) makeReplacement(p *planner, index uint32) {
+func (ps *poolState) makeReplacement(p *planner, index uint32) {
 	p.add(Action{
-		Op: Create, Pool: b.pool.GetMetadata().GetName(), Index: index, Generation: state.Wanted(b.pool, b.slots[index].holder), AsReplacement: true,
+		Op: Create, Pool: ps.name, Index: index, Generation: state.Wanted(ps.pool, ps.slots[index].holder), AsReplacement: true,
 	})
 }
 
-// promoteReplacement hands a slot over to a prepared replacement. The slot is unavailable until the name is proven, so this needs room in the budget,
-// unless the holder is being reclaimed or is not ready anyway.
-func (b *budget) promoteReplacement(p *planner, s *slot) {
+// promoteReplacement hands a slot over to a prepared replacement. The slot is unavailable until the name is proven, so this needs room in
+// the budget, unless the holder is being reclaimed or is not ready anyway.
+func (ps *poolState) promoteReplacement(p *planner, s *slot) {
 	if !s.prepared {
 		return
 	}
 	switch {
 	case s.Announced != "":
 		p.handOver(s, s.Announced)
-	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(b.pool) && !p.stopped(s.holder):
+	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(ps.pool) && !p.stopped(s.holder):
 		// A pause is how an operator keeps a silent machine.
-	case s.holder.GetStatus().GetPhase() != ready && !b.withholdsReplacement(s.holder):
+	case s.holder.GetStatus().GetPhase() != ready && !ps.withholdsReplacement(s.holder):
 		p.handOver(s, s.outdated)
-	case b.view.Budget.For(b.view.Slot(s.index)).MayHandOver() && b.mayHandOver(p, s):
-		b.change(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
+	case ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() && ps.mayHandOver(p, s):
+		ps.change(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
 		p.handOver(s, cmp.Or(s.outdated, returnReason))
 	}
 }
 
-// mayHandOver reports whether the rollout lets a replacement replace a ready machine. The slot that halted it may proceed, because its
+// mayHandOver reports whether the rollout lets a replacement take over from a ready machine. The slot that halted it may proceed, because its
 // recovery is what resumes the rollout.
-func (b *budget) mayHandOver(p *planner, s *slot) bool {
-	r := b.pool.GetRollout()
-	return !p.Snapshot.Paused(b.pool) && (r.GetHalted() == "" || r.GetFailed() == s.holder.GetSpec().GetSlot()) &&
-		b.view.Health() == "" && b.view.Slot(s.index).CannotDrain == nil
+func (ps *poolState) mayHandOver(p *planner, s *slot) bool {
+	r := ps.pool.GetRollout()
+	return !p.Snapshot.Paused(ps.pool) && (r.GetHalted() == "" || r.GetFailed() == s.holder.GetSpec().GetSlot()) &&
+		ps.view.Health() == "" && ps.view.Slot(s.index).CannotDrain == nil
 }

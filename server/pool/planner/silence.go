@@ -8,6 +8,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 const (
@@ -60,29 +61,29 @@ func (p *planner) confirmed(l Listing, at time.Time) bool {
 }
 
 // markUnreachable plans to record that a machine's agent is silent.
-func (p *planner) markUnreachable(b *budget, m *provisionrv1.Machine) {
-	d, r := p.diagnoseSilence(b, m)
+func (p *planner) markUnreachable(ps *poolState, m *provisionrv1.Machine) {
+	d, r := p.diagnoseSilence(ps, m)
 	p.moveFor(m, unreachable, d, r.deadline())
 }
 
 // planSilence plans the next step of an unreachable machine whose agent is not back.
-func (p *planner) planSilence(b *budget, m *provisionrv1.Machine) {
+func (p *planner) planSilence(ps *poolState, m *provisionrv1.Machine) {
 	if p.showProviderOutage(m) {
 		return
 	}
-	d, r := p.diagnoseSilence(b, m)
-	p.planRepair(b, m, r)
+	d, r := p.diagnoseSilence(ps, m)
+	p.planRepair(ps, m, r)
 	p.showUntil(m, d, timestamp(r.deadline()))
 	p.planKnock(m)
 }
 
 // diagnoseSilence describes a machine whose agent is silent, and returns its repair. One that served stays in its pool's names until
 // something other than the silence shows that it no longer does.
-func (p *planner) diagnoseSilence(b *budget, m *provisionrv1.Machine) (diagnosis, repair) {
+func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagnosis, repair) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
-	s, cause, r := p.assess(b, m)
+	s, cause, r := p.assess(ps, m)
 	f := &provisionrv1.Failure{
-		Kind: silent, Subject: "agent", Cause: cause, Since: timestamppb.New(p.Presence[id].SilentSince), Next: p.describeRepair(b, m, r),
+		Kind: silent, Subject: "agent", Cause: cause, Since: timestamppb.New(p.Presence[id].SilentSince), Next: p.describeRepair(ps, m, r),
 		Command: "provisionr ssh " + m.GetSpec().GetSlot() + " -- sudo systemctl restart provisionr-agent",
 	}
 	if status.GetFailure().GetKind() == silent {
@@ -94,13 +95,13 @@ func (p *planner) diagnoseSilence(b *budget, m *provisionrv1.Machine) (diagnosis
 	if refusal := status.GetRestart().GetError(); refusal != "" {
 		f.Evidence = []string{refusal}
 	}
-	return diagnosis{f, status.GetWarnings(), s == serviceUp || s == serviceDoubtful && !b.hasServer(p)}, r
+	return diagnosis{f, status.GetWarnings(), s == serviceUp || s == serviceDoubtful && !ps.hasServer(p)}, r
 }
 
 // assess returns whether clients can count on a silent machine, what is seen of it, and its repair.
-func (p *planner) assess(b *budget, m *provisionrv1.Machine) (service, string, repair) {
-	s, cause := p.observeService(b, m)
-	r, restart := p.repairOf(b, m, s == serviceUp), m.GetStatus().GetRestart()
+func (p *planner) assess(ps *poolState, m *provisionrv1.Machine) (service, string, repair) {
+	s, cause := p.observeService(ps, m)
+	r, restart := p.repairOf(ps, m, s == serviceUp), m.GetStatus().GetRestart()
 	restarted, failed := restart != nil && restart.GetError() == "", restart.GetError() != ""
 	switch {
 	case restarted && (s == serviceDown || !p.due(restart.GetSince().AsTime().Add(goingDown))):
@@ -113,7 +114,7 @@ func (p *planner) assess(b *budget, m *provisionrv1.Machine) (service, string, r
 }
 
 // observeService returns what the provider and a silent machine's ports show of its service, and says that in words.
-func (p *planner) observeService(b *budget, m *provisionrv1.Machine) (service, string) {
+func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (service, string) {
 	const cause = "the agent is silent"
 	status, knocking := m.GetStatus(), p.recall(m.GetMetadata().GetName()).Knocking
 	switch {
@@ -123,8 +124,8 @@ func (p *planner) observeService(b *budget, m *provisionrv1.Machine) (service, s
 		return serviceUp, cause
 	case status.GetPhase() != unreachable:
 		return serviceDown, cause
-	case knocking != nil && p.mayStillServe(b, m):
-		s, why := knocking.verdict(portsOf(b.poolFor(p, m).GetSpec()))
+	case knocking != nil && p.mayStillServe(ps, m):
+		s, why := knocking.verdict(portsOf(ps.poolFor(p, m).GetSpec()))
 		return s, cause + "; " + why
 	case status.GetStillServes():
 		return serviceUp, cmp.Or(status.GetFailure().GetCause(), cause)
@@ -133,29 +134,21 @@ func (p *planner) observeService(b *budget, m *provisionrv1.Machine) (service, s
 }
 
 // hasServer reports whether the pool's shared names have a machine that is not in doubt.
-func (b *budget) hasServer(p *planner) bool {
-	if b.served != nil {
-		return *b.served
+func (ps *poolState) hasServer(p *planner) bool {
+	if ps.served == nil {
+		ps.served = new(ps.anySlot(func(slot poolview.Slot) bool {
+			if !slot.Serving || !slot.Silent {
+				return slot.Serving
+			}
+			s, _, _ := p.assess(ps, slot.Holder)
+			return s == serviceUp
+		}))
 	}
-	b.served = new(bool)
-	for slot := range b.view.Slots() {
-		if !slot.Serving {
-			continue
-		}
-		s := serviceUp
-		if slot.Silent {
-			s, _, _ = p.assess(b, slot.Holder)
-		}
-		if s == serviceUp {
-			*b.served = true
-			break
-		}
-	}
-	return *b.served
+	return *ps.served
 }
 
 // mayStillServe reports whether a silent machine had no failure of its own when it was last heard of.
-func (p *planner) mayStillServe(b *budget, m *provisionrv1.Machine) bool {
-	own, _, _ := p.judgeOwn(b.poolFor(p, m), m)
+func (p *planner) mayStillServe(ps *poolState, m *provisionrv1.Machine) bool {
+	own, _, _ := p.judgeOwn(ps.poolFor(p, m), m)
 	return state.Served(m) && own != refuted
 }

@@ -33,9 +33,9 @@ type slot struct {
 	prepared bool
 	relocation
 
-	// stale is set if the slot is among [budget.stale], and restless if it stays there after this plan.
+	// stale is set if the slot is among [poolState.stale], and restless if it stays there after this plan.
 	stale, restless bool
-	// unsettled is set if it is among [budget.unsettled].
+	// unsettled is set if it is among [poolState.unsettled].
 	unsettled bool
 	// witness is what the plans of its peers read of it.
 	witness witness
@@ -82,45 +82,45 @@ func (s *slot) tried(generation uint64) bool {
 }
 
 // mark makes a slot stale.
-func (b *budget) mark(s *slot) {
+func (ps *poolState) mark(s *slot) {
 	if !s.stale {
-		s.stale, b.stale = true, append(b.stale, s)
+		s.stale, ps.stale = true, append(ps.stale, s)
 	}
 }
 
 // read brings the records of the stale slots up to date.
-func (b *budget) read(snapshot *state.Snapshot) {
-	b.view.Advance(snapshot)
-	for _, s := range b.stale {
-		delete(b.holders, s.row.GetHolder())
-		delete(b.replacements, s.row.GetHeir())
+func (ps *poolState) read(snapshot *state.Snapshot) {
+	ps.view.Advance(snapshot)
+	for _, s := range ps.stale {
+		delete(ps.holders, s.row.GetHolder())
+		delete(ps.replacements, s.row.GetHeir())
 	}
-	for _, s := range b.stale {
+	for _, s := range ps.stale {
 		if s.readFrom != snapshot {
-			s.machines = slices.AppendSeq(s.machines[:0], snapshot.MachinesAt(b.name, s.index))
+			s.machines = slices.AppendSeq(s.machines[:0], snapshot.MachinesAt(ps.name, s.index))
 			if s.row != nil {
 				s.row = snapshot.Slot(s.row.GetMetadata().GetName())
-				b.view.Set(poolview.SlotOf(snapshot, b.pool, s.row))
+				ps.view.Set(poolview.SlotOf(snapshot, ps.pool, s.row))
 			}
 		}
 		s.readFrom = nil
-		b.assignRoles(s)
+		ps.assignRoles(s)
 	}
 }
 
 // assignRoles finds the holder and the replacement among a slot's machines.
-func (b *budget) assignRoles(s *slot) {
+func (ps *poolState) assignRoles(s *slot) {
 	if id := s.row.GetHolder(); id != "" {
-		b.holders[id] = nil
+		ps.holders[id] = nil
 	}
 	if id := s.row.GetHeir(); id != "" {
-		b.replacements[id] = true
+		ps.replacements[id] = true
 	}
 	s.holder, s.replacement, s.leaving = nil, nil, 0
 	for _, m := range s.machines {
 		id := m.GetMetadata().GetName()
 		if id == s.row.GetHolder() {
-			b.holders[id] = m
+			ps.holders[id] = m
 		}
 		switch {
 		case !s.member, m.GetStatus().GetPhase() == gone:

@@ -17,7 +17,7 @@ import (
 //
 //   - A slot is planned if one of its inputs has changed, if it had an action, or if it [planner.looksAround].
 //   - A pool's budget and rollout are planned if one of its slots is, or if they had an action. They rest on the sums of all slots, and
-//     read the results that were kept of those that are not [planner.calm], or of all if [budget.needsAll] is set.
+//     read the results that were kept of those that are not [planner.calm], or of all if [poolState.needsAll] is set.
 //   - A write to a pool drops what was kept of it, unless only its wait was published.
 //   - Anything that is not known to be harmless drops everything.
 //
@@ -32,7 +32,7 @@ type Tracker struct {
 	snapshot *state.Snapshot
 	agents   sessions
 	// pools has an entry for each of [poolNames], which is nil if the pool must be read anew.
-	pools     map[string]*budget
+	pools     map[string]*poolState
 	firewalls map[string][]*compiledFirewall
 	// touched holds the machines with news since the last plan, by id.
 	touched map[string]bool
@@ -52,7 +52,7 @@ type Outcome struct {
 func NewTracker(desiredChanges func(before, after *state.Snapshot) (machines map[string]bool, others bool)) *Tracker {
 	return &Tracker{
 		Memory: NewMemory(), desiredChanges: desiredChanges,
-		pools: map[string]*budget{}, firewalls: map[string][]*compiledFirewall{}, touched: map[string]bool{},
+		pools: map[string]*poolState{}, firewalls: map[string][]*compiledFirewall{}, touched: map[string]bool{},
 	}
 }
 
@@ -63,35 +63,35 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 		defer func() { t.audit(v, before, now, out, func(_, detail string) { t.Audit(detail) }) }()
 	}
 	anyHash := t.follow(v.Snapshot)
-	var pools []*budget
-	for name, b := range t.pools {
-		if b == nil {
-			b = newBudget(v.Snapshot, name)
-			t.pools[name] = b
+	var pools []*poolState
+	for name, ps := range t.pools {
+		if ps == nil {
+			ps = newPoolState(v.Snapshot, name)
+			t.pools[name] = ps
 		}
 		if anyHash {
-			b.markRehashed(v)
+			ps.markRehashed(v)
 		}
-		b.markDue(now)
-		if len(b.stale) == 0 && !b.active && (b.wake.IsZero() || b.wake.After(now)) {
-			out.Wake = times.Earliest(out.Wake, times.Earliest(b.wake, b.slotsWake))
+		ps.markDue(now)
+		if len(ps.stale) == 0 && !ps.active && (ps.wake.IsZero() || ps.wake.After(now)) {
+			out.Wake = times.Earliest(out.Wake, times.Earliest(ps.wake, ps.slotsWake))
 			continue
 		}
-		if b.read(v.Snapshot); !b.needsAll && b.mayEnd() {
-			b.needsAll = true
-			b.markRehashed(v)
-			b.read(v.Snapshot)
+		if ps.read(v.Snapshot); !ps.needsAll && ps.mayEnd() {
+			ps.needsAll = true
+			ps.markRehashed(v)
+			ps.read(v.Snapshot)
 		}
-		pools = append(pools, b)
+		pools = append(pools, ps)
 	}
-	slices.SortFunc(pools, func(a, b *budget) int { return cmp.Compare(a.name, b.name) })
+	slices.SortFunc(pools, func(a, b *poolState) int { return cmp.Compare(a.name, b.name) })
 	t.observe(v, pools, t.agents, now)
 	v.Memory = t.Memory
 	p := newPlanner(v, now, t.firewalls)
 	actions, wake := p.plan(pools)
-	for _, b := range pools {
-		if b.pool == nil && !slices.ContainsFunc(b.ordered, func(s *slot) bool { return len(s.machines) > 0 }) {
-			delete(t.pools, b.name)
+	for _, ps := range pools {
+		if ps.pool == nil && !slices.ContainsFunc(ps.ordered, func(s *slot) bool { return len(s.machines) > 0 }) {
+			delete(t.pools, ps.name)
 		}
 	}
 	return Outcome{Actions: actions, Wake: times.Earliest(out.Wake, wake), Pools: len(pools), Slots: p.slots}
@@ -160,8 +160,8 @@ func (t *Tracker) ObserveResult(a Action) {
 	if a.Machine != "" {
 		t.touched[a.Machine] = true
 	}
-	if b := t.pools[a.Pool]; b != nil {
-		b.active = true
+	if ps := t.pools[a.Pool]; ps != nil {
+		ps.active = true
 	}
 }
 
@@ -253,18 +253,18 @@ func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool
 	return true
 }
 
-// takeWait takes a pool's new record if that only says something else about why its rollout waits, which no slot reads. b may be nil.
-func (b *budget) takeWait(is *provisionrv1.Pool) bool {
-	if b == nil || proto.Equal(b.pool.GetRollout().GetWait(), is.GetRollout().GetWait()) {
+// takeWait takes a pool's new record if that only says something else about why its rollout waits, which no slot reads. ps may be nil.
+func (ps *poolState) takeWait(is *provisionrv1.Pool) bool {
+	if ps == nil || proto.Equal(ps.pool.GetRollout().GetWait(), is.GetRollout().GetWait()) {
 		return false
 	}
 	rest := state.ShallowCopy(is)
 	rest.Rollout = state.ShallowCopy(is.GetRollout())
-	rest.Rollout.Wait = b.pool.GetRollout().GetWait()
-	if !proto.Equal(b.pool, rest) {
+	rest.Rollout.Wait = ps.pool.GetRollout().GetWait()
+	if !proto.Equal(ps.pool, rest) {
 		return false
 	}
-	b.pool, b.active = is, true
+	ps.pool, ps.active = is, true
 	return true
 }
 
@@ -301,39 +301,39 @@ func (t *Tracker) markMachine(m *provisionrv1.Machine) {
 }
 
 func (t *Tracker) markSlot(pool string, index uint32) {
-	if b := t.pools[pool]; b != nil && b.slots[index] != nil {
-		b.mark(b.slots[index])
+	if ps := t.pools[pool]; ps != nil && ps.slots[index] != nil {
+		ps.mark(ps.slots[index])
 	} else {
 		t.pools[pool] = nil
 	}
 }
 
 // markRehashed makes the slots stale whose desired hash has changed and matters.
-func (b *budget) markRehashed(v View) {
-	matters := b.unsettled
-	if b.needsAll {
-		matters = b.ordered
+func (ps *poolState) markRehashed(v View) {
+	matters := ps.unsettled
+	if ps.needsAll {
+		matters = ps.ordered
 	}
 	for _, s := range matters {
 		if !s.stale && s.hash != s.desiredHash(v) {
-			b.mark(s)
+			ps.mark(s)
 		}
 	}
 }
 
 // markDue makes the slots stale whose time has come.
-func (b *budget) markDue(now time.Time) {
-	if b.slotsWake.IsZero() || b.slotsWake.After(now) {
+func (ps *poolState) markDue(now time.Time) {
+	if ps.slotsWake.IsZero() || ps.slotsWake.After(now) {
 		return
 	}
-	b.slotsWake = time.Time{}
-	for _, s := range b.ordered {
+	ps.slotsWake = time.Time{}
+	for _, s := range ps.ordered {
 		switch {
 		case s.stale, s.wake.IsZero():
 		case s.wake.After(now):
-			b.slotsWake = times.Earliest(b.slotsWake, s.wake)
+			ps.slotsWake = times.Earliest(ps.slotsWake, s.wake)
 		default:
-			b.mark(s)
+			ps.mark(s)
 		}
 	}
 }

@@ -27,10 +27,6 @@ type View struct {
 	DesiredHash func(machineID string) string
 	// MayKnock is set if the ports of silent machines can be tried.
 	MayKnock bool
-	// MayProbe is set if agents can be asked to try each other's ports.
-	MayProbe bool
-	// OrphanGrace is how long an orphan is left running. Zero means DefaultOrphanGrace.
-	OrphanGrace time.Duration
 }
 
 // Listing is one list of a provider's instances.
@@ -88,8 +84,8 @@ type Presence struct {
 const (
 	// LaunchTimeout bounds one call of Launch.
 	LaunchTimeout = 10 * time.Minute
-	// DefaultOrphanGrace is how long an instance without a machine record is left running.
-	DefaultOrphanGrace = 10 * time.Minute
+	// OrphanGrace is how long an instance without a machine record is left running.
+	OrphanGrace = 10 * time.Minute
 	// RestoredGrace is the minimum grace period after a snapshot restore. The snapshot lacks machines created after it, and an
 	// operator needs time to notice that and restore a newer one.
 	RestoredGrace = time.Hour
@@ -102,8 +98,6 @@ const (
 	// hardSilence is how many times silent_after an agent may be silent while its machine seems to run.
 	hardSilence = 10
 )
-
-func instanceKey(providerName, machineID string) string { return providerName + "/" + machineID }
 
 // Add adds an instance. Among duplicates, the live instance with the lowest id represents the machine, and all live ones are kept in
 // Duplicates for pruning.

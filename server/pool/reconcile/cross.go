@@ -33,16 +33,16 @@ const (
 	maxQuoted = 200
 )
 
-// trial is one proof of the paths to and from a replacement.
+// trial is one proof of the routes to and from a replacement.
 type trial struct {
 	caller
 	s           *state.Snapshot
 	replacement *provisionrv1.Machine
 }
 
-// cross proves that a replacement and one machine of its pool in each other place reach each other. The first replacement of a place also meets one
+// proveRoutes proves that a replacement and one machine of its pool in each other place reach each other. The first replacement of a place also meets one
 // machine of each related pool. A place where no machine works is left out, so that a pool can leave a provider that is down.
-func (c caller) cross(ctx context.Context, a planner.Action) result {
+func (c caller) proveRoutes(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	t := trial{c, s, s.Machine(a.Machine)}
 	name, here := t.replacement.GetSpec().GetPool(), state.PlaceOf(t.replacement)
@@ -74,7 +74,7 @@ func (c caller) cross(ctx context.Context, a planner.Action) result {
 		all.Go(func() { failures[i] = prove() })
 	}
 	all.Wait()
-	return result{barrier: cmp.Or(failures...), err: ctx.Err()}
+	return result{routeFailure: cmp.Or(failures...), err: ctx.Err()}
 }
 
 func works(m *provisionrv1.Machine) bool {
@@ -119,8 +119,8 @@ func (t trial) greet(ctx context.Context, from, to *provisionrv1.Machine) *provi
 		return f
 	case len(reached) == 0 || reached[0].GetError() != "":
 		f = t.unreached(from, to, fmt.Sprintf("port %d does not answer", port.Greeting))
-		for _, r := range reached[:min(1, len(reached))] {
-			f.Evidence = []string{text.Head(r.GetError(), maxQuoted)}
+		if len(reached) > 0 {
+			f.Evidence = []string{text.Head(reached[0].GetError(), maxQuoted)}
 		}
 	case reached[0].GetGreeting() != "" && reached[0].GetGreeting() != to.GetMetadata().GetName():
 		f = t.unreached(from, to, "another machine answers at that address")
@@ -137,7 +137,7 @@ func (t trial) dropsGreeting(from, to *provisionrv1.Machine) bool {
 	return rule.Drop
 }
 
-// compare proves that a machine of another pool loses nothing when the replacement replaces an old machine. Only the two pools know which
+// compare proves that a machine of another pool loses nothing when the replacement takes over from an old machine. Only the two pools know which
 // connections they need, so the old machine is the measure: the replacement must answer on the service ports on which that does, and if any
 // connection can be made between the two, in either direction, one must be possible with the replacement.
 func (t trial) compare(ctx context.Context, old, other *provisionrv1.Machine) *provisionrv1.Failure {
@@ -176,7 +176,7 @@ func (t trial) answering(ctx context.Context, from, to *provisionrv1.Machine, po
 	return open, f
 }
 
-// probe has one machine try ports of another. An agent that cannot be asked says nothing about the path.
+// probe has one machine try ports of another. An agent that cannot be asked says nothing about the route.
 func (t trial) probe(ctx context.Context, from, to *provisionrv1.Machine, probe *agentv1.Probe) ([]*agentv1.Reach, *provisionrv1.Failure) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -190,14 +190,14 @@ func (t trial) probe(ctx context.Context, from, to *provisionrv1.Machine, probe 
 }
 
 func (t trial) unreached(from, to *provisionrv1.Machine, found string) *provisionrv1.Failure {
-	way := routes.Between(t.s, routes.EndOf(t.s, from), routes.EndOf(t.s, to))
+	route := routes.Between(t.s, routes.EndOf(t.s, from), routes.EndOf(t.s, to))
 	return t.failure(provisionrv1.FailureKind_FAILURE_KIND_PROOF, fmt.Sprintf("%s (%s) cannot reach %s (%s): %s; %s",
-		t.name(from), from.GetStatus().GetAddress(), t.name(to), to.GetStatus().GetAddress(), found, way.Remedy))
+		t.name(from), from.GetStatus().GetAddress(), t.name(to), to.GetStatus().GetAddress(), found, route.Remedy))
 }
 
 func (t trial) failure(kind provisionrv1.FailureKind, cause string) *provisionrv1.Failure {
 	return &provisionrv1.Failure{
-		Kind: kind, Subject: planner.PathSubject, Cause: cause, Since: timestamppb.Now(),
+		Kind: kind, Subject: planner.RouteSubject, Cause: cause, Since: timestamppb.Now(),
 		Next:    "the old machine stays, and the move goes on when the path works",
 		Command: "provisionr rollout undo " + t.replacement.GetSpec().GetPool(),
 	}

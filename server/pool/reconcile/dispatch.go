@@ -76,7 +76,7 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 
 // boundOf returns the semaphore that limits this kind of action, if any, and until when such calls to the provider are paused.
 func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
-	if a.Op == planner.Knock || a.Op == planner.Cross {
+	if a.Op == planner.Knock || a.Op == planner.ProveRoutes {
 		return t.knocks, time.Time{}
 	}
 	account := t.accounts[a.Provider]

@@ -6,8 +6,8 @@
 // Invariants, each with a test:
 //   - Intent first: a machine's record and launch request are committed before the provider is called, and the call is repeated
 //     until its outcome is committed. After a crash at any point, the next leader adopts the instance.
-//   - A slot has one holder and at most one replacement, and its name moves in one log entry. Without a replacement, the replacement is created
-//     once the holder is gone: absent from a complete list that started after the last possible launch.
+//   - A slot has one holder and at most one replacement, and its name moves in one log entry. If the two cannot overlap, the next
+//     machine is created once the holder is gone: absent from a complete list that started after the last possible launch.
 //   - Another choice is tried only after a definite refusal, and only if nothing shows that the machine exists. Duplicates that
 //     arise anyway are pruned to one recorded instance before the machine is ready.
 //   - An error, a partial list, another account or an unreachable owner means unknown, and the loop does not act on what is unknown.

@@ -69,8 +69,8 @@ func (c caller) execute(ctx context.Context, a planner.Action) result {
 		return c.autoscale(ctx, a)
 	case planner.Undo:
 		return result{err: c.undo(ctx, a)}
-	case planner.Cross:
-		return c.cross(ctx, a)
+	case planner.ProveRoutes:
+		return c.proveRoutes(ctx, a)
 	case planner.Knock:
 		return c.knock(ctx, a)
 	case planner.Leave:
@@ -101,7 +101,7 @@ func (c caller) command(a planner.Action) (*raftlogv1.Command, error) {
 		}}}, nil
 	case planner.HandOver:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{
-			Slot: fmt.Sprintf("%s-%d", a.Pool, a.Index), Holder: a.Machine, Heir: a.Heir, Reason: a.Reason, InTurn: a.InTurn,
+			Slot: fmt.Sprintf("%s-%d", a.Pool, a.Index), Holder: a.Machine, Heir: a.Replacement, Reason: a.Reason, InTurn: a.InTurn,
 		}}}, nil
 	case planner.AbortCopy:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_AbortCopy{AbortCopy: &raftlogv1.AbortCopy{Id: a.Machine, Reason: a.Reason}}}, nil

@@ -9,7 +9,6 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -83,8 +82,6 @@ type Config struct {
 	ListTimeout time.Duration
 	// Concurrency bounds the launches, and the other changing calls, in flight at one provider. Default: 16.
 	Concurrency int
-	// OrphanGrace is how long an instance without a machine record is left running. Default: DefaultOrphanGrace.
-	OrphanGrace time.Duration
 	// TraceLaunch is called before a provider launches a machine, and its result afterwards. Default: nothing is traced.
 	TraceLaunch func(context.Context, *provisionrv1.Machine) func(error)
 	// Planned is called after each plan that looked at a pool or found something to do. Default: plans are not counted.
@@ -116,7 +113,6 @@ func New(c Config) (*Loop, error) {
 	c.ChangingInterval = cmp.Or(c.ChangingInterval, 2*time.Second)
 	c.ListTimeout = cmp.Or(c.ListTimeout, 30*time.Second)
 	c.Concurrency = cmp.Or(c.Concurrency, 16)
-	c.OrphanGrace = cmp.Or(c.OrphanGrace, planner.DefaultOrphanGrace)
 	if c.TraceLaunch == nil {
 		c.TraceLaunch = func(context.Context, *provisionrv1.Machine) func(error) { return func(error) {} }
 	}

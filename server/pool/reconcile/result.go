@@ -32,8 +32,8 @@ type result struct {
 	health *rollout.Health
 	// knocking is the result of Knock.
 	knocking *planner.Knocking
-	// barrier is the result of Cross: nil if the paths work.
-	barrier *provisionrv1.Failure
+	// routeFailure is the result of ProveRoutes: nil if the routes work.
+	routeFailure *provisionrv1.Failure
 	// survey and history are the results of Survey and Autoscale.
 	survey  *planner.JobSurvey
 	history scaling.History
@@ -121,9 +121,9 @@ func (t *term) recordSuccess(r result) {
 		}
 	case planner.Ensure:
 		t.Ensured[a.Network] = r.generation
-	case planner.Cross:
+	case planner.ProveRoutes:
 		known := t.Machine(a.Machine)
-		known.Crossed, known.Barrier = r.at, r.barrier
+		known.RoutesTried, known.RouteFailure = r.at, r.routeFailure
 	case planner.Knock:
 		known := t.Machine(a.Machine)
 		known.Knocking, known.Knocked = r.knocking, r.at

@@ -37,7 +37,7 @@ type term struct {
 	// results is read whenever the term does not plan; its senders give up when the term ends.
 	results chan result
 
-	// knocks limits the Knock and Cross actions in flight, and commits those that may wait and call no provider.
+	// knocks limits the Knock and ProveRoutes actions in flight, and commits those that may wait and call no provider.
 	knocks, commits chan struct{}
 	accounts        map[string]*account
 	queue           *queue
@@ -223,7 +223,7 @@ func (t *term) view(s *state.Snapshot) planner.View {
 	}
 	return planner.View{
 		Snapshot: s, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
-		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil, MayProbe: t.Agents != nil, OrphanGrace: t.OrphanGrace,
+		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil,
 		DesiredHash: func(id string) string { return t.DesiredHash(s, id) },
 	}
 }

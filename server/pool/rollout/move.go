@@ -15,9 +15,9 @@ const failedReplacements = 2
 
 // Move is the state of a slot whose machine stays until a replacement in another place can take over.
 type Move struct {
-	// To names that place. Heir is set if the slot has one.
-	To   string
-	Heir bool
+	// To names that place. HasReplacement is set once the slot has a machine there.
+	To             string
+	HasReplacement bool
 	// Behind is since when replacements have been unable to take over, or zero if the slot has none or only waits.
 	Behind time.Time
 	// Failure is what is wrong with the replacement, or nil. Failed counts the slot's replacements that did not come up.
@@ -68,7 +68,7 @@ func (w *planner) grantMoves(slots []Slot) {
 	}
 	w.sort(slots)
 	othersFirst := slices.ContainsFunc(w.Slots, func(s Slot) bool {
-		return s.Move != nil && s.Move.Heir && s.Hold == nil && !w.Health.Last[s.Machine]
+		return s.Move != nil && s.Move.HasReplacement && s.Hold == nil && !w.Health.Last[s.Machine]
 	})
 	for _, s := range slots {
 		budget := w.budget.For(s.Slot)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
@@ -64,7 +65,7 @@ func (p Pool) Plan(now time.Time) Plan {
 
 func (w *planner) step(s Step) { w.Steps = append(w.Steps, s) }
 
-// waits records why the change is held back, and returns the record. Only the first reason is kept.
+// waits records why the rollout is held back, and returns the record. Only the first reason is kept.
 func (w *planner) waits(kind provisionrv1.WaitKind, slot, format string, args ...any) *provisionrv1.RolloutWait {
 	wait := &provisionrv1.RolloutWait{Kind: kind, Slot: slot, Message: fmt.Sprintf(format, args...)}
 	w.Wait = cmp.Or(w.Wait, wait)
@@ -76,9 +77,7 @@ func (w *planner) due(t time.Time) bool {
 	if !t.After(w.now) {
 		return true
 	}
-	if w.Wake.IsZero() || t.Before(w.Wake) {
-		w.Wake = t
-	}
+	w.Wake = times.Earliest(w.Wake, t)
 	return false
 }
 
@@ -227,7 +226,7 @@ func (w *planner) explainBudget() {
 	}
 }
 
-// explainHolds records that the change waits for a machine that a person holds.
+// explainHolds records that the rollout waits for a machine that a person holds.
 func (w *planner) explainHolds() {
 	for _, s := range w.Slots {
 		if s.HeldByHand() && s.Proven != w.Generation {

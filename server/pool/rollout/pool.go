@@ -187,9 +187,9 @@ type Step struct {
 // Plan is what to do next.
 type Plan struct {
 	Steps []Step
-	// Wait is why the change is held back. It is nil if the view of the pool says it all: machines are at work, or it is paused or halted.
+	// Wait is why the rollout is held back. It is nil if the view of the pool says it all: machines are at work, or it is paused or halted.
 	Wait *provisionrv1.RolloutWait
-	// Held is set if the change waits for something that may need an operator, such as a failing machine.
+	// Held is set if the rollout waits for something that may need an operator, such as a failing machine.
 	Held string
 	// Wake is when the plan changes by the passing of time alone; zero means never.
 	Wake time.Time

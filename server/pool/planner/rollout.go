@@ -18,17 +18,15 @@ import (
 )
 
 // planRollout turns the steps that package rollout plans for the pool into actions.
-func (b *budget) planRollout(p *planner) {
-	input := b.rolloutInput(p)
+func (ps *poolState) planRollout(p *planner) {
+	input := ps.rolloutInput(p)
 	plan := input.Plan(p.now)
-	if !plan.Wake.IsZero() {
-		p.due(plan.Wake)
-	}
-	name, generation := b.pool.GetMetadata().GetName(), b.pool.GetMetadata().GetGeneration()
+	p.due(plan.Wake)
+	name, generation := ps.name, ps.pool.GetMetadata().GetGeneration()
 	if plan.Held != "" {
 		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Held)
 	}
-	b.publishWait(p, plan.Wait)
+	ps.publishWait(p, plan.Wait)
 	steer := func(s *raftlogv1.SteerRollout) {
 		s.Pool, s.Generation = name, generation
 		p.add(Action{Op: Steer, Pool: name, Steer: s})
@@ -36,9 +34,9 @@ func (b *budget) planRollout(p *planner) {
 	for _, s := range plan.Steps {
 		switch s.Op {
 		case rollout.Begin:
-			b.interrupt(p, s)
+			ps.interrupt(p, s)
 		case rollout.End:
-			p.endTurn(b, p.Snapshot.Machine(s.Machine))
+			p.endTurn(ps, p.Snapshot.Machine(s.Machine))
 		case rollout.Release:
 			p.add(Action{Op: Release, Pool: name, Generation: generation, Machines: s.Machines})
 		case rollout.Halt:
@@ -55,71 +53,71 @@ func (b *budget) planRollout(p *planner) {
 			p.add(Action{Op: Examine, Pool: name})
 		}
 	}
-	p.planStages(b, input.Slots)
+	p.planStages(ps, input.Slots)
 }
 
 // rewordAfter is the least time before a wait is published again only because its words have changed.
 const rewordAfter = 10 * time.Second
 
-// publishWait plans to store why the pool's change is held back, so that every server can say so. wait may be nil.
-func (b *budget) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
-	name, before := b.pool.GetMetadata().GetName(), b.pool.GetRollout().GetWait()
+// publishWait plans to store why the pool's rollout is held back, so that every server can say so. wait may be nil.
+func (ps *poolState) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
+	name, before := ps.name, ps.pool.GetRollout().GetWait()
 	same := before.GetKind() == wait.GetKind() && before.GetSlot() == wait.GetSlot() && proto.Equal(before.GetUntil(), wait.GetUntil())
 	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(rewordAfter))) {
 		return
 	}
 	p.add(Action{Op: Publish, Pool: name, Steer: &raftlogv1.SteerRollout{
-		Pool: name, Generation: b.pool.GetMetadata().GetGeneration(), Wait: cmp.Or(wait, &provisionrv1.RolloutWait{}),
+		Pool: name, Generation: ps.pool.GetMetadata().GetGeneration(), Wait: cmp.Or(wait, &provisionrv1.RolloutWait{}),
 	}})
 }
 
 // interrupt starts a machine's turn: a replacement, a reboot or a change in place.
-func (b *budget) interrupt(p *planner, s rollout.Step) {
+func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	m := p.Snapshot.Machine(s.Machine)
-	if slot := b.slots[m.GetSpec().GetIndex()]; slot.awaitsReplacement(m) && (s.Kind == rollout.Replace || s.Kind == rollout.HandOver) {
+	if slot := ps.slots[m.GetSpec().GetIndex()]; slot.awaitsReplacement(m) && (s.Kind == rollout.Replace || s.Kind == rollout.HandOver) {
 		p.beginMove(slot, s)
 		return
 	}
 	switch s.Kind {
 	case rollout.Replace:
-		p.removeMachine(b, m, "replaced: "+s.Reason, true)
+		p.removeMachine(ps, m, "replaced: "+s.Reason, true)
 	case rollout.Reboot:
 		a := Action{
-			Op: Reboot, Pool: b.pool.GetMetadata().GetName(), Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
+			Op: Reboot, Pool: ps.name, Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
 			Deadline: p.now.Add(RebootDeadline), Later: p.hasTurns,
 		}
 		if a.Later {
-			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(b.pool.GetSpec().GetRollout()))
+			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(ps.pool.GetSpec().GetRollout()))
 		}
 		p.add(a)
 	default:
-		p.add(Action{Op: BeginTurn, Pool: b.pool.GetMetadata().GetName(), Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline})
+		p.add(Action{Op: BeginTurn, Pool: ps.name, Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline})
 	}
 }
 
 // rolloutInput builds the input for package rollout.
-func (b *budget) rolloutInput(p *planner) rollout.Pool {
-	c := b.rollout
-	c.Leaving, c.Health = b.leaving, p.Health[c.Name]
-	c.Done = c.Done || !p.hasTurns || !b.needsAll // Some of the slots cannot show that a rollout has ended.
+func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
+	c := ps.rollout
+	c.Leaving, c.Health = ps.leaving, p.Health[c.Name]
+	c.Done = c.Done || !p.hasTurns || !ps.needsAll // Some of the slots cannot show that a rollout has ended.
 	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
-	c.Slots = slices.Grow(c.Slots[:0], len(b.considered))
-	for _, s := range b.considered {
+	c.Slots = slices.Grow(c.Slots[:0], len(ps.considered))
+	for _, s := range ps.considered {
 		if !s.member || s.row == nil {
 			continue
 		}
 		if s.stale {
 			p.planning(s, func() {
-				s.rollout = b.rolloutSlot(p, b.view.Slot(s.index), proven)
-				b.describeMove(p, s, &s.rollout)
+				s.rollout = ps.rolloutSlot(p, ps.view.Slot(s.index), proven)
+				ps.describeMove(p, s, &s.rollout)
 			})
 		}
 		c.Slots = append(c.Slots, s.rollout)
 	}
-	b.blameRoom(p, c.Slots)
-	b.rollout.Slots = c.Slots
-	for _, m := range b.leavers {
-		if done, _ := p.drained(b, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
+	ps.blameRoom(p, c.Slots)
+	ps.rollout.Slots = c.Slots
+	for _, m := range ps.leavers {
+		if done, _ := p.drained(ps, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
 			c.Leaver = m.GetSpec().GetSlot()
 		}
 	}
@@ -129,62 +127,59 @@ func (b *budget) rolloutInput(p *planner) rollout.Pool {
 // generationOf returns the generation for a slot's next machine. That is the settled one, unless the previous machine already had
 // the newest, or failed to come up with the settled one, which the newest may fix. A pause and a missing approval hold that attempt
 // too, unless the settled generation is itself unproven.
-func (b *budget) generationOf(p *planner, index uint32) uint64 {
-	r := b.rollout
-	fails := func(index uint32) bool { return b.slots[index].failures(r.Settled) > 0 }
+func (ps *poolState) generationOf(p *planner, index uint32) uint64 {
+	r := ps.rollout
+	fails := func(index uint32) bool { return ps.slots[index].failures(r.Settled) > 0 }
 	switch {
 	case r.Settled == r.Generation:
-	case replace.NeedsNewest(p.Snapshot, b.poolAt(p, r.Generation), b.poolAt(p, r.Settled), index):
+	case replace.NeedsNewest(p.Snapshot, ps.poolAt(p, r.Generation), ps.poolAt(p, r.Settled), index):
 		return r.Generation
 	case r.Halted != "":
-	case b.slots[index].tried(r.Generation), fails(index) && r.Unproven[r.Settled]:
+	case ps.slots[index].tried(r.Generation), fails(index) && r.Unproven[r.Settled]:
 		return r.Generation
 	case !fails(index), r.Paused != "":
 	case !r.NeedsApproval():
 		return r.Generation
-	case !b.anyTried():
+	case !ps.anyTried():
 		// The first of the failing slots stands in for the first wave.
-		for s := range b.view.Slots() {
-			if s.Index < index && s.Member && !s.Ready && fails(s.Index) {
-				return r.Settled
-			}
+		if !ps.anySlot(func(s poolview.Slot) bool { return s.Index < index && s.Member && !s.Ready && fails(s.Index) }) {
+			return r.Generation
 		}
-		return r.Generation
 	}
 	return r.Settled
 }
 
 // anyTried reports whether a member's machine received the newest generation in an early wave.
-func (b *budget) anyTried() bool {
-	if b.tried == nil {
-		b.tried = new(slices.ContainsFunc(b.ordered, func(s *slot) bool { return s.tried(b.rollout.Generation) }))
+func (ps *poolState) anyTried() bool {
+	if ps.tried == nil {
+		ps.tried = new(slices.ContainsFunc(ps.ordered, func(s *slot) bool { return s.tried(ps.rollout.Generation) }))
 	}
-	return *b.tried
+	return *ps.tried
 }
 
 // withholdsReplacement reports whether a pause or a halt keeps a machine that its pending change would replace, even while it fails.
-func (b *budget) withholdsReplacement(m *provisionrv1.Machine) bool {
-	return m.GetStatus().GetReplace() == "" && b.rollout.Withholds(b.view.Slot(m.GetSpec().GetIndex()))
+func (ps *poolState) withholdsReplacement(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetReplace() == "" && ps.rollout.Withholds(ps.view.Slot(m.GetSpec().GetIndex()))
 }
 
 // allUpToDate reports whether every member of the pool is up to date and none has a turn.
-func (b *budget) allUpToDate(p *planner) bool {
-	return !slices.ContainsFunc(b.rolloutInput(p).Slots, func(s rollout.Slot) bool { return !s.AtRest || s.Turn != nil })
+func (ps *poolState) allUpToDate(p *planner) bool {
+	return !slices.ContainsFunc(ps.rolloutInput(p).Slots, func(s rollout.Slot) bool { return !s.AtRest || s.Turn != nil })
 }
 
 // rolloutSlot adds what only the leader knows to a slot of the view. proven is the last generation that was proven on all machines.
-func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) rollout.Slot {
+func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) rollout.Slot {
 	out, m := rollout.Slot{Slot: view}, view.Holder
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	if phase := status.GetPhase(); phase < converging || phase > unreachable {
 		// A rollout waits for a machine that is coming up or leaving, and leaves its failures to the repair.
-		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = b.generationOf(p, view.Index), 0, nil, nil, false
+		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = ps.generationOf(p, view.Index), 0, nil, nil, false
 		return out
 	}
-	s, known, settled := b.slots[view.Index], p.recall(id), p.settled(m)
+	s, known, settled := ps.slots[view.Index], p.recall(id), p.settled(m)
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
 	out.Released = known.Released
-	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, b.watched[id]
+	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watched[id]
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
 	}
@@ -202,16 +197,16 @@ func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) roll
 	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
 	var want rollout.Want
 	if out.Ready || status.GetPhase() == degraded {
-		want = b.want(p, s)
+		want = ps.want(p, s)
 	}
 	if !p.busy[id] {
 		out.Want = want
 	}
-	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(b, m, out.Want.Kind)
-	pending := p.busy[id] || p.behind(b, m) || out.Want.Kind != rollout.Nothing || status.GetReboot() != nil
+	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(ps, m, out.Want.Kind)
+	pending := p.busy[id] || p.behind(ps, m) || out.Want.Kind != rollout.Nothing || status.GetReboot() != nil
 	pending = pending || p.Snapshot.RunHold(m) != nil // The turn lasts until the undo that follows a failure.
 	// One that serves although it fails with a halted change must not keep the turn from a run for ever.
-	yields := p.works[id].Settles && b.rollout.Halted != "" && out.Failure != nil
+	yields := p.works[id].Settles && ps.rollout.Halted != "" && out.Failure != nil
 	out.AtRest = view.Ready && (settled && !pending || yields)
 	if s.outdated != "" && s.failures(out.Wanted) == 0 {
 		// The deadline applies to the replacement. Waiting for room within maxSurge is not a failure.
@@ -224,47 +219,47 @@ func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) roll
 
 // watching reports whether a machine that has proven its target generation must stay so for a while before that is recorded: it belongs
 // to a first wave and has started a service, which may yet crash.
-func (b *budget) watching(p *planner, m *provisionrv1.Machine) bool {
-	id, policy := m.GetMetadata().GetName(), b.pool.GetSpec().GetRollout()
+func (ps *poolState) watching(p *planner, m *provisionrv1.Machine) bool {
+	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
 	known := p.recall(id)
-	if known.RestartedFor <= m.GetStatus().GetProvenGeneration() || state.AtOnce(b.pool, m) {
+	if known.RestartedFor <= m.GetStatus().GetProvenGeneration() || state.AtOnce(ps.pool, m) {
 		return false
 	}
-	if b.firstWave == nil {
+	if ps.firstWave == nil {
 		proven := 0
-		for s := range b.view.Slots() {
-			if s.Proven == b.pool.GetMetadata().GetGeneration() {
+		for s := range ps.view.Slots() {
+			if s.Proven == ps.pool.GetMetadata().GetGeneration() {
 				proven++
 			}
 		}
-		b.firstWave = new(proven < waveplan.UpTo(policy.GetWaves(), int(state.Members(b.pool)), 0))
+		ps.firstWave = new(proven < waveplan.UpTo(policy.GetWaves(), int(state.Members(ps.pool)), 0))
 	}
 	until := cmp.Or(known.SteadySince, p.now).Add(rollout.Watch(policy))
-	if !*b.firstWave || p.due(until) {
+	if !*ps.firstWave || p.due(until) {
 		return false
 	}
-	b.watched[id] = until
+	ps.watched[id] = until
 	return true
 }
 
 // want returns the interruption that a slot's machine needs, if any.
-func (b *budget) want(p *planner, s *slot) rollout.Want {
+func (ps *poolState) want(p *planner, s *slot) rollout.Want {
 	m := s.holder
 	status := m.GetStatus()
-	if status.GetHold() != nil || b.upgrading && b.upgradesFirst(p, m) {
+	if status.GetHold() != nil || ps.upgrading && ps.upgradesFirst(p, m) {
 		return rollout.Want{}
 	}
 	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
 		want := wantOf(w, m)
 		// Only a report on the present state shows what the agent has put off.
-		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || b.rollout.Failed == m.GetSpec().GetSlot()
+		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || ps.rollout.Failed == m.GetSpec().GetSlot()
 		want.PassesHalt = known && !rollout.HaltKeeps(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
 		return want
 	}
 	if p.Snapshot.RunHold(m) != nil {
 		return rollout.Want{}
 	}
-	if r := b.rollout; r.Halted != "" && r.Failed != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
+	if r := ps.rollout; r.Halted != "" && r.Failed != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
 		return rollout.Want{} // A run's turn must not pass to the halted replacement.
 	}
 	if s.cleared && (status.GetTurn() == nil || status.GetPhase() != ready) {
@@ -280,7 +275,7 @@ func (b *budget) want(p *planner, s *slot) rollout.Want {
 	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 {
 		return rollout.Want{Kind: rollout.InPlace, Reason: firstOf(waits)}
 	}
-	if why := b.mustReboot(p, m); why != "" {
+	if why := ps.mustReboot(p, m); why != "" {
 		return rollout.Want{Kind: rollout.Reboot, Reason: why}
 	}
 	return rollout.Want{}

@@ -17,26 +17,26 @@ type GrowthError struct {
 }
 
 // planGrowth plans to enlarge a disk. That interrupts nothing, so it needs no turn; nor a ready machine, whose disk may be full.
-func (p *planner) planGrowth(b *budget, m *provisionrv1.Machine) {
+func (p *planner) planGrowth(ps *poolState, m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	if status.GetPhase() < converging || status.GetPhase() > degraded || status.GetAgent().GetLevel() < state.LevelGrowth {
 		return
 	}
-	growths := p.decided(b, m).Growths
+	growths := p.decided(ps, m).Growths
 	if len(growths) == 0 || p.Snapshot.HoldOf(m) != nil {
 		return
 	}
 	g := growths[0]
 	if refused := p.recall(id).NotGrown; refused.Growth == g {
-		p.warn("DiskNotGrown", b.name, m, fmt.Sprintf("disk %d of %s does not grow to %d GiB: %s", g.Disk, m.GetSpec().GetSlot(), g.Gib, refused.Why))
+		p.warn("DiskNotGrown", ps.name, m, fmt.Sprintf("disk %d of %s does not grow to %d GiB: %s", g.Disk, m.GetSpec().GetSlot(), g.Gib, refused.Why))
 	}
 	p.add(Action{Op: Grow, Machine: id, Provider: m.GetSpec().GetProvider(), Growth: g})
 }
 
 // growthFailure returns why a machine's disk does not grow, or nil. It is a step that fails: it halts a rollout, and leaves the machine
 // in service.
-func (p *planner) growthFailure(b *budget, m *provisionrv1.Machine) *provisionrv1.Failure {
-	growths := p.decided(b, m).Growths
+func (p *planner) growthFailure(ps *poolState, m *provisionrv1.Machine) *provisionrv1.Failure {
+	growths := p.decided(ps, m).Growths
 	if len(growths) == 0 {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (p *planner) growthFailure(b *budget, m *provisionrv1.Machine) *provisionrv
 		}
 	}
 	// What an earlier leader found stands until this one has tried.
-	if f := m.GetStatus().GetFailure(); f.GetKind() == step && f.GetSubject() == subject && f.GetGeneration() == state.Wanted(b.pool, m) {
+	if f := m.GetStatus().GetFailure(); f.GetKind() == step && f.GetSubject() == subject && f.GetGeneration() == state.Wanted(ps.pool, m) {
 		return f
 	}
 	return nil

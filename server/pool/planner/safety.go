@@ -3,6 +3,8 @@ package planner
 import (
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -39,20 +41,20 @@ type safety struct {
 
 func safetyOf(p *provisionrv1.Pool) safety {
 	s := p.GetSpec().GetSafety()
-	out := safety{
-		maxUnavailable: state.MaxUnavailable(p), repair: !s.GetRepairDisabled(), silentAfter: defaultSilentAfter,
-		bootDeadline: defaultBootDeadline, convergeDeadline: defaultConvergeDeadline,
+	return safety{
+		maxUnavailable:   state.MaxUnavailable(p),
+		repair:           !s.GetRepairDisabled(),
+		silentAfter:      orDefault(s.GetSilentAfter(), defaultSilentAfter),
+		bootDeadline:     orDefault(s.GetBootDeadline(), defaultBootDeadline),
+		convergeDeadline: orDefault(s.GetConvergeDeadline(), defaultConvergeDeadline),
 	}
-	if s.GetSilentAfter() != nil {
-		out.silentAfter = s.GetSilentAfter().AsDuration()
+}
+
+func orDefault(d *durationpb.Duration, fallback time.Duration) time.Duration {
+	if d == nil {
+		return fallback
 	}
-	if s.GetBootDeadline() != nil {
-		out.bootDeadline = s.GetBootDeadline().AsDuration()
-	}
-	if s.GetConvergeDeadline() != nil {
-		out.convergeDeadline = s.GetConvergeDeadline().AsDuration()
-	}
-	return out
+	return d.AsDuration()
 }
 
 // unreachableAfter is how long an agent is silent before its machine shows as unreachable: soon enough to be seen, long

@@ -2,7 +2,6 @@ package planner
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/server/state"
@@ -13,15 +12,15 @@ import (
 const expiryWarning = time.Hour
 
 // planExpiry plans to end a pool whose ttl is over, and warns before that.
-func (p *planner) planExpiry(b *budget) {
-	name, spec, fleet := b.pool.GetMetadata().GetName(), b.pool.GetSpec(), b.pool.GetFleet()
-	if fleet.GetExpires() == nil || p.Snapshot.Paused(b.pool) {
+func (p *planner) planExpiry(ps *poolState) {
+	name, spec, fleet := ps.name, ps.pool.GetSpec(), ps.pool.GetFleet()
+	if fleet.GetExpires() == nil || p.Snapshot.Paused(ps.pool) {
 		return
 	}
 	switch end := fleet.GetExpires().AsTime(); {
-	case fleet.GetExpired() && spec.GetJobs() != nil && len(p.holders)+b.leaving > 0:
+	case fleet.GetExpired() && spec.GetJobs() != nil && len(ps.holders)+ps.leaving > 0:
 		// Its machines are finishing their jobs.
-	case p.due(end) && slices.ContainsFunc(slices.Collect(b.view.Slots()), poolview.Slot.HeldByHand):
+	case p.due(end) && ps.anySlot(poolview.Slot.HeldByHand):
 	case p.due(end):
 		p.add(Action{Op: Expire, Pool: name})
 	case p.due(end.Add(-min(expiryWarning, spec.GetTtl().AsDuration()/4))):

@@ -21,11 +21,11 @@ const (
 
 // exitPhase returns the next phase of a machine that has to go: draining if it could be running a job or holding data that
 // rollout.mustDrain protects, otherwise terminating.
-func (p *planner) exitPhase(b *budget, m *provisionrv1.Machine) provisionrv1.Phase {
+func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1.Phase {
 	// The phase counts too, because the previous release recorded no proven generations.
 	phase := m.GetStatus().GetPhase()
 	mayHoldData := state.Served(m) || phase == ready || phase == degraded
-	if mayRunJob(b.pool, m) || mayHoldData && b.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns {
+	if mayRunJob(ps.pool, m) || mayHoldData && ps.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns {
 		return draining
 	}
 	return terminating
@@ -33,38 +33,38 @@ func (p *planner) exitPhase(b *budget, m *provisionrv1.Machine) provisionrv1.Pha
 
 // removeMachine plans to remove a machine that was scaled away or whose turn to be replaced has come. One that serves drains first, because
 // clients remember its address: every pool has at least its own shared name.
-func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, inTurn bool) {
-	to := p.exitPhase(b, m)
+func (p *planner) removeMachine(ps *poolState, m *provisionrv1.Machine, why string, inTurn bool) {
+	to := p.exitPhase(ps, m)
 	if p.hasTurns && (m.GetStatus().GetPhase() == ready || m.GetStatus().GetStillServes()) {
 		to = draining
 	}
 	set := SetPhase(m, to, why, time.Time{})
 	set.InTurn = inTurn && p.hasTurns
-	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
+	p.setPhase(set)
 }
 
 // drain terminates a draining machine once neither clients nor other members depend on it.
-func (p *planner) drain(b *budget, m *provisionrv1.Machine) {
-	switch s := b.slots[m.GetSpec().GetIndex()]; {
-	case !p.advanceDrain(b, m, m.GetStatus().GetSince().AsTime()), b.needsReconfiguration(m) && !b.allUpToDate(p), !p.jobEnded(b, m):
-	case s.awaitsReplacement(m) && !p.diedDraining(b, m):
-		s.drained = !p.abortsCopy(b, s)
+func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
+	switch s := ps.slots[m.GetSpec().GetIndex()]; {
+	case !p.advanceDrain(ps, m, m.GetStatus().GetSince().AsTime()), ps.needsReconfiguration(m) && !ps.allUpToDate(p), !p.jobEnded(ps, m):
+	case s.awaitsReplacement(m) && !p.diedDraining(ps, m):
+		s.drained = !p.abortsCopy(ps, s)
 	default:
 		p.move(m, terminating, m.GetStatus().GetReason(), time.Time{})
 	}
 }
 
 // needsReconfiguration reports whether the remaining members must be reconfigured before this machine is removed.
-func (b *budget) needsReconfiguration(m *provisionrv1.Machine) bool {
-	return !state.IsMember(b.pool, m.GetSpec().GetIndex()) && b.pool.GetSpec().GetRollout().GetMembersAtOnce() > 0
+func (ps *poolState) needsReconfiguration(m *provisionrv1.Machine) bool {
+	return !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && ps.pool.GetSpec().GetRollout().GetMembersAtOnce() > 0
 }
 
 // advanceDrain reports whether a machine has drained, and plans the beforeLeaving command when it is due.
-func (p *planner) advanceDrain(b *budget, m *provisionrv1.Machine, since time.Time) bool {
-	done, ask := p.drained(b, m, since)
+func (p *planner) advanceDrain(ps *poolState, m *provisionrv1.Machine, since time.Time) bool {
+	done, ask := p.drained(ps, m, since)
 	if ask {
-		deadline := later(p.cachesExpire(m, since), poolview.DrainedAt(p.Snapshot, m, since)).Add(leaveWithin(b.pool.GetSpec().GetRollout()))
-		p.add(Action{Op: Leave, Pool: b.pool.GetMetadata().GetName(), Machine: m.GetMetadata().GetName(), Since: timestamppb.New(since), Deadline: deadline})
+		deadline := later(p.cachesExpire(m, since), poolview.DrainedAt(p.Snapshot, m, since)).Add(leaveWithin(ps.pool.GetSpec().GetRollout()))
+		p.add(Action{Op: Leave, Pool: ps.name, Machine: m.GetMetadata().GetName(), Since: timestamppb.New(since), Deadline: deadline})
 	}
 	return done
 }
@@ -72,7 +72,7 @@ func (p *planner) advanceDrain(b *budget, m *provisionrv1.Machine, since time.Ti
 // drained reports whether a machine that began draining at since may stop: it has left its load balancers, its DNS records have
 // expired, and its beforeLeaving command and workflows have finished or timed out. ask is set if the command should run now: after the
 // records have expired, or without that on a reclaimed machine, which may not live that long.
-func (p *planner) drained(b *budget, m *provisionrv1.Machine, since time.Time) (done, ask bool) {
+func (p *planner) drained(ps *poolState, m *provisionrv1.Machine, since time.Time) (done, ask bool) {
 	left := poolview.DrainedAt(p.Snapshot, m, since)
 	if !p.due(left) {
 		return false, false
@@ -82,7 +82,7 @@ func (p *planner) drained(b *budget, m *provisionrv1.Machine, since time.Time) (
 	if !expired && !p.reclaimed(m) {
 		return false, false
 	}
-	id, policy := m.GetMetadata().GetName(), b.pool.GetSpec().GetRollout()
+	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
 	ask = len(policy.GetBeforeLeaving()) > 0 && !p.recall(id).Left.After(since) && !p.due(forgotten.Add(leaveWithin(policy)))
 	if m.GetStatus().GetPhase() == draining && (policy.GetMustDrain() || !p.due(forgotten.Add(leaveWithin(policy)))) {
 		if workflow, _ := p.Snapshot.PendingDrain(m); workflow != "" {
@@ -108,8 +108,5 @@ func (p *planner) cacheTime(m *provisionrv1.Machine) time.Duration {
 }
 
 func leaveWithin(policy *provisionrv1.RolloutPolicy) time.Duration {
-	if d := policy.GetLeaveWithin(); d != nil {
-		return d.AsDuration()
-	}
-	return defaultLeaveWithin
+	return orDefault(policy.GetLeaveWithin(), defaultLeaveWithin)
 }

@@ -24,7 +24,7 @@ const (
 
 // copyObstacle returns what keeps the data of a slot from being ready for the next step, or "". That step is the holder's turn after the
 // first pass, and the hand-over after the final one. The agents do the work by their desired states.
-func (p *planner) copyObstacle(b *budget, s *slot) string {
+func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	if !s.copying() {
 		return ""
 	}
@@ -35,11 +35,11 @@ func (p *planner) copyObstacle(b *budget, s *slot) string {
 	case s.holder.GetStatus().GetPhase() == unreachable:
 		return "the copy of its data waits for its silent agent; " + withoutHolder
 	case c.GetError() != "":
-		p.warn("CopyFailing", b.name, s.replacement, c.GetError())
+		p.warn("CopyFailing", ps.name, s.replacement, c.GetError())
 		return "the copy of its data fails, and is tried again: " + c.GetError()
 	case !c.GetDone():
 		return s.copyProgress()
-	case s.holder.GetStatus().GetPhase() != draining && b.rollout.Halted != "" && b.rollout.Failed != name:
+	case s.holder.GetStatus().GetPhase() != draining && ps.rollout.Halted != "" && ps.rollout.Failed != name:
 		return "its data is copied, and the rollout is halted" // Even a holder that is down must not try the final pass again and again.
 	}
 	return ""
@@ -63,8 +63,8 @@ func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
 
 // stranded reports whether a machine has its slot's data at a provider that its pool has left, and does not get ready there. It may have
 // taken writes, so it must not be deleted: it is degraded, and moves like any other.
-func (p *planner) stranded(b *budget, m *provisionrv1.Machine, f *provisionrv1.Failure) bool {
-	return f != nil && p.decided(b, m).Recovers &&
+func (p *planner) stranded(ps *poolState, m *provisionrv1.Machine, f *provisionrv1.Failure) bool {
+	return f != nil && p.decided(ps, m).Recovers &&
 		(poolview.SeverityOf(f) == poolview.Final || p.due(f.GetSince().AsTime().Add(strandedAfter)))
 }
 
@@ -84,17 +84,17 @@ func (s *slot) copyProgress() string {
 }
 
 // abortsCopy plans to return a holder to service if the final pass of its copy cannot begin or end well, and reports whether it did.
-func (p *planner) abortsCopy(b *budget, s *slot) bool {
+func (p *planner) abortsCopy(ps *poolState, s *slot) bool {
 	since := s.holder.GetStatus().GetStandby()
 	cannotBegin := (s.blocked() || p.copyFailure(s) != nil) && !s.reclaimed && p.Snapshot.FeatureLevel() >= state.LevelMounts
 	if since == nil && !cannotBegin || state.DisksOf(s.holder) == nil || s.replacement != nil && !s.copying() {
 		return false
 	}
 	var why string
-	switch c, limit := state.CopyProgress(s.holder, s.replacement), rollout.Deadline(b.rollout.Policy); {
+	switch c, limit := state.CopyProgress(s.holder, s.replacement), rollout.Deadline(ps.rollout.Policy); {
 	case s.blocked():
 		why = s.Block.String()
-	case !s.living() && s.replacement.GetStatus().GetPhase() != unreachable:
+	case !s.replacementViable() && s.replacement.GetStatus().GetPhase() != unreachable:
 		why = "its replacement was lost"
 	case c.GetError() != "" && !p.Presence[s.holder.GetMetadata().GetName()].Connected:
 		why = "its agent fell silent in the final pass; " + withoutHolder
@@ -102,7 +102,7 @@ func (p *planner) abortsCopy(b *budget, s *slot) bool {
 		why = c.GetError()
 	case !p.due(since.AsTime().Add(limit)):
 		return false
-	case !p.servicesStopped(b, s):
+	case !p.servicesStopped(ps, s):
 		why = fmt.Sprintf("its agent has not stopped them within rollout.deadline (%s)", limit)
 	case c.GetDone():
 		why = fmt.Sprintf("its replacement was not fit to take over within rollout.deadline (%s)", limit)
@@ -111,4 +111,15 @@ func (p *planner) abortsCopy(b *budget, s *slot) bool {
 	}
 	p.add(Action{Op: AbortCopy, Machine: s.holder.GetMetadata().GetName(), Reason: why})
 	return true
+}
+
+// blockFailure returns why a machine that should be replaced stays, or nil. It halts a rollout, and leaves the machine in service.
+func (p *planner) blockFailure(ps *poolState, m *provisionrv1.Machine) *provisionrv1.Failure {
+	s := ps.slots[m.GetSpec().GetIndex()]
+	if m != s.holder || !s.blocked() {
+		return nil
+	}
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_STEP, Subject: "disks", Cause: s.Block.Why, Next: s.Block.Remedy, Since: timestamppb.New(p.now),
+	}
 }

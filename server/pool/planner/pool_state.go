@@ -12,9 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// budget is one pool as the planner keeps it, for as long as the pool's record and its set of slots stay the same. It decides what the
+// poolState is one pool as the planner keeps it, for as long as the pool's record and its set of slots stay the same. It decides what the
 // pool's [poolview.Budget] is spent on.
-type budget struct {
+type poolState struct {
 	name string
 	// pool is nil once only the records of its machines are left.
 	pool   *provisionrv1.Pool
@@ -49,7 +49,7 @@ type budget struct {
 	round
 }
 
-// round is the part of a budget that lasts for one plan.
+// round is the part of a poolState that lasts for one plan.
 type round struct {
 	// considered are the slots that the decisions for the whole pool read, by index. They include the stale ones.
 	considered []*slot
@@ -77,130 +77,122 @@ type candidate struct {
 	since   time.Time
 }
 
-// newBudget returns a pool of which all slots are stale.
-func newBudget(s *state.Snapshot, name string) *budget {
+// newPoolState returns a pool of which all slots are stale.
+func newPoolState(s *state.Snapshot, name string) *poolState {
 	pool := s.Pool(name)
-	b := &budget{
+	ps := &poolState{
 		name: name, pool: pool, safety: safetyOf(pool), view: poolview.Of(s, pool), rollout: rollout.Of(s, pool), active: true,
 		past: map[uint64]*provisionrv1.Pool{}, agentLevels: map[uint64]uint32{},
 		slots: map[uint32]*slot{}, holders: map[string]*provisionrv1.Machine{}, replacements: map[string]bool{},
 	}
-	b.needsAll = pool != nil && (underWay(b.rollout) || pool.GetSpec().GetJobs() != nil)
+	ps.needsAll = pool != nil && (underWay(ps.rollout) || pool.GetSpec().GetJobs() != nil)
 	at := func(index uint32) *slot {
-		if b.slots[index] == nil {
-			b.slots[index] = &slot{index: index, member: state.IsMember(pool, index), readFrom: s}
-			b.ordered = append(b.ordered, b.slots[index])
-			b.mark(b.slots[index])
+		if ps.slots[index] == nil {
+			ps.slots[index] = &slot{index: index, member: state.IsMember(pool, index), readFrom: s}
+			ps.ordered = append(ps.ordered, ps.slots[index])
+			ps.mark(ps.slots[index])
 		}
-		return b.slots[index]
+		return ps.slots[index]
 	}
 	for row := range s.SlotsOf(name) {
 		slot := at(row.GetIndex())
 		if slot.row = row; slot.member {
-			b.members++
+			ps.members++
 		}
 	}
 	for m := range s.MachinesOf(name) {
 		slot := at(m.GetSpec().GetIndex())
 		slot.machines = append(slot.machines, m)
 	}
-	slices.SortFunc(b.ordered, byIndex)
-	return b
+	slices.SortFunc(ps.ordered, byIndex)
+	return ps
+}
+
+// anySlot reports whether a slot of the view meets a condition.
+func (ps *poolState) anySlot(meets func(poolview.Slot) bool) bool {
+	for s := range ps.view.Slots() {
+		if meets(s) {
+			return true
+		}
+	}
+	return false
 }
 
 // change updates a slot of the view with what the state does not show yet.
-func (b *budget) change(index uint32, edit func(*poolview.Slot)) {
-	s := b.view.Slot(index)
+func (ps *poolState) change(index uint32, edit func(*poolview.Slot)) {
+	s := ps.view.Slot(index)
 	edit(&s)
-	b.view.Set(s)
-	b.slots[index].restless = true // The next plan takes the edit back.
+	ps.view.Set(s)
+	ps.slots[index].restless = true // The next plan takes the edit back.
 }
 
 // countReplacement notes that a slot's machine is being exchanged.
-func (b *budget) countReplacement(index uint32) {
-	b.change(index, func(s *poolview.Slot) { s.Replacing = true })
+func (ps *poolState) countReplacement(index uint32) {
+	ps.change(index, func(s *poolview.Slot) { s.Replacing = true })
 }
 
 // poolAt returns the pool as it was at a generation.
-func (b *budget) poolAt(p *planner, generation uint64) *provisionrv1.Pool {
-	if generation == b.pool.GetMetadata().GetGeneration() {
-		return b.pool
+func (ps *poolState) poolAt(p *planner, generation uint64) *provisionrv1.Pool {
+	if generation == ps.pool.GetMetadata().GetGeneration() {
+		return ps.pool
 	}
-	if b.past[generation] == nil {
-		b.past[generation] = p.Snapshot.PoolAt(b.pool, generation)
+	if ps.past[generation] == nil {
+		ps.past[generation] = p.Snapshot.PoolAt(ps.pool, generation)
 	}
-	return b.past[generation]
+	return ps.past[generation]
 }
 
 // poolFor returns the pool at the machine's target generation.
-func (b *budget) poolFor(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
-	return b.poolAt(p, state.Wanted(b.pool, m))
+func (ps *poolState) poolFor(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
+	return ps.poolAt(p, state.Wanted(ps.pool, m))
 }
 
 // poolOn returns the pool at the machine's [state.Snapshot.GenerationOn].
-func (b *budget) poolOn(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
-	return b.poolAt(p, p.Snapshot.GenerationOn(b.poolFor(p, m), m))
-}
-
-// replaceFailed terminates a machine that never came up, once its back-off is over or it is outdated. It served nobody, so it
-// does not count against the budget.
-func (b *budget) replaceFailed(p *planner, m *provisionrv1.Machine) {
-	if status := m.GetStatus(); p.outdated(b, m) != "" || p.due(status.GetSince().AsTime().Add(b.retryAfter(p, m))) {
-		p.move(m, terminating, "replaced after a failure: "+status.GetReason(), time.Time{})
-	}
+func (ps *poolState) poolOn(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
+	return ps.poolAt(p, p.Snapshot.GenerationOn(ps.poolFor(p, m), m))
 }
 
 // queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.
-func (b *budget) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
-	if s := b.slots[m.GetSpec().GetIndex()]; s.awaitsReplacement(m) || s.blocked() {
+func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
+	if s := ps.slots[m.GetSpec().GetIndex()]; s.awaitsReplacement(m) || s.blocked() {
 		return
 	}
-	if why := p.outdated(b, m); why != "" && !b.withholdsReplacement(m) && !p.spared(m) {
-		b.lost = append(b.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
+	if why := p.outdated(ps, m); why != "" && !ps.withholdsReplacement(m) && !p.spared(m) {
+		ps.lost = append(ps.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
 	}
 }
 
-// retryAfter returns how long a failed machine is kept before it is replaced. The delay grows with each failure of the same slot and
-// generation; a new generation is tried immediately.
-func (b *budget) retryAfter(p *planner, m *provisionrv1.Machine) time.Duration {
-	index, generation := m.GetSpec().GetIndex(), m.GetSpec().GetPoolGeneration()
-	if generation != b.successorGeneration(p, m) {
-		return 0
-	}
-	return Backoff(b.slots[index].failures(generation), 10*time.Second, 10*time.Minute)
-}
-
-// spend plans as many replacements and changes as the budget allows, longest-lost machines first. A machine with a replacement waits for
-// the replacement, unless it is unreachable: then the replacement takes over immediately.
-func (b *budget) spend(p *planner) {
-	slices.SortStableFunc(b.lost, func(x, y candidate) int {
+// spend plans as many replacements and changes as the budget allows, longest-lost machines first. A machine whose replacement is
+// already coming up waits for it, unless it is unreachable: then it hands over immediately.
+func (ps *poolState) spend(p *planner) {
+	slices.SortStableFunc(ps.lost, func(x, y candidate) int {
 		return cmp.Or(x.since.Compare(y.since), cmp.Compare(x.machine.GetSpec().GetIndex(), y.machine.GetSpec().GetIndex()))
 	})
-	b.planReplacements(p)
+	ps.planReplacements(p)
 	held := 0
-	for _, c := range b.provableFirst(b.lost) {
-		s := b.slots[c.machine.GetSpec().GetIndex()]
-		if s.replacement != nil && s.living() && !s.copying() {
+	for _, c := range ps.provableFirst(ps.lost) {
+		s := ps.slots[c.machine.GetSpec().GetIndex()]
+		if s.replacement != nil && s.replacementViable() && !s.copying() {
 			if c.machine.GetStatus().GetPhase() == unreachable {
 				p.handOver(s, c.why)
 			}
 			continue
 		}
-		if !b.view.Budget.MayReplace() {
+		if !ps.view.Budget.MayReplace() {
 			held++
 			continue
 		}
-		b.countReplacement(c.machine.GetSpec().GetIndex())
+		ps.countReplacement(c.machine.GetSpec().GetIndex())
 		to := terminating // A lost machine cannot drain.
 		if c.machine.GetStatus().GetPhase() != unreachable {
-			to = p.exitPhase(b, c.machine)
+			to = p.exitPhase(ps, c.machine)
 		}
 		p.move(c.machine, to, "replaced: "+c.why, time.Time{})
 	}
 	if held > 0 {
-		p.warn("RepairHeld", b.pool.GetMetadata().GetName(), nil, fmt.Sprintf(
-			"more machines must be replaced than safety.maxUnavailable (%d) allows at once: the others wait", b.safety.maxUnavailable))
+		p.warn("RepairHeld", ps.name, nil, fmt.Sprintf(
+			"more machines must be replaced than safety.maxUnavailable (%d) allows at once: the others wait", ps.safety.maxUnavailable))
 	}
-	b.upgradeOldAgents(p)
-	b.planRollout(p)
+	ps.upgradeOldAgents(p)
+	ps.planRollout(p)
 }

@@ -15,20 +15,20 @@ const UpgradeGrace = 3 * time.Minute
 
 // upgradeOldAgents upgrades agents that predate turns or the spec that they are to apply, one machine of a pool at a time. If an upgrade
 // does not take effect, it warns and upgrades no others.
-func (b *budget) upgradeOldAgents(p *planner) {
+func (ps *poolState) upgradeOldAgents(p *planner) {
 	if !p.hasTurns || p.AgentProgram == nil {
 		return
 	}
 	var next *provisionrv1.Machine
-	for _, s := range b.stale { // A slot with such an agent is restless.
+	for _, s := range ps.stale { // A slot with such an agent is restless.
 		m := s.holder
-		harm := b.harmOfOldAgent(p, m)
+		harm := ps.harmOfOldAgent(p, m)
 		if harm == "" {
 			continue
 		}
-		id, pool := m.GetMetadata().GetName(), b.pool.GetMetadata().GetName()
+		id, pool := m.GetMetadata().GetName(), ps.name
 		if asked := p.recall(id).Upgraded; !asked.IsZero() {
-			if b.upgrading = !p.due(asked.Add(UpgradeGrace)); !b.upgrading {
+			if ps.upgrading = !p.due(asked.Add(UpgradeGrace)); !ps.upgrading {
 				p.warn("AgentOutdated", pool, m, fmt.Sprintf("the agent of %s is of an earlier release and could not be upgraded: %s; run `%s`",
 					m.GetSpec().GetSlot(), harm, feature.UpgradeCommand(pool)))
 			}
@@ -39,37 +39,37 @@ func (b *budget) upgradeOldAgents(p *planner) {
 			next = m
 		}
 	}
-	if b.upgrading = next != nil; b.upgrading {
-		p.add(Action{Op: UpgradeAgent, Pool: b.pool.GetMetadata().GetName(), Machine: next.GetMetadata().GetName()})
+	if ps.upgrading = next != nil; ps.upgrading {
+		p.add(Action{Op: UpgradeAgent, Pool: ps.name, Machine: next.GetMetadata().GetName()})
 	}
 }
 
 // harmOfOldAgent says why a machine's agent must be upgraded, or returns "". m may be nil.
-func (b *budget) harmOfOldAgent(p *planner, m *provisionrv1.Machine) string {
+func (ps *poolState) harmOfOldAgent(p *planner, m *provisionrv1.Machine) string {
 	switch agent, phase := m.GetStatus().GetAgent(), m.GetStatus().GetPhase(); {
-	case phase >= converging && phase <= degraded && b.agentTooOld(p, m):
+	case phase >= converging && phase <= degraded && ps.agentTooOld(p, m):
 		return "it gets no changes, because it does not understand the pool's spec"
 	case phase == ready && agent != nil && !agent.GetTakesTurns():
 		return "it restarts services without waiting for a turn"
-	case b.upgradesFirst(p, m):
+	case ps.upgradesFirst(p, m):
 		return "it starts the services again that a run stops"
 	}
 	return ""
 }
 
 // agentTooOld reports whether the servers withhold a machine's target generation, because its agent would not understand it.
-func (b *budget) agentTooOld(p *planner, m *provisionrv1.Machine) bool {
-	agent, wanted := m.GetStatus().GetAgent(), state.Wanted(b.pool, m)
+func (ps *poolState) agentTooOld(p *planner, m *provisionrv1.Machine) bool {
+	agent, wanted := m.GetStatus().GetAgent(), state.Wanted(ps.pool, m)
 	if agent == nil || agent.GetLevel() >= p.Snapshot.FeatureLevel() {
 		return false
 	}
-	if agent.GetLevel() < state.LevelGrowth && len(p.decided(b, m).Growths) > 0 {
+	if agent.GetLevel() < state.LevelGrowth && len(p.decided(ps, m).Growths) > 0 {
 		return true
 	}
-	if _, known := b.agentLevels[wanted]; !known {
-		b.agentLevels[wanted] = feature.AgentLevel(b.poolAt(p, wanted).GetSpec())
+	if _, known := ps.agentLevels[wanted]; !known {
+		ps.agentLevels[wanted] = feature.AgentLevel(ps.poolAt(p, wanted).GetSpec())
 	}
-	return agent.GetLevel() < b.agentLevels[wanted]
+	return agent.GetLevel() < ps.agentLevels[wanted]
 }
 
 // oldAgentFailure is the failure of a machine whose agent is too old.

@@ -16,22 +16,23 @@ const (
 
 // mayReturn reports whether a slot's holder has run on demand for spot.returnAfter, and nothing else is under way with it. If that ceases
 // to be true, the slot's replacement is given up.
-func (p *planner) mayReturn(b *budget, s *slot) bool {
-	atRest := b.rollout.Settled == b.rollout.Generation && b.rollout.Halted == "" && !p.Snapshot.Paused(b.pool)
-	return s.BackToSpot && atRest && s.keepsName() && b.undisturbed(s.holder)
+func (p *planner) mayReturn(ps *poolState, s *slot) bool {
+	atRest := ps.rollout.Settled == ps.rollout.Generation && ps.rollout.Halted == "" && !p.Snapshot.Paused(ps.pool)
+	return s.BackToSpot && atRest && s.keepsName() && ps.undisturbed(s.holder)
 }
 
-// returnsWithReplacement reports whether a slot's replacement is of use for its return: it is a spot machine, or has yet to be launched as one.
+// returnsWithReplacement reports whether a slot's replacement is of use for its return: it is a spot machine, or has yet to be launched as
+// one.
 func (s *slot) returnsWithReplacement() bool {
 	return s.returns && (s.replacement.GetStatus().GetLaunch() == nil || state.IsSpot(s.replacement))
 }
 
-// planReturn plans a spot replacement for the first slot that may return. It is called only while the pool has no replacement and no former holder, so
-// machines return one at a time.
-func (b *budget) planReturn(p *planner) {
+// planReturn plans a spot replacement for the first slot that may return. It is called only while the pool has no replacement and no former
+// holder, so machines return one at a time.
+func (ps *poolState) planReturn(p *planner) {
 	var first *slot
 	var tried time.Time
-	for _, s := range b.considered {
+	for _, s := range ps.considered {
 		if !s.returns {
 			continue
 		}
@@ -40,14 +41,14 @@ func (b *budget) planReturn(p *planner) {
 		}
 		tried = later(tried, s.lastReplacementEnded())
 	}
-	if first == nil || !p.due(tried.Add(returnAgain)) || !b.view.Budget.MayHandOver() || !b.mayHandOver(p, first) {
+	if first == nil || !p.due(tried.Add(returnAgain)) || !ps.view.Budget.MayHandOver() || !ps.mayHandOver(p, first) {
 		return
 	}
-	if open, next := rollout.Within(b.rollout.Policy.GetWindows(), p.now); !open {
+	if open, next := rollout.Within(ps.rollout.Policy.GetWindows(), p.now); !open {
 		p.due(next)
 		return
 	}
-	b.makeReplacement(p, first.index)
+	ps.makeReplacement(p, first.index)
 }
 
 // lastReplacementEnded returns when the slot last lost a machine that was younger than its holder, or zero.

@@ -17,11 +17,11 @@ const roundPause = 5 * time.Minute
 
 // fallBack plans to give up a machine that its provider has refused for lack of capacity, so that the slot's next one goes to another,
 // and reports whether it did. That one is created only when this one is gone, which takes a list that shows no instance of it.
-func (p *planner) fallBack(b *budget, m *provisionrv1.Machine) bool {
+func (p *planner) fallBack(ps *poolState, m *provisionrv1.Machine) bool {
 	if !p.recall(m.GetMetadata().GetName()).SoldOut {
 		return false
 	}
-	pool, s := b.poolFor(p, m), b.slots[m.GetSpec().GetIndex()]
+	pool, s := ps.poolFor(p, m), ps.slots[m.GetSpec().GetIndex()]
 	all, here := pool.GetSpec().GetProviders(), m.GetSpec().GetProvider()
 	i := slices.Index(all, here)
 	if !state.FallsBack(pool) || i < 0 || replace.TiedTo(p.Snapshot, pool, m.GetSpec().GetSlot()) != "" {
@@ -36,7 +36,7 @@ func (p *planner) fallBack(b *budget, m *provisionrv1.Machine) bool {
 	}
 	set := SetPhase(m, terminating, fmt.Sprintf("provider %s has no capacity or quota for it, so provider %s is tried", here, next), time.Time{})
 	set.FallBackTo = next
-	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
+	p.setPhase(set)
 	return true
 }
 

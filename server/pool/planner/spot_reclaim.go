@@ -27,91 +27,87 @@ func (p *planner) reclaimed(m *provisionrv1.Machine) bool {
 //	3:01:10  the replacement has converged and gets the slot's name
 //	3:01:40  that name has expired from caches, and the machine is deleted; the cloud would have done so at 3:02:00
 //
-// With kept disks there is no replacement. The machine is deleted at 3:00:30, or when beforeLeaving has ended, and the next one is launched then.
-func (p *planner) planReclaim(b *budget, m *provisionrv1.Machine) bool {
+// With kept disks the two cannot overlap. The machine is deleted at 3:00:30, or when beforeLeaving has ended, and the next one is launched
+// then.
+func (p *planner) planReclaim(ps *poolState, m *provisionrv1.Machine) bool {
 	switch phase := m.GetStatus().GetPhase(); {
 	case !p.reclaimed(m), phase == failed:
 		return false
-	case phase < converging, p.replacements[m.GetMetadata().GetName()]:
-		p.move(m, p.exitPhase(b, m), reclaimedReason, time.Time{})
-	case p.servesToTheLast(b, m):
+	case phase < converging, ps.replacements[m.GetMetadata().GetName()]:
+		p.move(m, p.exitPhase(ps, m), reclaimedReason, time.Time{})
+	case p.servesToTheLast(ps, m):
 		return false
 	default:
 		set := SetPhase(m, draining, reclaimedReason, time.Time{})
-		set.Failure = noticeFailure(m, p.describeReclaim(b, m))
+		set.Failure = noticeFailure(m, p.describeReclaim(ps, m))
 		set.Failure.Since = timestamppb.New(p.now)
-		p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
+		p.setPhase(set)
 	}
 	return true
 }
 
 // servesToTheLast reports whether a reclaimed machine stays in the shared names for now, because they would have no lasting machine
 // without it. It does so only while its drain still fits in before the announced end, and while that delays no replacement.
-func (p *planner) servesToTheLast(b *budget, m *provisionrv1.Machine) bool {
-	end, policy := m.GetStatus().GetNotice().GetAt(), b.pool.GetSpec().GetRollout()
+func (p *planner) servesToTheLast(ps *poolState, m *provisionrv1.Machine) bool {
+	end, policy := m.GetStatus().GetNotice().GetAt(), ps.pool.GetSpec().GetRollout()
 	switch {
-	case end == nil, !b.undisturbed(m), p.stopped(m):
+	case end == nil, !ps.undisturbed(m), p.stopped(m):
 		return false
-	case p.decided(b, m).Exclusive, b.pool.GetSpec().GetJobs() != nil, b.hasLastingServer(p):
+	case p.decided(ps, m).Exclusive, ps.pool.GetSpec().GetJobs() != nil, ps.hasLastingServer(p):
 		return false
 	}
 	needs := max(p.cacheTime(m), poolview.DrainLimit(m))
-	if len(policy.GetBeforeLeaving())+len(p.Snapshot.BeforeLeaving(b.name)) > 0 {
+	if len(policy.GetBeforeLeaving())+len(p.Snapshot.BeforeLeaving(ps.name)) > 0 {
 		needs = max(needs, leaveWithin(policy))
 	}
 	return !p.due(end.AsTime().Add(-needs - reclaimSlack))
 }
 
 // undisturbed reports whether the holder of a member slot is ready and serves, and nobody is working on it.
-func (b *budget) undisturbed(m *provisionrv1.Machine) bool {
-	s := b.view.Slot(m.GetSpec().GetIndex())
+func (ps *poolState) undisturbed(m *provisionrv1.Machine) bool {
+	s := ps.view.Slot(m.GetSpec().GetIndex())
 	return s.Member && s.Ready && s.Serving && s.Turn == nil && s.Hold == nil
 }
 
 // hasLastingServer reports whether the pool's shared names have a machine that is not reclaimed.
-func (b *budget) hasLastingServer(p *planner) bool {
-	if b.lasting == nil {
-		b.lasting = new(false)
-		for s := range b.view.Slots() {
-			if poolview.Serves(s.Holder) && !p.reclaimed(s.Holder) {
-				*b.lasting = true
-				break
-			}
-		}
+func (ps *poolState) hasLastingServer(p *planner) bool {
+	if ps.lasting == nil {
+		ps.lasting = new(ps.anySlot(func(s poolview.Slot) bool { return poolview.Serves(s.Holder) && !p.reclaimed(s.Holder) }))
 	}
-	return *b.lasting
+	return *ps.lasting
 }
 
 // drainReclaimed plans the next step of a reclaimed machine that drains, for that reason or another.
-func (p *planner) drainReclaimed(b *budget, m *provisionrv1.Machine) {
+func (p *planner) drainReclaimed(ps *poolState, m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
-	s, since := b.slots[m.GetSpec().GetIndex()], status.GetSince().AsTime()
+	s, since := ps.slots[m.GetSpec().GetIndex()], status.GetSince().AsTime()
 	forNotice := status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_NOTICE
-	kept := forNotice && m == s.holder && !b.safety.repair
+	kept := forNotice && m == s.holder && !ps.safety.repair
 	switch taken := p.stopped(m) && !p.Presence[id].Connected; {
 	case taken && kept:
-		if next := p.describeReclaim(b, m); next != status.GetFailure().GetNext() { // Repair was disabled after the notice.
+		if next := p.describeReclaim(ps, m); next != status.GetFailure().GetNext() { // Repair was disabled after the notice.
 			set := stay(m)
 			set.Failure = noticeFailure(m, next)
 			set.Failure.Since = status.GetFailure().GetSince()
-			p.add(Action{Op: Move, Machine: id, Phase: set})
+			p.setPhase(set)
 		}
 	case taken:
 		// Nothing is left to wait for, not even with rollout.mustDrain.
-		if _, unfinished := p.drained(b, m, since); unfinished {
-			p.warn("LeaveFailed", b.name, m, "the provider took "+m.GetSpec().GetSlot()+" away before beforeLeaving was seen to end")
+		if _, unfinished := p.drained(ps, m, since); unfinished {
+			p.warn("LeaveFailed", ps.name, m, "the provider took "+m.GetSpec().GetSlot()+" away before beforeLeaving was seen to end")
 		}
 		p.add(Action{Op: Move, Machine: id, Phase: SetPhase(m, terminating, "the provider has reclaimed it", time.Time{}), EndsLeave: true})
-	case kept, forNotice && p.answersToItsName(b, s, m):
-		p.advanceDrain(b, m, since)
+	case kept, forNotice && p.answersToItsName(ps, s, m):
+		p.advanceDrain(ps, m, since)
 	default:
-		p.drain(b, m)
+		p.drain(ps, m)
 	}
 }
 
-// answersToItsName reports whether clients of a slot's own name may still come to a reclaimed machine, which keeps nothing from its replacement.
-func (p *planner) answersToItsName(b *budget, s *slot, m *provisionrv1.Machine) bool {
-	if s.holder == nil || p.decided(b, m).Exclusive {
+// answersToItsName reports whether clients of a slot's own name may still come to a reclaimed machine, which keeps nothing from its
+// replacement.
+func (p *planner) answersToItsName(ps *poolState, s *slot, m *provisionrv1.Machine) bool {
+	if s.holder == nil || p.decided(ps, m).Exclusive {
 		return false
 	}
 	next := s.holder.GetStatus()
@@ -119,13 +115,13 @@ func (p *planner) answersToItsName(b *budget, s *slot, m *provisionrv1.Machine) 
 }
 
 // describeReclaim says what happens to a machine that drains because it is reclaimed.
-func (p *planner) describeReclaim(b *budget, m *provisionrv1.Machine) string {
+func (p *planner) describeReclaim(ps *poolState, m *provisionrv1.Machine) string {
 	switch {
-	case !b.safety.repair:
+	case !ps.safety.repair:
 		return "safety.repairDisabled prevents its replacement, even once the provider has taken it away; " +
 			"`provisionr delete machine " + m.GetMetadata().GetName() + "` replaces it"
-	case p.decided(b, m).Exclusive:
-		return "it is deleted once it has drained, and then its replacement starts; its data is lost" + p.decided(b, m).Exceptions()
+	case p.decided(ps, m).Exclusive:
+		return "it is deleted once it has drained, and then its replacement starts; its data is lost" + p.decided(ps, m).Exceptions()
 	}
 	return "it is replaced while it drains; its data is lost"
 }

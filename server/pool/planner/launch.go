@@ -1,0 +1,129 @@
+package planner
+
+import (
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// beginLaunch plans to commit a launch request once network, firewall group and disks are ready. No deadline runs until then.
+func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
+	if why := p.superseded(ps, m); why != "" {
+		p.move(m, terminating, why, time.Time{})
+		return
+	}
+	name := m.GetSpec().GetProvider()
+	listing := p.Listings[name]
+	if !listing.Known {
+		p.showLaunchOutage(m)
+		return
+	}
+	network := p.Snapshot.Network(m.GetSpec().GetNetwork())
+	if network == nil && m.GetSpec().GetNetwork() != "" || !p.usable(network) {
+		p.showObstacle(m, "network "+m.GetSpec().GetNetwork()+" cannot be used", Action{Op: Ensure, Network: m.GetSpec().GetNetwork()})
+		return
+	}
+	if !p.hasGroup(ps, m) {
+		p.showObstacle(m, "the pool's firewall group cannot be created", Action{Op: EnsureFirewall, Provider: name, Pool: m.GetSpec().GetPool()})
+		return
+	}
+	if block := replace.By(p.Snapshot, m).Block; block.StopsLaunch() {
+		p.showWaiting(m, block.String())
+		return
+	}
+	if p.fallBack(ps, m) {
+		return
+	}
+	begin := Action{
+		Op: Begin, Machine: m.GetMetadata().GetName(), Provider: name, Attempt: m.GetStatus().GetAttempt() + 1,
+		Deadline: p.now.Add(ps.safety.bootDeadline), SpotOnly: ps.slots[m.GetSpec().GetIndex()].returns,
+	}
+	p.showObstacle(m, "cannot get an offer from the provider", begin)
+	p.add(begin)
+}
+
+// launch repeats the launch call until its outcome is known. After a refusal it starts a new attempt with another choice. Attempts
+// are unlimited, and no deadline runs between them.
+func (p *planner) launch(ps *poolState, m *provisionrv1.Machine) {
+	switch {
+	case p.refused(m):
+		p.beginLaunch(ps, m)
+	case !p.passed(m.GetStatus().GetDeadline()):
+		p.add(Action{Op: Launch, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Attempt: m.GetStatus().GetAttempt()})
+	case !p.extendAfterRestore(m):
+		p.fail(m, "the provider did not launch it in time")
+	}
+}
+
+// superseded is outdated for a machine that has not been launched.
+func (p *planner) superseded(ps *poolState, m *provisionrv1.Machine) string {
+	why, next := p.outdated(ps, m), ps.successorGeneration(p, m)
+	if why == "" && m.GetSpec().GetPoolGeneration() != next && replace.Superseded(p.Snapshot, ps.poolAt(p, next), m) {
+		return "the pool was changed before it was launched"
+	}
+	return why
+}
+
+// refused reports whether the provider refused the current launch attempt and there is no sign of an instance. A refusal alone is not
+// proof: it may answer the retry of a call that succeeded.
+func (p *planner) refused(m *provisionrv1.Machine) bool {
+	attempt := p.recall(m.GetMetadata().GetName()).Refused
+	return attempt != 0 && attempt == m.GetStatus().GetAttempt() && !HasContacted(m) && !p.Listings[m.GetSpec().GetProvider()].running(m.GetMetadata().GetName())
+}
+
+// HasContacted reports whether a machine has contacted a server during its current launch attempt.
+func HasContacted(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetBootStage() != "" || m.GetStatus().GetKeyFingerprint() != ""
+}
+
+// showWaiting shows in a pending machine's status why it is not launched.
+func (p *planner) showWaiting(m *provisionrv1.Machine, why string) {
+	if set := BlockedPhase(m, why, p.now, p.storesFailures); set != nil && m.GetStatus().GetPhase() == pending {
+		p.setPhase(set)
+	}
+}
+
+// showObstacle shows in a pending machine's status why an action that its launch depends on fails.
+func (p *planner) showObstacle(m *provisionrv1.Machine, what string, a Action) {
+	if why := p.Blocked[a.Key()]; why != "" {
+		p.showWaiting(m, what+": "+why)
+	}
+}
+
+// planNetworks plans to set up every network that is not usable yet, if its provider answers.
+func (p *planner) planNetworks() {
+	for n := range p.Snapshot.Networks() {
+		name, generation := n.GetMetadata().GetName(), n.GetMetadata().GetGeneration()
+		if p.Listings[n.GetSpec().GetProvider()].Known && !p.usable(n) {
+			p.add(Action{Op: Ensure, Network: name, Provider: n.GetSpec().GetProvider(), Generation: generation})
+		}
+	}
+}
+
+// usable reports whether the provider has set up the network's current generation. A nil network is usable.
+func (p *planner) usable(n *provisionrv1.Network) bool {
+	if n.GetSpec().GetProvider() == "" {
+		return true
+	}
+	done, ok := p.Ensured[n.GetMetadata().GetName()]
+	return ok && done == n.GetMetadata().GetGeneration()
+}
+
+// replaceFailed terminates a machine that never came up, once its back-off is over or it is outdated. It served nobody, so it
+// does not count against the budget.
+func (ps *poolState) replaceFailed(p *planner, m *provisionrv1.Machine) {
+	if status := m.GetStatus(); p.outdated(ps, m) != "" || p.due(status.GetSince().AsTime().Add(ps.retryAfter(p, m))) {
+		p.move(m, terminating, "replaced after a failure: "+status.GetReason(), time.Time{})
+	}
+}
+
+// retryAfter returns how long a failed machine is kept before it is replaced. The delay grows with each failure of the same slot and
+// generation; a new generation is tried immediately.
+func (ps *poolState) retryAfter(p *planner, m *provisionrv1.Machine) time.Duration {
+	index, generation := m.GetSpec().GetIndex(), m.GetSpec().GetPoolGeneration()
+	if generation != ps.successorGeneration(p, m) {
+		return 0
+	}
+	return Backoff(ps.slots[index].failures(generation), 10*time.Second, 10*time.Minute)
+}

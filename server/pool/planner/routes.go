@@ -1,0 +1,73 @@
+package planner
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// A route that works is proven again after routesEvery while the replacement waits, and one that does not after routesAgain.
+	routesEvery = time.Minute
+	routesAgain = 2 * time.Second
+)
+
+// RouteSubject is the subject of failures that concern the route between two places.
+const RouteSubject = "path"
+
+// routeObstacle plans to prove that a prepared replacement and the pool's machines in other places reach each other. It reports whether they
+// do, and otherwise why not, if that is known yet. Once the holder drains, stopping would cost more than going on.
+func (p *planner) routeObstacle(s *slot) (f *provisionrv1.Failure, proven bool) {
+	if s.holder.GetStatus().GetPhase() == draining {
+		return nil, true
+	}
+	id := s.replacement.GetMetadata().GetName()
+	known, pause := p.recall(id), routesEvery
+	if known.RouteFailure != nil {
+		pause = routesAgain
+	}
+	if p.due(known.RoutesTried.Add(pause)) {
+		p.add(Action{Op: ProveRoutes, Machine: id})
+	}
+	shown := s.replacement.GetStatus().GetFailure()
+	if shown.GetSubject() != RouteSubject {
+		shown = nil
+	}
+	if known.RoutesTried.IsZero() {
+		return shown, false // An earlier leader may have found it.
+	}
+	if known.RouteFailure == nil {
+		return nil, true
+	}
+	f = state.ShallowCopy(known.RouteFailure)
+	if shown.GetKind() == f.GetKind() {
+		f.Since = shown.GetSince()
+	}
+	return f, false
+}
+
+// routeWarning returns a warning if a machine of a pool with several providers fails the probes of all its peers in other places. It stays in
+// service: otherwise a broken link between two clouds would take the machines of both out of DNS.
+func (p *planner) routeWarning(ps *poolState, m *provisionrv1.Machine) (warning *provisionrv1.Failure) {
+	if len(spec.Providers(ps.pool.GetSpec())) < 2 {
+		return nil
+	}
+	for proof := range p.Snapshot.Proofs(m.GetMetadata().GetName()) {
+		peer := ps.holders[proof.GetObserver()]
+		switch {
+		case proof.GetAssumption() != "peer.firewall", !p.live(peer), state.PlaceOf(peer) == state.PlaceOf(m):
+		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_PROVEN:
+			return nil
+		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED && warning == nil:
+			warning = &provisionrv1.Failure{
+				Kind: provisionrv1.FailureKind_FAILURE_KIND_PROOF, Subject: RouteSubject, Since: proof.GetAt(),
+				Cause: fmt.Sprintf("as seen by %s at %s: %s", peer.GetSpec().GetSlot(), state.PlaceOf(peer), proof.GetFound()),
+				Next:  "it stays in service; check the routes or the Vpn between the networks", Command: "provisionr verify " + ps.name,
+			}
+		}
+	}
+	return warning
+}

@@ -1,0 +1,94 @@
+package planner
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// terminate repeats the Terminate call until the machine is absent from a complete list. That list must have started after the call,
+// and after the last moment at which a launch could still take effect.
+func (p *planner) terminate(m *provisionrv1.Machine) {
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	if status.GetLaunch() == nil {
+		p.move(m, gone, status.GetReason(), time.Time{})
+		return
+	}
+	listing := p.Listings[m.GetSpec().GetProvider()]
+	if !listing.Known {
+		p.showProviderOutage(m)
+		return
+	}
+	if p.hasRequests(m) {
+		return
+	}
+	done := p.recall(id).Terminated
+	_, listed := listing.Instances[id]
+	if done.IsZero() || listed && listing.Started.After(done) {
+		p.add(Action{Op: Terminate, Machine: id, Provider: m.GetSpec().GetProvider(), ProviderID: status.GetProviderId()})
+		return
+	}
+	if listed || !listing.Started.After(done) {
+		return
+	}
+	last := p.lastLaunch(m)
+	if !last.IsZero() {
+		if final := last.Add(listing.Capabilities.SettleWindow); !p.due(final) || listing.Started.Before(final) {
+			return
+		}
+	}
+	set := SetPhase(m, gone, baseReason(m), time.Time{})
+	set.AbsentSince = timestamppb.New(listing.Started)
+	p.setPhase(set)
+}
+
+// lastLaunch returns the latest time at which a launch call could still take effect, or zero if none can. Even after a committed
+// answer, a former leader may have calls for earlier attempts in flight. No call starts after the machine has left the launching
+// phase, and none outlasts LaunchTimeout.
+func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
+	status := m.GetStatus()
+	known := p.recall(m.GetMetadata().GetName())
+	switch answered := status.GetProviderId() != ""; {
+	case answered && known.OwnLaunch:
+		return time.Time{}
+	case answered && status.GetAttempt() <= 1:
+		// Reads may not show a new instance yet, and only the server that launched it can make up for that.
+		return status.GetLaunchedAt().AsTime()
+	case known.OwnLaunch:
+		return known.LaunchEnded
+	case answered:
+		// The calls of earlier attempts began before the last one was committed.
+		return status.GetLaunchedAt().AsTime().Add(LaunchTimeout)
+	}
+	return status.GetSince().AsTime().Add(LaunchTimeout)
+}
+
+// planOrphans plans to terminate instances that carry this cluster's tags but have no machine record.
+func (p *planner) planOrphans() {
+	grace, whose := OrphanGrace, "that is not on record"
+	if p.Snapshot.Cluster().GetIncarnation() > 1 {
+		grace, whose = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
+	}
+	for _, key := range slices.Sorted(maps.Keys(p.Unexplained)) {
+		name, id, _ := strings.Cut(key, "/")
+		instance, listed := p.Listings[name].Instances[id]
+		if !p.Listings[name].Known || !listed || LiveRecord(p.Snapshot.Machine(id)) {
+			continue
+		}
+		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
+		// A machine that was declared lost gets no grace period: its replacement may already be running.
+		if !p.Snapshot.Machine(id).GetStatus().GetLost() && !p.due(p.Unexplained[key].Add(grace)) {
+			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
+			continue
+		}
+		p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: instance.ProviderID})
+	}
+}
+
+// LiveRecord reports whether the record exists and is not gone, so that its instance is no orphan.
+func LiveRecord(m *provisionrv1.Machine) bool { return m != nil && m.GetStatus().GetPhase() != gone }
