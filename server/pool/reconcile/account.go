@@ -20,6 +20,8 @@ const (
 	changingPage = 500 * time.Millisecond
 	// listRest is the minimum time between two lists, even if they are requested early.
 	listRest = 250 * time.Millisecond
+	// listTimeout bounds one list.
+	listTimeout = 30 * time.Second
 	// unpagedList is how many machines count as a page of a provider that has no pages: a long list costs the server too.
 	unpagedList = 2000
 )
@@ -64,7 +66,7 @@ func (t *term) paceOf(p population, c provider.Capabilities) pace {
 	if c.ListPage > 0 {
 		pages = time.Duration((p.machines + c.ListPage - 1) / c.ListPage)
 	}
-	out := pace{interval: max(t.ListInterval, pages*steadyPage), rest: max(listRest, pages*changingPage), timeout: t.ListTimeout}
+	out := pace{interval: max(t.ListInterval, pages*steadyPage), rest: max(listRest, pages*changingPage), timeout: listTimeout}
 	changing := p.changing > 0 || len(t.Unexplained) > 0
 	if changing {
 		out.interval = max(t.ChangingInterval, pages*changingPage)
@@ -72,9 +74,10 @@ func (t *term) paceOf(p population, c provider.Capabilities) pace {
 	return out.within(c, pages, changing)
 }
 
-// syncAccounts opens and closes accounts to match the Provider objects, and adjusts how often each is listed.
+// syncAccounts opens and closes accounts to match the Provider objects, and adjusts how often each is listed. It also tells the market what
+// has changed about their capacity.
 func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
-	all := t.census.at(s)
+	all := t.census.at(s, t.market.avoidIfReclaimed)
 	for p := range s.Providers() {
 		name := p.GetMetadata().GetName()
 		a := t.accounts[name]
@@ -116,7 +119,7 @@ func (t *term) resetAccount(s *state.Snapshot, a *account, owner string) {
 func (t *term) openAccount(ctx context.Context, name string) *account {
 	ctx, stop := context.WithCancel(ctx)
 	a := &account{
-		name: name, stop: stop, refused: map[planner.Op]string{}, pace: pace{t.ListInterval, listRest, t.ListTimeout},
+		name: name, stop: stop, refused: map[planner.Op]string{}, pace: pace{t.ListInterval, listRest, listTimeout},
 		begins: make(chan struct{}, maxBegins), launches: make(chan struct{}, t.Concurrency), changes: make(chan struct{}, t.Concurrency),
 		pacing: make(chan pace, 1), kick: make(chan struct{}, 1), regroup: make(chan struct{}, 1),
 	}
@@ -137,7 +140,7 @@ func nudge(kick chan<- struct{}) {
 
 // list lists a provider immediately, then at each interval and on request, until ctx ends.
 func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <-chan struct{}) {
-	now := pace{t.ListInterval, listRest, t.ListTimeout}
+	now := pace{t.ListInterval, listRest, listTimeout}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var last time.Time

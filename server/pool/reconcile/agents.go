@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -36,9 +37,6 @@ type Agents interface {
 
 // reboot commits a reboot if necessary, and then sends the request to the agent.
 func (c caller) reboot(ctx context.Context, a planner.Action) result {
-	if c.Agents == nil {
-		return result{err: errs.New(errs.Unsupported, "cannot reboot %s: this server cannot ask agents", a.Machine)}
-	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout+askTimeout)
 	defer cancel()
 	if err := c.Leadership.VerifyLeader(ctx); err != nil {
@@ -60,7 +58,7 @@ func (c caller) reboot(ctx context.Context, a planner.Action) result {
 			return result{}
 		}
 	case present.GetBootId() != a.BootID || m.GetStatus().GetAgent().GetBootId() != a.BootID:
-		return result{err: errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)}
+		return result{err: errMachineChanged}
 	}
 	askCtx, cancelAsk := context.WithTimeout(ctx, askTimeout)
 	defer cancelAsk()
@@ -79,7 +77,7 @@ func (c caller) reboot(ctx context.Context, a planner.Action) result {
 func (c caller) leave(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	policy, slot := s.Pool(a.Pool).GetSpec().GetRollout(), s.Machine(a.Machine).GetSpec().GetSlot()
-	if c.Agents == nil || len(policy.GetBeforeLeaving()) == 0 {
+	if len(policy.GetBeforeLeaving()) == 0 {
 		return result{}
 	}
 	event := &provisionrv1.Event{Reason: "MachineLeft", Pool: a.Pool, Machine: a.Machine, Slot: slot, Message: "beforeLeaving succeeded on " + slot}
@@ -108,9 +106,7 @@ func (c caller) runBeforeLeaving(ctx context.Context, a planner.Action, command 
 		default:
 			return r.GetError()
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !times.Sleep(ctx, time.Second) {
 			return fmt.Sprintf("no result within rollout.leaveWithin: %v", cmp.Or(err, ctx.Err()))
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/driver"
 	"github.com/provisionr/provisionr/server/state"
@@ -125,7 +124,7 @@ func (c caller) balanceGroups(ctx context.Context, seats []poolview.Seat) {
 	var calls sync.WaitGroup
 	for k, members := range groups {
 		calls.Go(func() {
-			p, err := c.prepare(ctx, planner.Action{Provider: k.provider})
+			p, err := c.prepare(ctx, k.provider)
 			if err != nil {
 				p = provider.Broken(err, provider.Capabilities{})
 			}
@@ -151,7 +150,7 @@ func (c caller) recordSeats(ctx context.Context, seats []poolview.Seat) {
 			continue
 		}
 		if err := c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordMemberships{RecordMemberships: record}}); err != nil {
-			c.Logger.Debug("cannot record memberships", "machine", record.Id, "err", err) // The next round finds them again.
+			c.Logger.Debug("cannot record memberships", "machine", record.Id, "error", err) // The next round finds them again.
 		}
 	}
 }

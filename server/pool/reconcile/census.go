@@ -18,8 +18,9 @@ type census struct {
 	populations map[string]population
 }
 
-// at returns the populations in a snapshot, by provider. They are valid until the next call.
-func (c *census) at(s *state.Snapshot) map[string]population {
+// at returns the populations in a snapshot, by provider. They are valid until the next call. It shows each machine that may have
+// changed since the last call to written, or nil for one that was removed.
+func (c *census) at(s *state.Snapshot, written func(*provisionrv1.Machine)) map[string]population {
 	before := c.snapshot
 	c.snapshot = s
 	if before != nil {
@@ -28,6 +29,7 @@ func (c *census) at(s *state.Snapshot) map[string]population {
 				if w.Table == state.TableMachines {
 					c.count(before.Machine(w.Name()), -1)
 					c.count(s.Machine(w.Name()), 1)
+					written(s.Machine(w.Name()))
 				}
 			}
 			return c.populations
@@ -36,6 +38,7 @@ func (c *census) at(s *state.Snapshot) map[string]population {
 	c.populations = map[string]population{}
 	for m := range s.Machines() {
 		c.count(m, 1)
+		written(m)
 	}
 	return c.populations
 }

@@ -26,12 +26,9 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			continue
 		}
 		if w, busy := t.inFlight[key]; busy {
-			if w.action.Op == planner.Launch && a.Op != planner.Launch {
-				// The machine is no longer wanted. Cancel the launch, since the next action has to wait for it.
-				w.cancel()
-			}
-			if w.action.Op == planner.Leave && a.EndsLeave {
-				w.cancel()
+			unwanted := w.action.Op == planner.Launch && a.Op != planner.Launch
+			if unwanted || w.action.Op == planner.Leave && a.EndsLeave {
+				w.cancel() // The next action has to wait for it.
 			}
 			continue
 		}

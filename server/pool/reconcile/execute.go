@@ -1,20 +1,16 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/base32"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -26,11 +22,15 @@ import (
 const (
 	proposeTimeout   = 15 * time.Second
 	terminateTimeout = 2 * time.Minute
+	restartTimeout   = 2 * time.Minute
 	ensureTimeout    = 2 * time.Minute
 	consoleTimeout   = 10 * time.Second
 	// maxConsole is how much of a console is kept as evidence, in bytes.
 	maxConsole = 16 << 10
 )
+
+// errMachineChanged ends an action that the state has overtaken.
+var errMachineChanged error = errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
 
 // caller executes one action in a goroutine of its own.
 type caller struct {
@@ -154,93 +154,12 @@ func (c caller) propose(ctx context.Context, command *raftlogv1.Command) error {
 }
 
 // prepare finds the provider and waits for a quorum to confirm the leadership.
-func (c caller) prepare(ctx context.Context, a planner.Action) (provider.Provider, error) {
-	p, err := c.provider(ctx, a.Provider)
+func (c caller) prepare(ctx context.Context, name string) (provider.Provider, error) {
+	p, err := c.provider(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	return p, c.Leadership.VerifyLeader(ctx)
-}
-
-// launch calls the provider with the committed request and commits its answer. The deadline begins before leadership is
-// verified: see MachineMemory.LaunchEnded and planner.lastLaunch, which rely on it.
-func (c caller) launch(ctx context.Context, a planner.Action) result {
-	ctx, cancel := context.WithTimeout(ctx, planner.LaunchTimeout)
-	defer cancel()
-	p, err := c.prepare(ctx, a)
-	if err != nil {
-		return result{err: err}
-	}
-	// Reading after the verification ensures that all decisions of earlier leaders are visible.
-	m := c.Store.Read().Machine(a.Machine)
-	deadline := m.GetStatus().GetDeadline()
-	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_LAUNCHING || m.GetStatus().GetAttempt() != a.Attempt || deadline == nil || !time.Now().Before(deadline.AsTime()) {
-		return result{}
-	}
-	ctx, cancel = context.WithDeadline(ctx, deadline.AsTime())
-	defer cancel()
-	var instance provider.Instance
-	data, err := userData(m.GetStatus().GetLaunch(), c.Tokens, c.capabilities.UserDataLimit)
-	if err == nil {
-		c.Hook("launch.before")
-		end := c.TraceLaunch(ctx, m)
-		instance, err = p.Launch(ctx, provider.LaunchRequest{Request: proto.CloneOf(m.GetStatus().GetLaunch()), UserData: data})
-		end(err)
-		c.Hook("launch.called")
-	}
-	if err != nil {
-		return c.launchFailed(ctx, m, err)
-	}
-	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", deadline.AsTime())
-	if c.capabilities.Adopted {
-		set.Failure = planner.Obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
-		set.Reason, set.Deadline, set.Failure.Next = findings.Line(set.Failure), nil, "nothing until a machine is adopted"
-	}
-	assigned := c.Store.Read().Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged()
-	switch address := instance.Address.Unmap(); {
-	case !address.IsValid():
-	case assigned && address.String() != m.GetStatus().GetAddress():
-		set = planner.FailedPhase(m, fmt.Sprintf("the provider gave it the address %s instead of %s", address, m.GetStatus().GetAddress()), time.Now())
-	case !assigned:
-		set.Address = address.String()
-		set.Address6 = planner.Address6(instance)
-	}
-	// A provider id marks the launch as answered, so it must not be empty.
-	set.ProviderId = cmp.Or(instance.ProviderID, a.Machine)
-	if err := c.propose(context.WithoutCancel(ctx), phaseCommand(set)); err != nil {
-		return c.notRecorded(context.WithoutCancel(ctx), m, err)
-	}
-	c.Hook("launch.committed")
-	return result{}
-}
-
-// launchFailed fails the machine if the request is invalid. Other errors are retried until the deadline.
-func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
-	r := result{err: err, event: launchDelayed(m, describeError(err))}
-	switch provider.KindOf(err) {
-	case provider.Invalid:
-		set := planner.FailedPhase(m, "the provider rejected the launch: "+err.Error(), time.Now())
-		// The cached offer may name something that no longer exists, such as a deleted group.
-		return result{err: c.propose(context.WithoutCancel(ctx), phaseCommand(set)), refused: true, stale: m.GetSpec().GetPool()}
-	case provider.NoCapacity, provider.QuotaExceeded:
-		// There is no instance, so the next choice can be tried. Users are warned only when no choice is left.
-		c.market.cool(m.GetSpec().GetProvider(), m.GetStatus().GetLaunch().GetChoice(), err)
-		return result{err: err, refused: true}
-	case provider.Unauthorized, provider.Held:
-		c.waitFor(context.WithoutCancel(ctx), m, describeError(err))
-	}
-	return r
-}
-
-// notRecorded shows in the machine's status why the state machine rejected the provider's answer.
-func (c caller) notRecorded(ctx context.Context, m *provisionrv1.Machine, err error) result {
-	switch errs.KindOf(err) {
-	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
-		why := "the instance was created but cannot be recorded: " + err.Error()
-		c.waitFor(ctx, m, why)
-		return result{err: err, event: launchDelayed(m, why)}
-	}
-	return result{err: err}
 }
 
 func eventCommand(e *provisionrv1.Event) *raftlogv1.Command {
@@ -255,13 +174,13 @@ func phaseCommand(set *raftlogv1.SetPhase) *raftlogv1.Command {
 func (c caller) terminate(ctx context.Context, a planner.Action) error {
 	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
-	p, err := c.prepare(ctx, a)
+	p, err := c.prepare(ctx, a.Provider)
 	if err != nil {
 		return err
 	}
 	m := c.Store.Read().Machine(a.Machine)
 	if a.Op == planner.Terminate && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_TERMINATING || a.Op == planner.Reap && planner.LiveRecord(m) {
-		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
+		return errMachineChanged
 	}
 	c.Hook(string(a.Op) + ".before")
 	err = p.Terminate(ctx, a.Machine, a.ProviderID)
@@ -280,13 +199,14 @@ func (c caller) terminate(ctx context.Context, a planner.Action) error {
 func (c caller) prune(ctx context.Context, a planner.Action) error {
 	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
-	p, err := c.prepare(ctx, a)
+	p, err := c.prepare(ctx, a.Provider)
 	if err != nil {
 		return err
 	}
 	m := c.Store.Read().Machine(a.Machine)
-	if phase := m.GetStatus().GetPhase(); m == nil || phase == provisionrv1.Phase_PHASE_LAUNCHING || phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE {
-		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
+	phase := m.GetStatus().GetPhase()
+	if !planner.LiveRecord(m) || phase == provisionrv1.Phase_PHASE_LAUNCHING || phase == provisionrv1.Phase_PHASE_TERMINATING {
+		return errMachineChanged
 	}
 	c.Hook("prune.before")
 	err = p.Prune(ctx, a.Machine, a.ProviderID)
@@ -314,27 +234,20 @@ func (c caller) console(ctx context.Context, a planner.Action) string {
 }
 
 // newMachineID returns m- and 80 random bits in lower-case base32.
-func newMachineID() string {
-	var b [10]byte
-	rand.Read(b[:])
-	return "m-" + strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(b[:]))
-}
-
-// restartTimeout bounds one call of Restart.
-const restartTimeout = 2 * time.Minute
+func newMachineID() string { return "m-" + strings.ToLower(rand.Text()[:16]) }
 
 // restart commits the intent to restart a machine, calls the provider, and commits its answer. Whatever the answer is, the machine
 // then has safety.bootDeadline to come back, so a new leader does not restart it while it boots.
 func (c caller) restart(ctx context.Context, a planner.Action) error {
 	call, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	p, err := c.prepare(call, a)
+	p, err := c.prepare(call, a.Provider)
 	if err != nil {
 		return err
 	}
 	status := c.Store.Read().Machine(a.Machine).GetStatus()
 	if !status.GetRestart().GetSince().AsTime().Equal(a.Since.AsTime()) {
-		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
+		return errMachineChanged
 	}
 	if err := c.propose(call, restartCommand(&raftlogv1.RecordRestart{Id: a.Machine})); err != nil {
 		return err

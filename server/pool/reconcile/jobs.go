@@ -81,9 +81,6 @@ func (c caller) askJob(ctx context.Context, m *provisionrv1.Machine, jobs *provi
 
 // runCommand runs a short command on a machine, as a health check does.
 func (c caller) runCommand(ctx context.Context, m *provisionrv1.Machine, command []string) (*agentv1.CheckOutcome, error) {
-	if c.Agents == nil {
-		return nil, errs.New(errs.Unsupported, "this server cannot ask agents")
-	}
 	checks := state.Questions([]*provisionrv1.Check{{Command: command}})
 	ctx, cancel := context.WithTimeout(ctx, state.Patience(checks))
 	defer cancel()

@@ -1,13 +1,18 @@
 package reconcile
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/machine/boot"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -52,10 +57,7 @@ func launchRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv
 		return nil, errs.New(errs.Invalid, "cannot launch in network %s: %w", spec.GetNetwork(), err)
 	}
 	request.PrefixLength = uint32(cidr.Bits())
-	request.Gateway = network.GetGateway()
-	if request.Gateway == "" {
-		request.Gateway = cidr.Masked().Addr().Next().String()
-	}
+	request.Gateway = cmp.Or(network.GetGateway(), cidr.Masked().Addr().Next().String())
 	return request, nil
 }
 
@@ -78,4 +80,85 @@ func userData(request *provisionrv1.LaunchRequest, tokens Tokens, limit int) ([]
 			request.GetMachineId(), len(data), limit)
 	}
 	return data, nil
+}
+
+// launch calls the provider with the committed request and commits its answer. The deadline begins before leadership is
+// verified: see MachineMemory.LaunchEnded and planner.lastLaunch, which rely on it.
+func (c caller) launch(ctx context.Context, a planner.Action) result {
+	ctx, cancel := context.WithTimeout(ctx, planner.LaunchTimeout)
+	defer cancel()
+	p, err := c.prepare(ctx, a.Provider)
+	if err != nil {
+		return result{err: err}
+	}
+	// Reading after the verification ensures that all decisions of earlier leaders are visible.
+	m := c.Store.Read().Machine(a.Machine)
+	deadline := m.GetStatus().GetDeadline()
+	wanted := m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_LAUNCHING && m.GetStatus().GetAttempt() == a.Attempt
+	if !wanted || deadline == nil || !time.Now().Before(deadline.AsTime()) {
+		return result{}
+	}
+	ctx, cancel = context.WithDeadline(ctx, deadline.AsTime())
+	defer cancel()
+	var instance provider.Instance
+	data, err := userData(m.GetStatus().GetLaunch(), c.Tokens, c.capabilities.UserDataLimit)
+	if err == nil {
+		c.Hook("launch.before")
+		end := c.TraceLaunch(ctx, m)
+		instance, err = p.Launch(ctx, provider.LaunchRequest{Request: proto.CloneOf(m.GetStatus().GetLaunch()), UserData: data})
+		end(err)
+		c.Hook("launch.called")
+	}
+	if err != nil {
+		return c.launchFailed(ctx, m, err)
+	}
+	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", deadline.AsTime())
+	if c.capabilities.Adopted {
+		set.Failure = planner.Obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
+		set.Reason, set.Deadline, set.Failure.Next = findings.Line(set.Failure), nil, "nothing until a machine is adopted"
+	}
+	assigned := c.Store.Read().Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged()
+	switch address := instance.Address.Unmap(); {
+	case !address.IsValid():
+	case assigned && address.String() != m.GetStatus().GetAddress():
+		set = planner.FailedPhase(m, fmt.Sprintf("the provider gave it the address %s instead of %s", address, m.GetStatus().GetAddress()), time.Now())
+	case !assigned:
+		set.Address = address.String()
+		set.Address6 = planner.Address6(instance)
+	}
+	// A provider id marks the launch as answered, so it must not be empty.
+	set.ProviderId = cmp.Or(instance.ProviderID, a.Machine)
+	if err := c.propose(context.WithoutCancel(ctx), phaseCommand(set)); err != nil {
+		return c.notRecorded(context.WithoutCancel(ctx), m, err)
+	}
+	c.Hook("launch.committed")
+	return result{}
+}
+
+// launchFailed fails the machine if the request is invalid. Other errors are retried until the deadline.
+func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
+	switch provider.KindOf(err) {
+	case provider.Invalid:
+		set := planner.FailedPhase(m, "the provider rejected the launch: "+err.Error(), time.Now())
+		// The cached offer may name something that no longer exists, such as a deleted group.
+		return result{err: c.propose(context.WithoutCancel(ctx), phaseCommand(set)), refused: true, stale: m.GetSpec().GetPool()}
+	case provider.NoCapacity, provider.QuotaExceeded:
+		// There is no instance, so the next choice can be tried. Users are warned only when no choice is left.
+		c.market.cool(m.GetSpec().GetProvider(), m.GetStatus().GetLaunch().GetChoice(), err)
+		return result{err: err, refused: true}
+	case provider.Unauthorized, provider.Held:
+		c.waitFor(context.WithoutCancel(ctx), m, describeError(err))
+	}
+	return result{err: err, event: launchDelayed(m, describeError(err))}
+}
+
+// notRecorded shows in the machine's status why the state machine rejected the provider's answer.
+func (c caller) notRecorded(ctx context.Context, m *provisionrv1.Machine, err error) result {
+	switch errs.KindOf(err) {
+	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
+		why := "the instance was created but cannot be recorded: " + err.Error()
+		c.waitFor(ctx, m, why)
+		return result{err: err, event: launchDelayed(m, why)}
+	}
+	return result{err: err}
 }

@@ -53,9 +53,9 @@ type Config struct {
 	Providers  Providers
 	Sessions   Sessions
 	Tokens     Tokens
-	// Agents sends reboot, check and upgrade requests to machines. Default: none are sent.
+	// Agents sends reboot, check and upgrade requests to machines. Required.
 	Agents Agents
-	// Knock tries the TCP ports of a machine whose agent is silent: see [Knocking]. Default: only its provider can tell that it is down.
+	// Knock tries the TCP ports of a machine whose agent is silent: see [planner.Knocking]. Default: only its provider can tell that it is down.
 	Knock func(ctx context.Context, machineID string, ports []uint32) (open, refused []uint32, byPeer bool)
 	// AgentProgram returns the SHA-256 of the servers' agent binary for a GOARCH, or nil; AgentVersion is its version. Default:
 	// agents that predate turns are not upgraded.
@@ -67,7 +67,7 @@ type Config struct {
 	DesiredHash func(s *state.Snapshot, machineID string) string
 	// DesiredChanges returns the machines whose DesiredHash may differ between two snapshots, and whether that of others may too. Required.
 	DesiredChanges func(before, after *state.Snapshot) (machines map[string]bool, others bool)
-	// NotUndone words what a return to a revision cannot take back, for the event of an automatic undo. Default: nothing is said.
+	// NotUndone words what a return to a revision cannot take back, for the event of an automatic undo. Required.
 	NotUndone func(*state.Snapshot, *provisionrv1.Pool, *provisionrv1.Revision) []string
 	// OpenSecret decrypts the secret of a demand URL. Default: such a demand is unknown.
 	OpenSecret func(*provisionrv1.Secret) ([]byte, error)
@@ -78,8 +78,6 @@ type Config struct {
 	ListInterval time.Duration
 	// ChangingInterval replaces ListInterval while machines start or stop. Default: 2s.
 	ChangingInterval time.Duration
-	// ListTimeout bounds one list. Default: 30s.
-	ListTimeout time.Duration
 	// Concurrency bounds the launches, and the other changing calls, in flight at one provider. Default: 16.
 	Concurrency int
 	// TraceLaunch is called before a provider launches a machine, and its result afterwards. Default: nothing is traced.
@@ -106,18 +104,14 @@ type Loop struct {
 // New returns a loop.
 func New(c Config) (*Loop, error) {
 	if c.Member == "" || c.Leadership == nil || c.Store == nil || c.Providers == nil || c.Sessions == nil || c.Tokens == nil ||
-		c.Seed == nil || c.DesiredHash == nil || c.DesiredChanges == nil || c.Logger == nil {
+		c.Agents == nil || c.NotUndone == nil || c.Seed == nil || c.DesiredHash == nil || c.DesiredChanges == nil || c.Logger == nil {
 		return nil, errs.New(errs.Internal, "cannot make a reconcile loop: a required field of its configuration is missing")
 	}
 	c.ListInterval = cmp.Or(c.ListInterval, 10*time.Second)
 	c.ChangingInterval = cmp.Or(c.ChangingInterval, 2*time.Second)
-	c.ListTimeout = cmp.Or(c.ListTimeout, 30*time.Second)
 	c.Concurrency = cmp.Or(c.Concurrency, 16)
 	if c.TraceLaunch == nil {
 		c.TraceLaunch = func(context.Context, *provisionrv1.Machine) func(error) { return func(error) {} }
-	}
-	if c.NotUndone == nil {
-		c.NotUndone = func(*state.Snapshot, *provisionrv1.Pool, *provisionrv1.Revision) []string { return nil }
 	}
 	if c.Planned == nil {
 		c.Planned = func() {}

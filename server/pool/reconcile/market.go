@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
@@ -137,7 +138,7 @@ func (k *market) choose(providerName string, choices []*provisionrv1.Choice) (*p
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := time.Now()
-	var first refusal
+	var first error
 	var soonest time.Time
 	var names []string
 	for _, c := range choices {
@@ -145,15 +146,10 @@ func (k *market) choose(providerName string, choices []*provisionrv1.Choice) (*p
 		if !r.until.After(now) {
 			return c, nil
 		}
-		if len(names) == 0 {
-			first, soonest = r, r.until
-		}
-		if r.until.Before(soonest) {
-			soonest = r.until
-		}
+		first, soonest = cmp.Or(first, r.err), times.Earliest(soonest, r.until)
 		names = append(names, choiceName(c))
 	}
-	err := provider.Errorf(provider.KindOf(first.err), "none of %s is available: %w", strings.Join(names, ", "), first.err)
+	err := provider.Errorf(provider.KindOf(first), "none of %s is available: %w", strings.Join(names, ", "), first)
 	err.After = soonest.Sub(now)
 	return nil, err
 }

@@ -18,7 +18,7 @@ import (
 func (c caller) ensure(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
-	p, err := c.prepare(ctx, a)
+	p, err := c.prepare(ctx, a.Provider)
 	if err != nil {
 		return result{err: err}
 	}
@@ -60,7 +60,8 @@ func withUserValues(n *provisionrv1.Network) *provisionrv1.Network {
 	return n
 }
 
-// withProviderSpec returns the network with the spec that its provider completed. The user's NTP servers, DNS servers and proxy take precedence.
+// withProviderSpec returns the network with the spec that its provider completed. The user's NTP servers, DNS servers and proxy take
+// precedence.
 func withProviderSpec(n *provisionrv1.Network, spec *provisionrv1.NetworkSpec) *provisionrv1.Network {
 	n = proto.CloneOf(n)
 	n.Spec = proto.CloneOf(spec)

@@ -43,14 +43,9 @@ func (t *term) retryRefusals(s *state.Snapshot, all map[string]population) {
 	}
 	for name, now := range demands {
 		if before, ok := t.demands[name]; ok && (before.wishes != now.wishes || now.machines < before.machines) {
-			t.forgetRefusals(name)
+			t.market.reopen(name)
+			maps.DeleteFunc(t.retries, func(_ string, r retry) bool { return r.action.Op == planner.Begin && r.action.Provider == name })
 		}
 	}
 	t.demands = demands
-}
-
-// forgetRefusals drops a provider's capacity refusals and the back-off that they caused.
-func (t *term) forgetRefusals(providerName string) {
-	t.market.reopen(providerName)
-	maps.DeleteFunc(t.retries, func(_ string, r retry) bool { return r.action.Op == planner.Begin && r.action.Provider == providerName })
 }

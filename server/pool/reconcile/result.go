@@ -58,13 +58,12 @@ func (t *term) recordResult(r result) {
 		t.unqueued--
 	}
 	t.recordObstacle(r.action, r.err)
-	if r.action.Op == planner.Launch {
+	switch r.action.Op {
+	case planner.Launch:
 		t.recordLaunch(r)
-	}
-	if r.action.Op == planner.Grow {
+	case planner.Grow:
 		t.recordGrowth(r.action, r.err)
-	}
-	if r.action.Op == planner.Begin {
+	case planner.Begin:
 		t.Machine(r.action.Machine).SoldOut = soldOut(r.err)
 	}
 	t.updateAccount(r)
@@ -203,8 +202,8 @@ func retryBounds(err error) (base, limit time.Duration) {
 // showAfterFailures is how many Resolve or Reboot calls must fail in a row before users see the error. That takes a few seconds.
 const showAfterFailures = 5
 
-// recordObstacle stores why machines cannot be launched, for their status. A transient error does not replace an earlier one, because its text may
-// differ each time.
+// recordObstacle stores why machines cannot be launched, for their status. A transient error does not replace an earlier one, because its
+// text may differ each time.
 func (t *term) recordObstacle(a planner.Action, err error) {
 	if a.Op != planner.Ensure && a.Op != planner.EnsureFirewall && a.Op != planner.Begin {
 		return
@@ -232,7 +231,7 @@ func lasting(err error) bool {
 
 // queueEvent adds an event to the next plan.
 func (t *term) queueEvent(e *provisionrv1.Event) {
-	if len(t.pendingEvents) < maxProposals {
+	if len(t.pendingEvents) < maxPendingEvents {
 		t.pendingEvents = append(t.pendingEvents, e)
 	}
 }

@@ -14,27 +14,7 @@ import (
 // avoidFor is how long a type and zone are avoided as spot capacity after a machine was reclaimed there.
 const avoidFor = 10 * time.Minute
 
-// noteReclaims tells the market of the reclaimed machines among those that were written since the last call. Their records outlast
-// avoidFor, so a new leader avoids the same choices.
-func (t *term) noteReclaims(s *state.Snapshot) {
-	before := t.reclaimsNoted
-	t.reclaimsNoted = s
-	if before != nil {
-		if writes, known := s.Diff(before.Mark()); known {
-			for _, w := range writes {
-				if w.Table == state.TableMachines {
-					t.market.avoidIfReclaimed(s.Machine(w.Name()))
-				}
-			}
-			return
-		}
-	}
-	for m := range s.Machines() {
-		t.market.avoidIfReclaimed(m)
-	}
-}
-
-// avoidIfReclaimed takes a machine, which may be nil.
+// avoidIfReclaimed takes a machine, which may be nil. Its record outlasts avoidFor, so a new leader avoids the same choices.
 func (k *market) avoidIfReclaimed(m *provisionrv1.Machine) {
 	status := m.GetStatus()
 	if !provider.Reclaims(status.GetNotice()) || !state.IsSpot(m) {

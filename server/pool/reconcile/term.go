@@ -14,8 +14,8 @@ import (
 
 // Bounds of one term's work.
 const (
-	// maxProposals bounds the commands in flight.
-	maxProposals = 64
+	// maxPendingEvents bounds the events that wait for the next plan. Further ones are dropped.
+	maxPendingEvents = 64
 	// maxBegins limits the concurrent Begin actions for one provider.
 	maxBegins = 64
 	// maxInFlight bounds the actions in flight that need a fresh plan, and separately the commands of those that may wait.
@@ -32,8 +32,6 @@ type term struct {
 	*planner.Tracker
 	workers sync.WaitGroup
 	market  *market
-	// reclaimsNoted is the snapshot that noteReclaims read last.
-	reclaimsNoted *state.Snapshot
 	// results is read whenever the term does not plan; its senders give up when the term ends.
 	results chan result
 
@@ -98,7 +96,6 @@ func (t *term) run(ctx context.Context) error {
 		snapshot := t.Store.Read()
 		t.syncAccounts(ctx, snapshot)
 		t.market.prune(func(pool string) bool { return snapshot.Pool(pool) == nil })
-		t.noteReclaims(snapshot)
 		actions, wake := t.plan(snapshot, start)
 		sessions := t.sessionsChanged
 		for _, e := range t.pendingEvents {
@@ -188,10 +185,7 @@ func isClosed(signal <-chan struct{}) bool {
 // pause records results and drains the queue for the time of rest, and then while the queue advances: until wake, if that is not
 // zero, and for drainFor at most. It reports whether any results arrived; ok is false if the term has ended.
 func (t *term) pause(ctx context.Context, timer *time.Timer, rest time.Duration, wake time.Time) (settled, ok bool) {
-	latest := t.queue.planned.Add(drainFor)
-	if !wake.IsZero() && wake.Before(latest) {
-		latest = wake
-	}
+	latest := times.Earliest(t.queue.planned.Add(drainFor), wake)
 	timer.Reset(rest)
 	for rested := false; !rested || t.draining() && time.Now().Before(latest); {
 		select {

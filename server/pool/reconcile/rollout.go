@@ -19,9 +19,6 @@ const maxExamined = 64
 
 // examine runs a pool's checks on its ready machines. A machine that does not answer fails them all.
 func (c caller) examine(ctx context.Context, a planner.Action) result {
-	if c.Agents == nil {
-		return result{err: errs.New(errs.Unsupported, "cannot ask the checks of pool %s: this server cannot ask agents", a.Pool)}
-	}
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
 	health := &rollout.Health{At: time.Now(), Last: map[string]bool{}}

@@ -63,7 +63,7 @@ func (t *term) groupsOnce(ctx context.Context, name string) ([]string, error) {
 	if !ok {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.ListTimeout)
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	pools, err := groups.Firewalls(ctx)
 	// The group of a baking machine is in use, although no pool has its name.
@@ -105,7 +105,7 @@ func (t *term) forgetLeftGroups(s *state.Snapshot) {
 
 // groupsOf finds a provider's firewall groups and waits for a quorum to confirm the leadership.
 func (c caller) groupsOf(ctx context.Context, a planner.Action) (provider.FirewallGroups, error) {
-	p, err := c.prepare(ctx, a)
+	p, err := c.prepare(ctx, a.Provider)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -22,14 +21,14 @@ const growTimeout = 2 * time.Minute
 func (c caller) grow(ctx context.Context, a planner.Action) error {
 	call, cancel := context.WithTimeout(ctx, growTimeout)
 	defer cancel()
-	p, err := c.prepare(call, a)
+	p, err := c.prepare(call, a.Provider)
 	if err != nil {
 		return err
 	}
 	s := c.Store.Read()
 	m := s.Machine(a.Machine)
 	if m == nil || !slices.Contains(replace.Of(s, m, time.Now()).Growths, a.Growth) {
-		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
+		return errMachineChanged
 	}
 	disks, err := provider.KeptDisks(call, p, m.GetSpec().GetSlot())
 	if err != nil {

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -34,7 +33,7 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 	m := s.Machine(a.Machine)
 	pool := s.Pool(m.GetSpec().GetPool())
 	if pool == nil || m.GetStatus().GetAttempt()+1 != a.Attempt || planner.HasContacted(m) {
-		return result{err: errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)}
+		return result{err: errMachineChanged}
 	}
 	c.Hook("begin.before")
 	offer, err := c.pinnedOffer(ctx, p, s, pool, m)

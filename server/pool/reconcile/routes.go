@@ -40,8 +40,9 @@ type trial struct {
 	replacement *provisionrv1.Machine
 }
 
-// proveRoutes proves that a replacement and one machine of its pool in each other place reach each other. The first replacement of a place also meets one
-// machine of each related pool. A place where no machine works is left out, so that a pool can leave a provider that is down.
+// proveRoutes proves that a replacement and one machine of its pool in each other place reach each other. The first replacement of a place
+// also meets one machine of each related pool. A place where no machine works is left out, so that a pool can leave a provider that is
+// down.
 func (c caller) proveRoutes(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	t := trial{c, s, s.Machine(a.Machine)}
@@ -137,9 +138,9 @@ func (t trial) dropsGreeting(from, to *provisionrv1.Machine) bool {
 	return rule.Drop
 }
 
-// compare proves that a machine of another pool loses nothing when the replacement takes over from an old machine. Only the two pools know which
-// connections they need, so the old machine is the measure: the replacement must answer on the service ports on which that does, and if any
-// connection can be made between the two, in either direction, one must be possible with the replacement.
+// compare proves that a machine of another pool loses nothing when the replacement takes over from an old machine. Only the two pools know
+// which connections they need, so the old machine is the measure: the replacement must answer on the service ports on which that does, and
+// if any connection can be made between the two, in either direction, one must be possible with the replacement.
 func (t trial) compare(ctx context.Context, old, other *provisionrv1.Machine) *provisionrv1.Failure {
 	ports, theirs := planner.PortsOf(t.s, t.replacement), planner.PortsOf(t.s, other)
 	var toReplacement, toOld, fromReplacement, fromOld []uint32
