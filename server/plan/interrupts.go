@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -61,9 +62,7 @@ func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected 
 }
 
 func (e *Sample) silent(machine, why string) {
-	if e.unknown = append(e.unknown, machine); e.why == "" {
-		e.why = why
-	}
+	e.unknown, e.why = append(e.unknown, machine), cmp.Or(e.why, why)
 }
 
 func (e *Sample) add(p *provisionrv1.MachinePlan) {

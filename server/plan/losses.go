@@ -222,3 +222,13 @@ func (l *listing) rights(verb, can string, has, lacks *provisionrv1.User) {
 		}
 	}
 }
+
+// distinct removes repeated lines and keeps the order.
+func distinct(lines []string) []string {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(lines, func(line string) bool {
+		repeated := seen[line]
+		seen[line] = true
+		return repeated
+	})
+}

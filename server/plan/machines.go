@@ -83,15 +83,13 @@ func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.Ma
 	have, level := map[uint32]bool{}, feature.AgentLevel(pool.GetSpec())
 	for m := range after.MachinesOf(name) {
 		p := &provisionrv1.MachinePlan{Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName()}
-		switch m.GetStatus().GetPhase() {
-		case provisionrv1.Phase_PHASE_GONE:
+		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 			continue
-		case provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_DRAINING:
-			p.Error = "it is being deleted"
 		}
 		have[m.GetSpec().GetIndex()] = true
 		switch why := decide(after, pool, m).Differs; {
-		case p.Error != "":
+		case leaving(m):
+			p.Error = "it is being deleted"
 		case !state.Stays(pool, m.GetSpec().GetIndex()) || pool.GetMetadata().GetDeleted() != nil:
 			p.Error = "it would be deleted"
 		case why != "":

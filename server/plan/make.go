@@ -108,7 +108,7 @@ func (r *Plan) ask(ctx context.Context) {
 		r.reported = append(r.reported, c.Losses[known[i]:]...)
 	}
 	if r.Delete == nil {
-		r.Rejected = cmp.Or(r.Rejected, r.cross(r.Changes))
+		r.Rejected = cmp.Or(r.Rejected, r.describeRoutes(r.Changes))
 	}
 }
 

@@ -264,13 +264,3 @@ func (n *neighbours) line(c *provisionrv1.Change, pool, text string) string {
 	}
 	return "pool " + pool + ": " + text
 }
-
-// distinct removes repeated lines and keeps the order.
-func distinct(lines []string) []string {
-	seen := map[string]bool{}
-	return slices.DeleteFunc(lines, func(line string) bool {
-		repeated := seen[line]
-		seen[line] = true
-		return repeated
-	})
-}

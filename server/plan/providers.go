@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// own sets the owner of host-bound providers in place if there is only one candidate. It rejects a missing or unknown owner.
-func own(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
+// setOwners sets the owner of host-bound providers in place if there is only one candidate. It rejects a missing or unknown owner.
+func setOwners(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 	var members []string
 	for m := range snapshot.Members() {
 		members = append(members, m.GetMetadata().GetName())
@@ -41,15 +41,13 @@ func own(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 	return nil
 }
 
-// bound rejects a change after which a provider would no longer list its machines. They would be replaced and keep running unnoticed.
-func bound(snapshot *state.Snapshot, before, after *provisionrv1.Provider) error {
+// checkProviderChange rejects a change after which a provider would no longer list its machines. They would be replaced and keep running
+// unnoticed.
+func checkProviderChange(snapshot *state.Snapshot, before, after *provisionrv1.Provider) error {
 	name := after.GetMetadata().GetName()
 	what := state.Moved(before, after)
-	if before == nil || what == "" {
-		return secondLocal(snapshot, after)
-	}
 	machines := state.MachinesAt(snapshot, name)
-	if machines == 0 {
+	if before == nil || what == "" || machines == 0 {
 		return secondLocal(snapshot, after)
 	}
 	return errs.New(errs.Conflict, "cannot change %s of Provider %q: it has %d machines, which would no longer be found", what, name, machines).

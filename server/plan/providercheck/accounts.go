@@ -16,11 +16,11 @@ func (q *inquiry) checkAccount(ctx context.Context) {
 	name := q.change.Name
 	before, machines := q.snapshot.Provider(name), state.MachinesAt(q.snapshot, name)
 	recorded := before.GetStatus().GetAccount()
-	if !spec.Cloud(before) || state.SameSettings(before, q.resettled) || machines == 0 && recorded == "" {
+	if !spec.Cloud(before) || state.SameSettings(before, q.newSettings) || machines == 0 && recorded == "" {
 		return
 	}
 	var account string
-	trial, err := q.desk.Providers.Trial(ctx, q.resettled)
+	trial, err := q.desk.Providers.Trial(ctx, q.newSettings)
 	if err == nil {
 		account, err = provider.AccountOf(ctx, trial)
 	}

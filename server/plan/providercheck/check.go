@@ -63,7 +63,7 @@ func (d *Desk) CheckAccount(
 		c.own(ctx, response.Choice)
 	}
 	seed, err := d.Seed(snapshot, c.wish.GetNetwork())
-	c.wayToServers(seed, err)
+	c.routeToServers(seed, err)
 	response.Findings = c.found
 	return response, nil
 }
@@ -208,8 +208,8 @@ func (c *accountCheck) own(ctx context.Context, choice *provisionrv1.Choice) {
 	}
 }
 
-// wayToServers says what is known about the machines' way to the servers.
-func (c *accountCheck) wayToServers(seed *provisionrv1.Seed, err error) {
+// routeToServers says what is known about the machines' route to the servers.
+func (c *accountCheck) routeToServers(seed *provisionrv1.Seed, err error) {
 	const subject = "to the servers"
 	if err != nil {
 		c.found.Missing(provider.Route, subject, err.Error(), errs.HintOf(err))

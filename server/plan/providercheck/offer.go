@@ -32,8 +32,8 @@ type inquiry struct {
 	grows, unchanged bool
 	// alone is the network if there is no pool. completed is the network with the provider's values filled in.
 	alone, completed *provisionrv1.Network
-	// resettled is the provider if there is neither.
-	resettled *provisionrv1.Provider
+	// newSettings is the provider if there is neither.
+	newSettings *provisionrv1.Provider
 	// kinds holds the kind of each entry in change.Errors.
 	kinds []errs.Kind
 }
@@ -51,11 +51,11 @@ func (d *Desk) Check(ctx context.Context, m *plan.Plan) error {
 			q.grows = slices.ContainsFunc(changes[i].Machines, launches)
 			pools = append(pools, q.perProvider(o.GetPool())...)
 		case o.GetProvider() != nil && changes[i].Action == plan.Update:
-			q.resettled = o.GetProvider()
+			q.newSettings = o.GetProvider()
 			providers = append(providers, q)
 		}
 	}
-	asked := slices.Concat(providers, pools, d.networks(pools, snapshot, objects, changes))
+	asked := slices.Concat(providers, pools, d.networks(m, pools))
 	inParallel(asked, func(_ int, q *inquiry) {
 		ctx, cancel := context.WithTimeout(ctx, Timeout)
 		defer cancel()
@@ -116,7 +116,7 @@ func (q *inquiry) run(ctx context.Context) {
 		q.resolveNetwork(ctx)
 		return
 	}
-	if q.resettled != nil {
+	if q.newSettings != nil {
 		q.checkAccount(ctx)
 		return
 	}
@@ -132,7 +132,7 @@ func (q *inquiry) run(ctx context.Context) {
 		return
 	}
 	q.userData(network, p.Capabilities())
-	if spec.Cloud(q.providerObject(name)) {
+	if spec.Cloud(q.after.Provider(name)) {
 		// For clouds, EnsureNetwork is read-only.
 		network, err = completed(ctx, p, network)
 		if err != nil {
@@ -157,16 +157,6 @@ func (q *inquiry) provider(ctx context.Context, name string) (provider.Provider,
 		}
 	}
 	return q.desk.Provider(ctx, q.snapshot, name)
-}
-
-// providerObject returns a provider from the manifest or else from the state.
-func (q *inquiry) providerObject(name string) *provisionrv1.Provider {
-	for _, o := range q.objects {
-		if p := o.GetProvider(); p.GetMetadata().GetName() == name {
-			return p
-		}
-	}
-	return q.snapshot.Provider(name)
 }
 
 // network returns the network that the pool will have, as the manifest has it if it does, or nil.
@@ -269,11 +259,8 @@ func choiceLines(choices []*provisionrv1.Choice) []string {
 	})
 	line("network", ", ", func(c *provisionrv1.Choice) string { return c.GetNetwork() })
 	line("zone", ", ", func(c *provisionrv1.Choice) string {
-		if c.GetZone() != "" && c.GetSubnet() != "" {
-			return c.GetZone() + ", subnet " + c.GetSubnet()
-		}
 		if c.GetSubnet() != "" {
-			return "subnet " + c.GetSubnet()
+			return strings.TrimPrefix(c.GetZone()+", subnet "+c.GetSubnet(), ", ")
 		}
 		return c.GetZone()
 	})

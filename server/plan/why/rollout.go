@@ -257,7 +257,7 @@ func (e *explainer) in(state string) (n int, first *provisionrv1.RolloutMachine)
 	return n, first
 }
 
-const nothing = "nothing until it is resumed, except that failed machines are repaired"
+const untilResumed = "nothing until it is resumed, except that failed machines are repaired"
 
 func (e *explainer) explain() {
 	r, wait := e.pool.GetRollout(), e.pool.GetRollout().GetWait()
@@ -272,11 +272,11 @@ func (e *explainer) explain() {
 		e.halted()
 	case r.GetPaused() != "":
 		e.is(RolloutPaused, r.GetPaused(), e.history.paused)
-		e.Next = nothing
+		e.Next = untilResumed
 		e.remedy("continues the rollout", "provisionr rollout resume %s", e.Pool)
 	case e.paused != "":
 		e.is(RolloutPaused, "cluster-wide pause: "+e.paused, e.all.paused)
-		e.Next = nothing
+		e.Next = untilResumed
 		e.remedy("ends the cluster-wide pause", "provisionr rollout resume --all")
 	case whole:
 		e.is(RolloutDone, fmt.Sprintf("generation %d is proven on all %d machines", e.Generation, e.Size), nil)
@@ -290,14 +290,14 @@ func (e *explainer) explain() {
 		e.waits(RolloutWaiting, wait)
 	case turn != nil:
 		e.is(RolloutProgressing, fmt.Sprintf("%s has its turn: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
-		e.Next = "once it is proven again, " + e.following(waiting+held)
+		e.Next = "once it is proven again, " + following(waiting+held)
 		e.remedy("stops further turns from starting", "provisionr rollout pause %s", e.Pool)
 	case broken != nil:
 		e.is(RolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
-		e.Next = "the machine is repaired or replaced; then " + e.following(waiting+held)
+		e.Next = "the machine is repaired or replaced; then " + following(waiting+held)
 		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
 		if broken.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT {
-			e.Next = fmt.Sprintf("once the agent of %s is back or the machine is replaced, %s", broken.GetMachine(), e.following(waiting+held))
+			e.Next = fmt.Sprintf("once the agent of %s is back or the machine is replaced, %s", broken.GetMachine(), following(waiting+held))
 		} else {
 			e.remedy(e.replacing, "provisionr machine replace %s", broken.GetMachine())
 		}
@@ -309,7 +309,7 @@ func (e *explainer) explain() {
 		e.remedy("leaves the remaining machines unchanged", "provisionr rollout abort %s", e.Pool)
 	case one != nil:
 		e.is(RolloutProgressing, fmt.Sprintf("%s: %s", one.GetMachine(), one.GetReason()), one.GetSince())
-		e.Next = "once it is proven, " + e.following(waiting+held)
+		e.Next = "once it is proven, " + following(waiting+held)
 	case e.held.Hold != nil && (wait.GetSlot() == e.held.Name || wait == nil && !e.held.UpToDate):
 		e.is(RolloutWaiting, e.held.Name+" is "+findings.Held(e.held.Hold), e.held.Hold.GetSince())
 		e.Next = "the rollout continues when the hold ends"
@@ -369,7 +369,7 @@ func (e *explainer) provenLast() *timestamppb.Timestamp {
 	return last
 }
 
-func (e *explainer) following(n int) string {
+func following(n int) string {
 	if n == 0 {
 		return "the rollout is done"
 	}
@@ -382,7 +382,7 @@ func (e *explainer) following(n int) string {
 // halted explains a halted rollout.
 func (e *explainer) halted() {
 	e.is(RolloutHalted, e.pool.GetRollout().GetHalted(), e.history.halted)
-	e.Next = nothing
+	e.Next = untilResumed
 	var others []string
 	for _, m := range e.Machines {
 		if m.GetState() == machineHeld || m.GetState() == machineWaiting {

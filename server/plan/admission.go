@@ -97,7 +97,7 @@ func dropLocalNetwork(snapshot *state.Snapshot, s *provisionrv1.PoolSpec) {
 
 // admit completes objects from the snapshot and runs the validation that the FSM does not. The result has the pools' effective sizes.
 func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
-	if err := own(snapshot, objects); err != nil {
+	if err := setOwners(snapshot, objects); err != nil {
 		return nil, err
 	}
 	objects, err := Complete(ctx, snapshot, objects)
@@ -114,7 +114,7 @@ func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv
 			return nil, err
 		}
 		if p := o.GetProvider(); p != nil {
-			if err := bound(snapshot, before.GetProvider(), p); err != nil {
+			if err := checkProviderChange(snapshot, before.GetProvider(), p); err != nil {
 				return nil, err
 			}
 		}

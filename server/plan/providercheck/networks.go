@@ -12,14 +12,14 @@ import (
 )
 
 // networks returns an inquiry for each changed network that no pool's inquiry covers.
-func (d *Desk) networks(pools []*inquiry, snapshot *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) []*inquiry {
+func (d *Desk) networks(m *plan.Plan, pools []*inquiry) []*inquiry {
 	var asked []*inquiry
-	for i, o := range objects {
+	for i, o := range m.Objects {
 		n := o.GetNetwork()
-		if n == nil || changes[i].Action == plan.None || slices.ContainsFunc(pools, func(q *inquiry) bool { return q.network() == n }) {
+		if n == nil || m.Changes[i].Action == plan.None || slices.ContainsFunc(pools, func(q *inquiry) bool { return q.network() == n }) {
 			continue
 		}
-		asked = append(asked, &inquiry{desk: d, snapshot: snapshot, objects: objects, change: changes[i], alone: n})
+		asked = append(asked, &inquiry{desk: d, snapshot: m.Before, after: m.After, objects: m.Objects, change: m.Changes[i], alone: n})
 	}
 	return asked
 }
@@ -27,7 +27,7 @@ func (d *Desk) networks(pools []*inquiry, snapshot *state.Snapshot, objects []*p
 // resolveNetwork looks a network up at its provider and fills in its missing values.
 func (q *inquiry) resolveNetwork(ctx context.Context) {
 	name := q.alone.GetSpec().GetProvider()
-	if !spec.Cloud(q.providerObject(name)) {
+	if !spec.Cloud(q.after.Provider(name)) {
 		return
 	}
 	p, err := q.provider(ctx, name)

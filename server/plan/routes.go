@@ -9,8 +9,9 @@ import (
 	"github.com/provisionr/provisionr/server/network/routes"
 )
 
-// cross adds to the changes how the pools that are in several places are reached. It returns an error for the first that would not be.
-func (r *Plan) cross(changes []*provisionrv1.Change) (refusal error) {
+// describeRoutes adds to the changes how the pools that are in several places are reached. It returns an error for the first that would not
+// be.
+func (r *Plan) describeRoutes(changes []*provisionrv1.Change) (refusal error) {
 	changes = slices.DeleteFunc(slices.Clone(changes), func(c *provisionrv1.Change) bool {
 		return c.Action == None || c.Kind != "Pool" && c.Kind != "Network" && c.Kind != "Vpn"
 	})

@@ -20,7 +20,7 @@ import (
 func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Change) (turnover bool) {
 	snapshot, future := r.Before, r.After
 	name := after.GetMetadata().GetName()
-	size, then := after.GetSpec().GetSize(), future.Pool(name)
+	then := future.Pool(name)
 	if r.Refused != nil {
 		then = after
 	}
@@ -98,28 +98,33 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		c.Warnings = append(c.Warnings, "the change cannot be made in place: it replaces "+text.Count(replaced, "machine")+
 			", with all data that is not on kept disks")
 	}
-	if after.GetSpec().GetRollout().GetMustDrain() && len(future.BeforeLeaving(name)) == 0 {
+	r.warnOfSpec(before, after, c)
+	return turnover
+}
+
+// warnOfSpec adds the warnings about a pool's spec that do not depend on its machines.
+func (r *Plan) warnOfSpec(before, after *provisionrv1.Pool, c *provisionrv1.Change) {
+	if after.GetSpec().GetRollout().GetMustDrain() && len(r.After.BeforeLeaving(c.Name)) == 0 {
 		c.Warnings = append(c.Warnings, "rollout.mustDrain protects nothing until a workflow has the trigger MachineDraining for this pool")
 	}
-	if before == nil && size == 0 && after.GetSpec().GetScaling() == nil {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool has no machines: set spec.size or run `provisionr scale %s SIZE`", name))
+	if before == nil && after.GetSpec().GetSize() == 0 && after.GetSpec().GetScaling() == nil {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool has no machines: set spec.size or run `provisionr scale %s SIZE`", c.Name))
 	}
 	c.Warnings = append(c.Warnings, unwritten(before.GetSpec().GetFiles(), after.GetSpec().GetFiles())...)
-	for _, slot := range unknownMachines(future, after) {
+	for _, slot := range unknownMachines(r.After, after) {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("firewall rules refer to machine:%s, which does not exist: that entry matches nothing until it does", slot))
 	}
 	for _, secret := range state.SecretsOf(after) {
-		if snapshot.Secret(secret) == nil {
+		if r.Before.Secret(secret) == nil {
 			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: files that use it fail until you run `provisionr secret set %s`", secret, secret))
 		}
 	}
 	c.Warnings = append(c.Warnings, lint.Pool(after.GetSpec())...)
-	containers := func(provider string) bool { return spec.Traits(future.Provider(provider)).GetSharedKernel() }
+	containers := func(provider string) bool { return spec.Traits(r.After.Provider(provider)).GetSharedKernel() }
 	if slices.ContainsFunc(spec.Providers(after.GetSpec()), containers) {
 		c.Warnings = append(c.Warnings, lint.InContainer(after.GetSpec())...)
 	}
-	c.Warnings = append(c.Warnings, meshLimitWarnings(future, after.GetSpec().GetVpn().GetName())...)
-	return turnover
+	c.Warnings = append(c.Warnings, meshLimitWarnings(r.After, after.GetSpec().GetVpn().GetName())...)
 }
 
 // leaving reports whether a machine goes whatever its pool's spec becomes.
