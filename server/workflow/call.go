@@ -47,7 +47,10 @@ func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 	if c.body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	maps.Copy(req.Header, requestHeaders(c.headers))
+	// In a fixed order, so that of two names that differ only in case, the same one always counts.
+	for _, name := range slices.Sorted(maps.Keys(c.headers)) {
+		req.Header.Set(name, c.headers[name])
+	}
 	used := secrets{}
 	if c.secret != "" {
 		token, err := used.open(x, c.secret)
@@ -71,15 +74,6 @@ func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 		out.warning = fmt.Sprintf("the answer was %d, and a redirect is not followed: the request may have had no effect", status)
 	}
 	return out
-}
-
-// requestHeaders sets headers in a fixed order, so that of two names that differ only in case, the same one always counts.
-func requestHeaders(given map[string]string) http.Header {
-	headers := http.Header{}
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		headers.Set(name, given[name])
-	}
-	return headers
 }
 
 func (x *executor) confirmLeader(ctx context.Context) error {

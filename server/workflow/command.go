@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text/mask"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -69,7 +70,7 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent
 			request := proto.CloneOf(task)
 			request.Cancel = overdue
 			answer, err := x.ask(ctx, c.machine, askTimeout, &agentv1.Ask{Kind: &agentv1.Ask_Task{Task: request}})
-			if err == nil && answer.GetTask().GetState() != "running" {
+			if err == nil && answer.GetTask().GetState() != runstate.Running {
 				return taskOutcome(answer.GetTask(), used)
 			}
 			if errs.Is(err, errs.Conflict) && !sent { // Refusing a later poll says nothing about the command.

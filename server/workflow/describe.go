@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -93,10 +92,8 @@ func (p *planner) describeWaves(index uint32, work *provisionrv1.MachineWork) st
 		return "on " + strings.Join(names, ", ") + " at once"
 	}
 	var waves []string
-	for from := 0; from < len(names); {
-		to := waveplan.UpTo(work.GetWaves(), len(names), from)
-		waves = append(waves, strings.Join(names[from:to], ", "))
-		from = to
+	for _, wave := range wavesOf(work, names, 0) {
+		waves = append(waves, strings.Join(wave.GetMachines(), ", "))
 	}
 	s := fmt.Sprintf("in %d waves: %s", len(waves), strings.Join(waves, " | "))
 	if work.GetApprove() != nil && len(waves) > 1 {

@@ -9,7 +9,7 @@
 //     that id. Where they cannot, or a result is lost, the run pauses instead of repeating the operation.
 //   - A machine in a wave runs a step only while it holds a turn from package rollout, and for one run at a time.
 //   - A plan for approvers (draft.go) is rendered by the functions that later execute it. An approved step that would change other
-//     things than its plan said asks again (binding.go).
+//     things than its plan said asks again (approval_binding.go).
 //   - A run changes pools with the lower of two roles: the workflow's and its starter's current one.
 //
 // As a room, with the packages below it, it owns workflow runs, their triggers and their output.

@@ -24,15 +24,7 @@ const maxRendered = 20
 func (s *stepDraft) machines() {
 	work := s.spec().GetMachines()
 	names, finished := s.selection()
-	s.out.User = commandUser
-	for from := 0; from < len(names); {
-		to := len(names)
-		if len(work.GetWaves()) > 0 {
-			to = waveplan.UpTo(work.GetWaves(), finished+len(names), finished+from) - finished
-		}
-		s.out.Waves = append(s.out.Waves, &provisionrv1.PlannedWave{Machines: names[from:to]})
-		from = to
-	}
+	s.out.User, s.out.Waves = commandUser, wavesOf(work, names, finished)
 	if a := work.GetApprove(); a != nil && len(s.out.Waves)+finished != 1 {
 		s.out.Actions = s.approval(a)
 		s.out.Actions[0].Settings = "after the first wave; " + s.out.Actions[0].Settings
@@ -54,6 +46,19 @@ func (s *stepDraft) machines() {
 		s.note("it has already run on %s", abridge(done))
 	}
 	s.unsure = s.unsure || changesObjects(s.spec())
+}
+
+// wavesOf divides the machines that are left into waves, after so many have finished.
+func wavesOf(work *provisionrv1.MachineWork, names []string, finished int) (waves []*provisionrv1.PlannedWave) {
+	for from := 0; from < len(names); {
+		to := len(names)
+		if len(work.GetWaves()) > 0 {
+			to = waveplan.UpTo(work.GetWaves(), finished+len(names), finished+from) - finished
+		}
+		waves = append(waves, &provisionrv1.PlannedWave{Machines: names[from:to]})
+		from = to
+	}
+	return waves
 }
 
 // selection returns the machines that the step has yet to work on, as far as they are known, and how many have finished.

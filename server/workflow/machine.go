@@ -207,7 +207,7 @@ func (p *machinePlanner) advanceRunning() {
 	s := p.current()
 	switch {
 	case p.stop == "" && p.m.GetAttempt() > 1 && !p.due(p.attemptStart()):
-	case s.GetWait() == nil && s.GetAction() == "":
+	case isCommand(s):
 		p.advanceCommand()
 	case p.stop != "":
 		p.end(runstate.Failed, joinReasons(p.stop, p.m.GetReason()))
