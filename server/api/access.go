@@ -74,9 +74,7 @@ func (s *accessService) recordIssued(ctx context.Context, user string, chain []b
 		return err
 	}
 	message := fmt.Sprintf("user %s has certificate %s until %s", user, pki.Serial(certs[0]), certs[0].NotAfter.UTC().Format(time.RFC3339))
-	_, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
-		Event: &provisionrv1.Event{Reason: "CertificateIssued", Message: message},
-	}}})
+	_, err = s.write(ctx, "", recordEvent(&provisionrv1.Event{Reason: "CertificateIssued", Message: message}))
 	return err
 }
 
@@ -142,26 +140,20 @@ func (s *accessService) CreateToken(ctx context.Context, req *provisionrv1.Creat
 	if err != nil {
 		return nil, err
 	}
-	name := req.Name
-	if name == "" {
-		name = "t-" + newID()[:12]
-	}
+	name := cmp.Or(req.Name, "t-"+newID()[:12])
 	secret, sum := auth.NewToken(name)
 	token := &provisionrv1.Token{
 		Metadata: &provisionrv1.Metadata{Name: name}, User: owner, Role: role, Pools: req.Pools,
 		SecretSha256: sum, Expires: timestamppb.New(time.Now().Add(ttl)),
 	}
 	_, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{
-		Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Token{Token: token}}},
+		Objects: []*provisionrv1.Object{state.ObjectOf(token)},
 		Uids:    []string{newID()},
 	}}})
 	if err != nil {
 		return nil, err
 	}
-	shown := token
-	if row := s.State.Read().Token(name); row != nil {
-		shown = row
-	}
+	shown := cmp.Or(s.State.Read().Token(name), token)
 	return &provisionrv1.CreateTokenResponse{Token: withoutHash(shown), Secret: secret}, nil
 }
 

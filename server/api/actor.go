@@ -1,15 +1,18 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
 )
@@ -89,5 +92,45 @@ func (a *Actor) Remove(ctx context.Context, who *provisionrv1.Caller, id, machin
 		return err
 	}
 	_, err = (&machineService{base: a.base}).RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: machine, RequestId: requestID(id)})
+	return err
+}
+
+// Preview plans what a step of a run would apply, on the state that the run's earlier steps will leave.
+func (a *Actor) Preview(ctx context.Context, who *provisionrv1.Caller, p workflow.Proposal) (*workflow.Preview, error) {
+	ctx, err := a.as(ctx, who)
+	if err != nil {
+		return nil, err
+	}
+	s, caller, now := &manifestService{base: a.base}, auth.CallerOf(ctx), a.base.State.Read()
+	if err := cmp.Or(prepare(ctx, p.Objects), mayApply(caller, p.Objects)); err != nil {
+		return nil, err
+	}
+	before := now
+	if len(p.Earlier) > 0 {
+		if before, err = s.request(ctx, now, plan.Request{}).Try(p.Earlier); err != nil {
+			return nil, err
+		}
+	}
+	r := plan.Request{Apply: p.Objects}
+	if p.Thorough && len(p.Earlier) == 0 { // Providers and machines can only speak of the present.
+		r.Ask = s.askProvidersAndMachines
+	}
+	planned, err := s.feasible(ctx, before, r)
+	if err != nil {
+		return nil, err
+	}
+	if r.Ask != nil {
+		s.interrupts(ctx, planned)
+	}
+	applied := slices.DeleteFunc(slices.Clone(p.Earlier), func(earlier *provisionrv1.Object) bool {
+		return slices.ContainsFunc(p.Objects, func(o *provisionrv1.Object) bool { return workflow.NameOf(o) == workflow.NameOf(earlier) })
+	})
+	return &workflow.Preview{Changes: planned.Changes, Applied: append(applied, planned.Objects...)}, nil
+}
+
+// RemoveMember removes a member under the same rules as the API call. It never abandons machines.
+func (a *Actor) RemoveMember(ctx context.Context, who *provisionrv1.Caller, name string) error {
+	ctx = auth.NewContext(ctx, &auth.Session{Caller: who})
+	_, err := (&clusterService{base: a.base}).RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: name})
 	return err
 }

@@ -25,9 +25,7 @@ func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.Ap
 		return nil, err
 	}
 	defer leave()
-	now := state.ShallowCopy(req)
-	now.Wait = nil
-	resp, err := s.Apply(ctx, now)
+	resp, err := s.apply(ctx, req, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +67,7 @@ func (b *base) awaitPool(ctx context.Context, name string, generation uint64) ([
 		}
 		obstacle, final := b.statuses.Await(snapshot, pool, generation)
 		if obstacle == "" {
-			return provenHolders(poolview.Of(snapshot, pool), pool), nil
+			return provenMachines(poolview.Of(snapshot, pool), pool), nil
 		}
 		kind, hint := errs.Conflict, ""
 		if !final {
@@ -88,7 +86,7 @@ func (b *base) awaitPool(ctx context.Context, name string, generation uint64) ([
 	}
 }
 
-func provenHolders(view *poolview.Pool, pool *provisionrv1.Pool) (machines []*provisionrv1.Machine) {
+func provenMachines(view *poolview.Pool, pool *provisionrv1.Pool) (machines []*provisionrv1.Machine) {
 	for slot := range view.Slots() {
 		if slot.UpToDate && state.Stays(pool, slot.Index) {
 			machines = append(machines, slot.Holder)

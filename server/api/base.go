@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"strconv"
@@ -152,8 +153,40 @@ func deleteObject(kind, name string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteObject{DeleteObject: &raftlogv1.DeleteObject{Kind: kind, Name: name}}}
 }
 
+func recordEvent(e *provisionrv1.Event) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}}
+}
+
 func newID() string { return strings.ToLower(rand.Text()) }
 
 func notFound(kind, name string) error {
 	return errs.New(errs.NotFound, "cannot find %s %q", kind, name)
+}
+
+// bounded reads a duration of a request: unset or zero gives the default.
+func bounded(field string, d *durationpb.Duration, unset, most time.Duration) (time.Duration, error) {
+	v := d.AsDuration()
+	if d != nil && !d.IsValid() || v < 0 || v > most {
+		return 0, errs.New(errs.Invalid, "cannot accept %s: it must be between 0s and %s", field, most)
+	}
+	return cmp.Or(v, unset), nil
+}
+
+// withHint returns an error's message and hint.
+func withHint(err error) string {
+	if hint := errs.HintOf(err); hint != "" {
+		return err.Error() + " (" + hint + ")"
+	}
+	return err.Error()
+}
+
+func getObject[T any](ctx context.Context, b *base, req *provisionrv1.GetObjectRequest, kind string, find func(*state.Snapshot, string) *T) (*T, error) {
+	snapshot, err := b.read(ctx, req.Consistency)
+	if err != nil {
+		return nil, err
+	}
+	if row := find(snapshot, req.Name); row != nil {
+		return row, nil
+	}
+	return nil, notFound(kind, req.Name)
 }

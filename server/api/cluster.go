@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"crypto/sha256"
+	"slices"
 	"strings"
 	"time"
 
@@ -114,12 +115,10 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 		return &provisionrv1.WriteResponse{Version: version}, nil
 	}
 	for _, name := range ownedBy(snapshot, req.Name) {
-		written, err := s.write(ctx, "", loseMachines(name))
-		if err != nil {
+		if version, err = s.write(ctx, "", loseMachines(name)); err != nil {
 			return nil, errs.New(errs.KindOf(err), "server %s is removed; cannot give up the machines of its provider %s: %w", req.Name, name, err).
 				WithHint("`provisionr provider lost %s` does so later", name)
 		}
-		version = written
 	}
 	return &provisionrv1.WriteResponse{Version: version}, nil
 }
@@ -152,13 +151,6 @@ func (s *clusterService) checkMajorityWithout(ctx context.Context, leaving strin
 		WithHint("repair or remove the failed servers first; `provisionr cluster members` shows what is wrong")
 }
 
-// RemoveMember removes a member under the same rules as the API call. It never abandons machines.
-func (a *Actor) RemoveMember(ctx context.Context, who *provisionrv1.Caller, name string) error {
-	ctx = auth.NewContext(ctx, &auth.Session{Caller: who})
-	_, err := (&clusterService{base: a.base}).RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: name})
-	return err
-}
-
 // evictTries limits the attempts to rotate the data key, which conflict with other changes of the key or of secrets.
 const evictTries = 3
 
@@ -185,30 +177,11 @@ func (s *clusterService) evict(ctx context.Context, member string) error {
 	return errs.New(errs.Unavailable, "cannot remove %s: the data key changed %d times meanwhile", member, evictTries).WithHint("try again")
 }
 
-// chunkSize is how much of a snapshot goes into one message, in bytes.
-const chunkSize = 64 << 10
-
 func (s *clusterService) SaveSnapshot(_ *provisionrv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[provisionrv1.SnapshotChunk]) error {
 	if err := s.Syncer.Sync(stream.Context(), provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE); err != nil {
 		return err
 	}
-	return s.Archive.SaveSnapshot(chunkWriter{stream})
-}
-
-type chunkWriter struct {
-	stream grpc.ServerStreamingServer[provisionrv1.SnapshotChunk]
-}
-
-func (w chunkWriter) Write(data []byte) (int, error) {
-	for done := 0; done < len(data); {
-		n := min(chunkSize, len(data)-done)
-		// No copy is needed: gRPC encodes before Send returns, and snapshots never use the loopback.
-		if err := w.stream.Send(&provisionrv1.SnapshotChunk{Data: data[done : done+n]}); err != nil {
-			return done, err
-		}
-		done += n
-	}
-	return len(data), nil
+	return s.Archive.SaveSnapshot(chunkWriter(func(chunk []byte) error { return stream.Send(&provisionrv1.SnapshotChunk{Data: chunk}) }))
 }
 
 func (s *clusterService) RestoreSnapshot(stream grpc.ClientStreamingServer[provisionrv1.SnapshotChunk, provisionrv1.WriteResponse]) error {
@@ -216,4 +189,20 @@ func (s *clusterService) RestoreSnapshot(stream grpc.ClientStreamingServer[provi
 		return err
 	}
 	return stream.SendAndClose(&provisionrv1.WriteResponse{Version: s.State.Read().Version()})
+}
+
+// chunkSize is how much of a snapshot, audit trail or profile goes into one message, in bytes.
+const chunkSize = 64 << 10
+
+// chunkWriter sends what is written in chunks. It copies them, because the loopback hands a message on without encoding it.
+type chunkWriter func(chunk []byte) error
+
+func (send chunkWriter) Write(data []byte) (sent int, err error) {
+	for chunk := range slices.Chunk(data, chunkSize) {
+		if err := send(slices.Clone(chunk)); err != nil {
+			return sent, err
+		}
+		sent += len(chunk)
+	}
+	return sent, nil
 }

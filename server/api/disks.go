@@ -52,13 +52,12 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 		return d != disks[n] && d.GetSlot() == slot && d.GetSet() == home.GetSet() && d.GetNumber() > 0
 	}
 	if home.GetProvider() == providerName && !slices.ContainsFunc(disks, remains) {
-		if _, err := s.written(ctx, "", releaseDisks(slot, providerName)); err != nil {
+		if _, err := s.write(ctx, "", releaseDisks(slot, providerName)); err != nil {
 			return nil, err
 		}
 	}
-	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
-		Event: &provisionrv1.Event{Reason: "DiskDeleted", Slot: disks[n].GetSlot(), Message: fmt.Sprintf("disk %s of %s was deleted, with all its data", req.Name, disks[n].GetSlot())},
-	}}})
+	message := fmt.Sprintf("disk %s of %s was deleted, with all its data", req.Name, slot)
+	return s.written(ctx, req.RequestId, recordEvent(&provisionrv1.Event{Reason: "DiskDeleted", Slot: slot, Message: message}))
 }
 
 func releaseDisks(slot, provider string) *raftlogv1.Command {

@@ -64,8 +64,9 @@ func (s *machineService) EnforceMachine(ctx context.Context, req *provisionrv1.E
 	return &provisionrv1.EnforceMachineResponse{Losses: sentences(answer.GetPreview().GetLosses())}, nil
 }
 
-// inquire is plan.Request.Ask. It adds what adopted machines lose when their pool leaves audit mode, so an approval covers exactly that.
-func (s *manifestService) inquire(ctx context.Context, p *plan.Plan) error {
+// askProvidersAndMachines is plan.Request.Ask. It includes what adopted machines lose when their pool leaves audit mode, so an
+// approval covers exactly that.
+func (s *manifestService) askProvidersAndMachines(ctx context.Context, p *plan.Plan) error {
 	rejected := s.desk.Check(ctx, p)
 	ctx, cancel := context.WithTimeout(ctx, lossesTimeout)
 	defer cancel()

@@ -19,9 +19,6 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
-// Handler serves all of port 7443. Its connections must be TLS ones that ask for client certificates.
-func (a *API) Handler() http.Handler { return a.handler }
-
 func (a *API) routes(b *base, gateway, console http.Handler) http.Handler {
 	rpc := a.config.Door.Handler(a.grpc)
 	mux := http.NewServeMux()
@@ -50,22 +47,6 @@ func (a *API) withRequestContext(r *http.Request) *http.Request {
 		return r
 	}
 	return r.WithContext(a.config.RequestContext(r))
-}
-
-// health answers 200 when this server has a cluster's state, knows a leader and can write, else 503.
-func (a *API) health(w http.ResponseWriter, _ *http.Request) {
-	switch fault := a.config.Fault(); {
-	case fault != nil:
-		auth.WriteError(w, errs.New(errs.Unavailable, "this server cannot write: %w", fault).WithHint("%s", errs.HintOf(fault)))
-	case a.config.State.Read().Cluster() == nil:
-		auth.WriteError(w, errs.New(errs.Unavailable, "the cluster is not initialised"))
-	case a.config.Raft.Leader() == "":
-		auth.WriteError(w, errs.New(errs.Unavailable, "no leader is known"))
-	default:
-		w.Header().Set("Content-Type", "text/plain")
-		// A failure to write means that the client is gone.
-		_, _ = w.Write([]byte("ok\n"))
-	}
 }
 
 // Bounds of a connection.

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/network/dnszone"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 type infraService struct {
@@ -68,4 +69,16 @@ func (s *infraService) ListRecords(ctx context.Context, req *provisionrv1.ListRe
 		}
 	}
 	return resp, nil
+}
+
+func (s *infraService) GetZone(ctx context.Context, req *provisionrv1.GetObjectRequest) (*provisionrv1.Zone, error) {
+	return getObject(ctx, s.base, req, "zone", (*state.Snapshot).WholeZone)
+}
+
+func (s *infraService) GetNetwork(ctx context.Context, req *provisionrv1.GetObjectRequest) (*provisionrv1.Network, error) {
+	return getObject(ctx, s.base, req, "network", (*state.Snapshot).Network)
+}
+
+func (s *infraService) GetProvider(ctx context.Context, req *provisionrv1.GetObjectRequest) (*provisionrv1.Provider, error) {
+	return getObject(ctx, s.base, req, "provider", (*state.Snapshot).Provider)
 }

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -38,18 +37,11 @@ func (s *clusterService) ExportAuditTrail(req *provisionrv1.ExportAuditTrailRequ
 	if s.AuditTrail == nil {
 		return errs.New(errs.Unsupported, "this server keeps no audit trail")
 	}
-	w := bufio.NewWriterSize(auditWriter(stream.Send), 64<<10)
+	w := bufio.NewWriterSize(chunkWriter(func(chunk []byte) error { return stream.Send(&provisionrv1.AuditChunk{Data: chunk}) }), chunkSize)
 	if err := s.AuditTrail.Export(w, req.GetSince().AsTime()); err != nil {
 		return err
 	}
 	return w.Flush()
-}
-
-// auditWriter sends each write as one chunk.
-type auditWriter func(*provisionrv1.AuditChunk) error
-
-func (send auditWriter) Write(p []byte) (int, error) {
-	return len(p), send(&provisionrv1.AuditChunk{Data: slices.Clone(p)})
 }
 
 func (s *clusterService) SetLogLevel(_ context.Context, req *provisionrv1.SetLogLevelRequest) (*provisionrv1.SetLogLevelResponse, error) {

@@ -21,12 +21,9 @@ const answerTimeout = 10 * time.Second
 
 // LoseProvider gives up the machines of a provider that does not answer.
 func (s *infraService) LoseProvider(ctx context.Context, req *provisionrv1.LoseProviderRequest) (*provisionrv1.LoseProviderResponse, error) {
-	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	snapshot, err := s.readWithProvider(ctx, req.Name)
 	if err != nil {
 		return nil, err
-	}
-	if snapshot.Provider(req.Name) == nil {
-		return nil, notFound("provider", req.Name)
 	}
 	why := s.silent(ctx, snapshot, req.Name)
 	if why == nil {
@@ -40,8 +37,7 @@ func (s *infraService) LoseProvider(ctx context.Context, req *provisionrv1.LoseP
 	if req.DryRun {
 		return resp, nil
 	}
-	written, err := s.written(ctx, req.RequestId, loseMachines(req.Name))
-	resp.Version = written.GetVersion()
+	resp.Version, err = s.write(ctx, req.RequestId, loseMachines(req.Name))
 	return resp, err
 }
 

@@ -2,9 +2,11 @@ package api
 
 import (
 	"context"
+	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/plan/why"
 )
 
 type machineService struct {
@@ -85,4 +87,16 @@ func (s *machineService) GetConsole(ctx context.Context, req *provisionrv1.GetCo
 		text = kept
 	}
 	return &provisionrv1.GetConsoleResponse{Console: validTail(text, maxConsole)}, nil
+}
+
+func (s *machineService) ExplainMachine(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.MachineExplanation, error) {
+	snapshot, err := s.read(ctx, req.Consistency)
+	if err != nil {
+		return nil, err
+	}
+	m := snapshot.MachineNamed(req.Name)
+	if m == nil {
+		return nil, notFound("machine", req.Name)
+	}
+	return why.Machine(snapshot, m, time.Now()), nil
 }

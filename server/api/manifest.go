@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
@@ -53,7 +54,7 @@ func (s *manifestService) describe(ctx context.Context, snapshot *state.Snapshot
 	if err := mayPlan(ctx, snapshot, r.Apply); err != nil {
 		return nil, err
 	}
-	r.Ask = s.inquire
+	r.Ask = s.askProvidersAndMachines
 	p, err := s.feasible(ctx, snapshot, r)
 	if err != nil {
 		return nil, err
@@ -92,7 +93,7 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	if err := mayApply(auth.CallerOf(ctx), req.Objects); err != nil {
 		return nil, err
 	}
-	r := plan.Request{Apply: req.Objects, Undo: undo, Origins: req.Origins, Ask: s.inquire}
+	r := plan.Request{Apply: req.Objects, Undo: undo, Origins: req.Origins, Ask: s.askProvidersAndMachines}
 	p, err := plan.Make(ctx, s.request(ctx, snapshot, r))
 	if err != nil {
 		return nil, err
@@ -138,4 +139,30 @@ func prepare(ctx context.Context, objects []*provisionrv1.Object) error {
 		spec.Default(o)
 	}
 	return spec.ValidateAll(objects, spec.Options{Done: ctx.Done()})
+}
+
+// planDeletions describes each deletion as if it were the only one. Their fingerprints hold if they are made in this order.
+func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Snapshot, deletions []*provisionrv1.Deletion) (*provisionrv1.PlanResponse, error) {
+	resp := planAt(snapshot)
+	gone := map[string]bool{}
+	for _, d := range deletions {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		p, err := plan.Make(ctx, s.request(ctx, snapshot, plan.Request{Delete: d, Ask: s.planProviderDeletion}))
+		if err != nil {
+			return nil, err
+		}
+		c := p.Changes[0]
+		if p.Refused != nil {
+			c.Errors = []string{withHint(p.Refused)}
+		}
+		p.Losses = slices.DeleteFunc(p.Losses, func(loss plan.Loss) bool { return gone[loss.Pool] })
+		c.Fingerprint = p.Fingerprint()
+		resp.Changes = append(resp.Changes, c)
+		if d.Kind == "Pool" {
+			gone[d.Name] = true
+		}
+	}
+	return resp, nil
 }

@@ -76,7 +76,7 @@ func newSandbox(t *testing.T) *sandbox {
 	s.config.SignInLink = signin.New(signin.Config{Door: s.config.Door, Log: s.cluster, State: s.store.Read}).CreateLink
 	api, err := New(s.config)
 	s.ok(err)
-	s.handler = api.Handler()
+	s.handler = api.handler
 	s.populate()
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)

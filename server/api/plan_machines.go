@@ -153,11 +153,3 @@ func resourcePlans(said []*agentv1.ResourceChange, room *atomic.Int64) (out []*p
 	}
 	return out
 }
-
-// withHint returns an error's message and hint.
-func withHint(err error) string {
-	if hint := errs.HintOf(err); hint != "" {
-		return err.Error() + " (" + hint + ")"
-	}
-	return err.Error()
-}

@@ -173,3 +173,13 @@ func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPo
 		}
 	})
 }
+
+func livingOf(snapshot *state.Snapshot, pool string) []*provisionrv1.Machine {
+	var machines []*provisionrv1.Machine
+	for m := range snapshot.MachinesOf(pool) {
+		if state.Living(m) {
+			machines = append(machines, m)
+		}
+	}
+	return machines
+}

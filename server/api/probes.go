@@ -27,3 +27,19 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 	}
 	a.health(w, r)
 }
+
+// health answers 200 when this server has a cluster's state, knows a leader and can write, else 503.
+func (a *API) health(w http.ResponseWriter, _ *http.Request) {
+	switch fault := a.config.Fault(); {
+	case fault != nil:
+		auth.WriteError(w, errs.New(errs.Unavailable, "this server cannot write: %w", fault).WithHint("%s", errs.HintOf(fault)))
+	case a.config.State.Read().Cluster() == nil:
+		auth.WriteError(w, errs.New(errs.Unavailable, "the cluster is not initialised"))
+	case a.config.Raft.Leader() == "":
+		auth.WriteError(w, errs.New(errs.Unavailable, "no leader is known"))
+	default:
+		w.Header().Set("Content-Type", "text/plain")
+		// A failure to write means that the client is gone.
+		_, _ = w.Write([]byte("ok\n"))
+	}
+}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"runtime"
 	"runtime/pprof"
-	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -24,12 +23,8 @@ func (s *clusterService) CaptureProfile(
 	if err := writeProfile(stream.Context(), &profile, req); err != nil {
 		return err
 	}
-	for chunk := range slices.Chunk(profile.Bytes(), 64<<10) {
-		if err := stream.Send(&provisionrv1.ProfileChunk{Data: chunk}); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := profile.WriteTo(chunkWriter(func(chunk []byte) error { return stream.Send(&provisionrv1.ProfileChunk{Data: chunk}) }))
+	return err
 }
 
 func writeProfile(ctx context.Context, w io.Writer, req *provisionrv1.CaptureProfileRequest) error {

@@ -8,7 +8,6 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/plan/providercheck"
@@ -16,13 +15,19 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.AuditProviderRequest) (*provisionrv1.AuditProviderResponse, error) {
+// readWithProvider returns the current state, or an error if it lacks the provider.
+func (s *infraService) readWithProvider(ctx context.Context, name string) (*state.Snapshot, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err == nil && snapshot.Provider(name) == nil {
+		return nil, notFound("provider", name)
+	}
+	return snapshot, err
+}
+
+func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.AuditProviderRequest) (*provisionrv1.AuditProviderResponse, error) {
+	snapshot, err := s.readWithProvider(ctx, req.Name)
 	if err != nil {
 		return nil, err
-	}
-	if snapshot.Provider(req.Name) == nil {
-		return nil, notFound("provider", req.Name)
 	}
 	audit, err := s.desk.Audit(ctx, snapshot, req.Name)
 	if err != nil {
@@ -36,12 +41,9 @@ func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.Audi
 }
 
 func (s *infraService) CheckProvider(ctx context.Context, req *provisionrv1.CheckProviderRequest) (*provisionrv1.CheckProviderResponse, error) {
-	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	snapshot, err := s.readWithProvider(ctx, req.Name)
 	if err != nil {
 		return nil, err
-	}
-	if snapshot.Provider(req.Name) == nil {
-		return nil, notFound("provider", req.Name)
 	}
 	return s.desk.CheckAccount(ctx, snapshot, req)
 }
@@ -123,8 +125,7 @@ func (s *infraService) clearProvider(ctx context.Context, snapshot *state.Snapsh
 
 // note records an event about something that has happened already, so a failure is only logged.
 func (s *infraService) note(ctx context.Context, e *provisionrv1.Event) {
-	command := &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}}
-	if _, err := s.Proposer.Do(ctx, auth.CallerOf(ctx), newID(), command); err != nil {
+	if _, err := s.Proposer.Do(ctx, auth.CallerOf(ctx), newID(), recordEvent(e)); err != nil {
 		s.Logger.WarnContext(ctx, "cannot record an event", "message", e.GetMessage(), "error", err)
 	}
 }

@@ -136,14 +136,14 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	if err != nil {
 		return nil, err
 	}
-	none, generation, r := "", p.GetMetadata().GetGeneration(), p.GetRollout()
+	generation, r := p.GetMetadata().GetGeneration(), p.GetRollout()
 	c := &raftlogv1.SteerRollout{Pool: req.Pool, Generation: generation, AtOnce: req.AtOnce}
 	if r.GetPaused() != "" {
-		c.Paused = &none
+		c.Paused = new("")
 	}
 	retriable := len(snapshot.Retriable(req.Pool)) > 0
 	if r.GetHalted() != "" {
-		c.Halted, c.Retry = &none, retriable
+		c.Halted, c.Retry = new(""), retriable
 	}
 	still := ""
 	if snapshot.Cluster().GetPaused() != "" {
@@ -185,8 +185,7 @@ func (s *rolloutService) resumeAll(ctx context.Context, req *provisionrv1.Resume
 	if paused == "" {
 		return noChangeResponse(snapshot, "there is nothing to resume: there is no cluster-wide pause%s", also)
 	}
-	none := ""
-	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &none}, "all pools are resumed; they were paused: %s%s", paused, also)
+	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: new("")}, "all pools are resumed; they were paused: %s%s", paused, also)
 }
 
 // pausedPoolsClause names the individually paused pools, which a cluster-wide pause does not affect.

@@ -45,14 +45,14 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 		return err
 	}
 	pools := map[string][]*provisionrv1.Machine{}
-	var first []*provisionrv1.Machine
+	var names []string
 	slices.SortStableFunc(chosen.machines, func(a, b *provisionrv1.Machine) int {
 		return cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex())
 	})
 	for _, m := range chosen.machines {
 		pool := m.GetSpec().GetPool()
 		if pools[pool] == nil {
-			first = append(first, m)
+			names = append(names, pool)
 		}
 		pools[pool] = append(pools[pool], m)
 	}
@@ -60,8 +60,8 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 	defer cancel(nil)
 	out := &sender[provisionrv1.UpgradeAgentsResponse]{stream: stream, fail: cancel}
 	var stop atomic.Bool
-	fanOut(first, func(m *provisionrv1.Machine) {
-		for _, m := range pools[m.GetSpec().GetPool()] {
+	fanOut(names, func(pool string) {
+		for _, m := range pools[pool] {
 			if stop.Load() || ctx.Err() != nil {
 				return
 			}

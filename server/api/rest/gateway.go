@@ -39,8 +39,7 @@ func NewGateway(c Config) (http.Handler, error) {
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.JSONPb{
 			// Lists that are empty are written as [], so that a script need not treat them apart.
-			MarshalOptions:   protojson.MarshalOptions{EmitDefaultValues: true},
-			UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: false},
+			MarshalOptions: protojson.MarshalOptions{EmitDefaultValues: true},
 		}),
 		runtime.WithErrorHandler(func(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
 			auth.WriteError(w, errs.FromRPC(err))
@@ -50,7 +49,6 @@ func NewGateway(c Config) (http.Handler, error) {
 		// No header becomes metadata, except in withMetadata, and no form overrides the method.
 		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		runtime.WithOutgoingHeaderMatcher(func(name string) (string, bool) { return name, strings.HasPrefix(name, "provisionr-") }),
-		runtime.WithMetadata(func(context.Context, *http.Request) metadata.MD { return nil }),
 		runtime.WithDisablePathLengthFallback(),
 		runtime.WithDisableHTTPMethodOverride(),
 	)

@@ -82,9 +82,10 @@ func nodesOf(s *state.Snapshot, pool string) map[string]node {
 	for m := range s.Machines() {
 		p := s.Pool(m.GetSpec().GetPool())
 		status := m.GetStatus()
-		if p == nil || pool != "" && pool != m.GetSpec().GetPool() || status.GetAddress() == "" ||
-			s.Slot(m.GetSpec().GetSlot()).GetHolder() != m.GetMetadata().GetName() ||
-			status.GetPhase() < provisionrv1.Phase_PHASE_CONVERGING || status.GetPhase() > provisionrv1.Phase_PHASE_UNREACHABLE {
+		selected := p != nil && (pool == "" || pool == m.GetSpec().GetPool())
+		hasName := s.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName()
+		running := status.GetPhase() >= provisionrv1.Phase_PHASE_CONVERGING && status.GetPhase() <= provisionrv1.Phase_PHASE_UNREACHABLE
+		if !selected || !hasName || !running || status.GetAddress() == "" {
 			continue
 		}
 		name := m.GetSpec().GetSlot()

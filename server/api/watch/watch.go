@@ -59,7 +59,9 @@ func New(req *provisionrv1.WatchRequest, listed func(*state.Snapshot, Row) Row, 
 // Advance brings the client to a snapshot. After a restore, or if it cannot start at the requested index, it says relist instead, and
 // the watch is over.
 func (w *Watcher) Advance(history History, snapshot *state.Snapshot) (over bool, err error) {
-	if w.restored(snapshot) || w.version == nil && w.req.Index > 0 && !w.resume(history, snapshot, w.req) {
+	restored := w.version != nil && snapshot.Version().GetIncarnation() != w.version.GetIncarnation()
+	resuming := w.version == nil && w.req.Index > 0
+	if restored || resuming && !w.resume(history, snapshot, w.req) {
 		return true, w.emit(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Relist{Relist: true}})
 	}
 	return false, w.send(snapshot)
@@ -82,10 +84,6 @@ func (w *Watcher) Tables() (tables state.Table) {
 // visible reports whether the watch covers the objects of a pool or, for "", those of none.
 func (w *Watcher) visible(pool string) bool {
 	return w.req.Pool == "" || pool == "" || pool == w.req.Pool
-}
-
-func (w *Watcher) restored(snapshot *state.Snapshot) bool {
-	return w.version != nil && snapshot.Version().GetIncarnation() != w.version.GetIncarnation()
 }
 
 // resume reconstructs what a client knew at the request's index. It reports false if the history since then is incomplete.

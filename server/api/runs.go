@@ -1,0 +1,261 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/workflow"
+)
+
+const defaultRuns = 50
+
+func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv1.ListWorkflowRunsRequest) (*provisionrv1.ListWorkflowRunsResponse, error) {
+	snapshot, err := s.read(ctx, req.Consistency)
+	if err != nil {
+		return nil, err
+	}
+	resp := &provisionrv1.ListWorkflowRunsResponse{Version: snapshot.Version()}
+	selector, err := selectorOf(req, &provisionrv1.WorkflowRun{})
+	if err != nil {
+		return nil, err
+	}
+	limited := req.Limit > 0 || !paged(req)
+	for _, r := range slices.Backward(slices.Collect(snapshot.Runs())) {
+		if limited && len(resp.Runs) == int(cmp.Or(req.Limit, defaultRuns)) {
+			break
+		}
+		if (req.Workflow == "" || r.GetWorkflow() == req.Workflow) && (!req.Active || r.GetEnded() == nil) {
+			if summary := runSummary(r); selector.Matches(summary) {
+				resp.Runs = append(resp.Runs, summary)
+			}
+		}
+	}
+	return resp, nil
+}
+
+func (s *workflowService) GetWorkflowRun(ctx context.Context, req *provisionrv1.GetWorkflowRunRequest) (*provisionrv1.WorkflowRun, error) {
+	if _, err := s.read(ctx, req.Consistency); err != nil {
+		return nil, err
+	}
+	wait := MaxWait
+	if req.Wait != nil {
+		wait = min(MaxWait, max(0, req.Wait.AsDuration()))
+	}
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	for {
+		changed := s.State.Watch(state.TableRuns)
+		snapshot := s.State.Read()
+		run := snapshot.Run(req.Name)
+		if run == nil {
+			return nil, runNotFound(req.Name)
+		}
+		if run.GetRevision() > req.Revision || run.GetEnded() != nil {
+			return withPermittedPlans(ctx, snapshot, s.withOutput(ctx, run, req)), nil
+		}
+		select {
+		case <-changed:
+		case <-timer.C:
+			return withPermittedPlans(ctx, snapshot, s.withOutput(ctx, run, req)), nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+func (s *workflowService) GetWorkflowFiles(req *provisionrv1.GetWorkflowFilesRequest, stream grpc.ServerStreamingServer[provisionrv1.WorkflowFile]) error {
+	run, err := s.operableRun(stream.Context(), req.Name)
+	if err != nil {
+		return err
+	}
+	for _, step := range run.GetSteps() {
+		for _, m := range step.GetMachines() {
+			for _, c := range m.GetResults() {
+				for _, f := range c.GetFiles() {
+					if err := stream.Send(&provisionrv1.WorkflowFile{Step: step.GetName(), Machine: m.GetName(), File: f}); err != nil {
+						return err
+					}
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.AnswerApprovalRequest) (*provisionrv1.WorkflowRun, error) {
+	from := ""
+	if p, ok := peer.FromContext(ctx); ok {
+		from, _, _ = net.SplitHostPort(p.Addr.String())
+	}
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return nil, err
+	}
+	// The state machine compares with the stored lines, which have placeholders for output.
+	run, shown := snapshot.Run(req.Name), req.Shown
+	if step := state.CurrentStep(run); slices.Equal(shown, workflow.ShownWithOutput(snapshot, run, step)) {
+		shown = step.GetGate().GetShown()
+	}
+	_, err = s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{
+		Run: req.Name, Shown: shown, Answer: &provisionrv1.ApprovalAnswer{Approved: req.Approve, Comment: req.Comment, From: from},
+	}}})
+	if err != nil {
+		return nil, err
+	}
+	return runSummary(s.State.Read().Run(req.Name)), nil
+}
+
+func (s *workflowService) SteerWorkflowRun(ctx context.Context, req *provisionrv1.SteerWorkflowRunRequest) (*provisionrv1.WorkflowRun, error) {
+	if _, err := s.operableRun(ctx, req.Name); err != nil {
+		return nil, err
+	}
+	_, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{
+		Run: req.Name, Action: req.Action, Reason: req.Reason,
+	}}})
+	if err != nil {
+		return nil, err
+	}
+	return runSummary(s.State.Read().Run(req.Name)), nil
+}
+
+// operableRun returns a run if the caller may operate it.
+func (s *workflowService) operableRun(ctx context.Context, name string) (*provisionrv1.WorkflowRun, error) {
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return nil, err
+	}
+	return operableIn(ctx, snapshot, name)
+}
+
+func operableIn(ctx context.Context, snapshot *state.Snapshot, name string) (*provisionrv1.WorkflowRun, error) {
+	run := snapshot.Run(name)
+	if run == nil && snapshot.Workflow(name) != nil {
+		return nil, errs.New(errs.NotFound, "%s is a workflow, not a run", name).
+			WithHint("`provisionr workflow runs --workflow %s` lists its runs; `workflow suspend` and `unsuspend` act on its schedules", name)
+	}
+	if run == nil {
+		return nil, runNotFound(name)
+	}
+	if !mayOperate(ctx, run) {
+		return nil, errs.New(errs.Denied, "run %s requires the role %s", name, state.RoleName(state.RoleOf(run.GetSpec().GetRole())))
+	}
+	return run, nil
+}
+
+// mayOperate reports whether the caller has the role of a run's workflow. Steering the run and reading its output require it.
+func mayOperate(ctx context.Context, run *provisionrv1.WorkflowRun) bool {
+	return auth.CallerOf(ctx).GetRole() >= state.RoleOf(run.GetSpec().GetRole())
+}
+
+func runNotFound(name string) error {
+	return errs.New(errs.NotFound, "cannot find run %q", name).
+		WithHint("`provisionr workflow runs` lists runs; the history keeps the last %d, up to %d MiB", state.MaxEndedRuns, state.MaxEndedRunBytes>>20)
+}
+
+// outputSync is how long a request for output waits for the leader. It is served without one, because an outage is when people read it.
+const outputSync = 2 * time.Second
+
+func (s *workflowService) GetWorkflowOutput(req *provisionrv1.GetWorkflowOutputRequest,
+	stream grpc.ServerStreamingServer[provisionrv1.WorkflowOutput],
+) error {
+	ctx := stream.Context()
+	limited, cancel := context.WithTimeout(ctx, outputSync)
+	defer cancel()
+	_, behind := s.read(limited, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	snapshot := s.State.Read()
+	if behind != nil && snapshot.Run(req.Name) == nil {
+		return behind
+	}
+	run, err := operableIn(ctx, snapshot, req.Name)
+	if err != nil {
+		return err
+	}
+	return s.Logs.Stream(ctx, run, req, stream.Send)
+}
+
+// withOutput returns as much of a run as the caller may see and has asked for.
+func (s *workflowService) withOutput(ctx context.Context, run *provisionrv1.WorkflowRun, req *provisionrv1.GetWorkflowRunRequest,
+) *provisionrv1.WorkflowRun {
+	operates := mayOperate(ctx, run)
+	details := runDetails(run, operates)
+	if operates && !req.OmitOutput {
+		s.Logs.Fill(ctx, details)
+	}
+	return details
+}
+
+// runSummary returns a run without its definition, outputs and results.
+func runSummary(r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
+	r = runDetails(r, false)
+	r.Spec, r.Selected = nil, nil
+	for _, step := range r.Steps {
+		hidePlan(step)
+	}
+	return r
+}
+
+// hidePlan removes the plan from a copy of a step.
+func hidePlan(step *provisionrv1.StepRun) {
+	if step.Gate != nil {
+		step.Gate = state.ShallowCopy(step.Gate)
+		step.Gate.Plan = nil
+	}
+}
+
+// withPermittedPlans removes from a copy of a run the plans that the caller may not see, because they can hold the output of steps.
+// Those who may see them get that output in the gates' lines too.
+func withPermittedPlans(ctx context.Context, s *state.Snapshot, r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
+	stored := s.Run(r.GetMetadata().GetName())
+	for i, step := range r.Steps {
+		if !mayOperate(ctx, r) && state.MayAnswer(r, step.GetGate().GetApproval(), auth.CallerOf(ctx)) != nil {
+			hidePlan(step)
+		} else if step.Gate != nil {
+			step.Gate = state.ShallowCopy(step.Gate)
+			step.Gate.Shown = workflow.ShownWithOutput(s, stored, stored.Steps[i])
+		}
+	}
+	return r
+}
+
+// runDetails returns a run without the contents of collected files, and with outputs and results only if asked.
+func runDetails(r *provisionrv1.WorkflowRun, withOutput bool) *provisionrv1.WorkflowRun {
+	r = state.ShallowCopy(r)
+	r.Steps = editCopies(r.Steps, func(s *provisionrv1.StepRun) {
+		s.SealedOutput = nil
+		if !withOutput {
+			s.Output = ""
+		}
+		s.Machines = editCopies(s.Machines, func(m *provisionrv1.MachineRun) {
+			if !withOutput {
+				m.Results = nil
+			}
+			m.Results = editCopies(m.Results, func(c *provisionrv1.CommandResult) {
+				c.SealedOutput = nil
+				c.Files = editCopies(c.Files, func(f *provisionrv1.CollectedFile) { f.Data = nil })
+			})
+		})
+	})
+	return r
+}
+
+// editCopies returns shallow copies of messages, each changed by edit.
+func editCopies[M proto.Message](messages []M, edit func(M)) []M {
+	copies := make([]M, len(messages))
+	for i, m := range messages {
+		copies[i] = state.ShallowCopy(m)
+		edit(copies[i])
+	}
+	return copies
+}
