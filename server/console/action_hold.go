@@ -11,15 +11,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// holdActions offers to hold a machine, or to change or end a person's hold.
-func holdActions(m *provisionrv1.Machine) []link {
-	base := "/machines/" + nameOf(m)
-	if hold := m.GetStatus().GetHold(); hold == nil || findings.HoldingRun(hold) != "" {
-		return []link{{Text: "Hold", URL: base + "/hold"}}
-	}
-	return []link{{Text: "Release", URL: base + "/release"}, {Text: "Extend hold", URL: base + "/hold"}}
-}
-
 func proposeHold(ctx context.Context, r *request) (*proposal, error) {
 	form, m, err := r.machineProposal(ctx, provisionrv1.MachineService_HoldMachine_FullMethodName, "Hold", "hold")
 	if err != nil {

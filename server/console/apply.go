@@ -55,7 +55,7 @@ func submitDraft(ctx context.Context, r *request) (*page, error) {
 
 func applied(d *draft, objects []*provisionrv1.Object) *page {
 	pools := poolsOf(objects)
-	main := nameOf(pools[max(0, slices.IndexFunc(pools, func(p *provisionrv1.Pool) bool { return nameOf(p) == d.Main }))])
+	main := nameOf(pools[max(0, slices.Index(namesOf(pools), d.Main))])
 	return done("/pools/"+main+"/rollout", "The manifest is applied.")
 }
 

@@ -4,12 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/status/attention"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 type clusterView struct {
 	Info     *provisionrv1.GetClusterResponse
-	Concerns []concern
+	Concerns []concernView
 	Members  []*provisionrv1.MemberStatus
 	// Spare is how many more voters may fail before the cluster loses its quorum. It is negative if it has.
 	Spare   int
@@ -19,7 +20,8 @@ type clusterView struct {
 
 func clusterPage(ctx context.Context, r *request) (*page, error) {
 	list, err := r.cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
-	v := clusterView{Info: r.info, Members: list.GetMembers(), Concerns: memberConcerns(list.GetMembers())}
+	v := clusterView{Info: r.info, Members: list.GetMembers()}
+	v.Concerns = r.describeConcerns(attention.Cluster{Members: v.Members}.Concerns(nil, time.Now()))
 	voters := filter(v.Members, (*provisionrv1.MemberStatus).GetVoter)
 	working := filter(voters, func(m *provisionrv1.MemberStatus) bool { return m.GetHealth() == "alive" && m.GetFault() == "" })
 	v.Spare = len(working) - (len(voters)/2 + 1)

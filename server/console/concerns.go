@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/status/attention"
@@ -13,35 +14,17 @@ import (
 // maxMachineConcerns bounds the machines of one pool that are named as needing a person.
 const maxMachineConcerns = 3
 
-// A concern is something that needs a person, as a page shows it.
-type concern struct {
-	attention.Concern
-	// Logs is the URL of the logs of the unit that fails, if the caller may read them.
-	Logs string
-}
-
-func asConcerns(found []attention.Concern) (concerns []concern) {
-	for _, c := range found {
-		concerns = append(concerns, concern{Concern: c})
-	}
-	return concerns
-}
-
 // clusterConcerns returns the concerns that belong to no pool, if the caller may see them.
-func (r *request) clusterConcerns(ctx context.Context, events []*provisionrv1.Event) ([]concern, error) {
+func (r *request) clusterConcerns(ctx context.Context, events []*provisionrv1.Event) ([]attention.Concern, error) {
 	if !r.may(provisionrv1.WorkflowService_ListWorkflowRuns_FullMethodName, "") {
 		return nil, nil
 	}
 	cluster, err := attention.ReadCluster(ctx, r.API)
-	return asConcerns(cluster.Concerns(events, time.Now())), err
-}
-
-func memberConcerns(members []*provisionrv1.MemberStatus) []concern {
-	return asConcerns(attention.Cluster{Members: members}.Concerns(nil, time.Now()))
+	return cluster.Concerns(events, time.Now()), err
 }
 
 // poolConcerns returns what needs a person in a pool, and counts the machines beyond the first few. The rollout may be nil.
-func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []concern {
+func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []attention.Concern {
 	found := attention.InPool(pool, rollout, machines, now)
 	named := slices.IndexFunc(found, func(c attention.Concern) bool { return c.Machine != "" }) + maxMachineConcerns
 	if more := len(found) - named; more > 1 {
@@ -50,10 +33,21 @@ func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, 
 			URL: "/pools/" + nameOf(pool) + "?phase=" + notReady,
 		})
 	}
-	return asConcerns(found)
+	return found
 }
 
-// showing selects the concerns that show a failure, so that a page need not repeat it.
-func showing(f *provisionrv1.SlotFailure) func(concern) bool {
-	return func(c concern) bool { return c.Shows(f) }
+// concernView is a concern whose failure leads to its logs.
+type concernView struct {
+	attention.Concern
+	Failure *failureView
+}
+
+func (r *request) describeConcerns(concerns []attention.Concern) []concernView {
+	views := make([]concernView, len(concerns))
+	for i, c := range concerns {
+		slot := c.Failure.GetSlot()
+		pool := slot[:max(0, strings.LastIndexByte(slot, '-'))] // A slot is POOL-INDEX.
+		views[i] = concernView{c, r.describeFailure(pool, slot, c.Failure)}
+	}
+	return views
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/access/auth"
 )
 
 const (
@@ -41,7 +40,7 @@ type draft struct {
 func (r *request) draft() *draft {
 	generation, _ := r.optionalNumber("generation") // It only finds the differences to show.
 	return &draft{
-		Pool: r.name(), Text: strings.ReplaceAll(r.PostFormValue("manifest"), "\r\n", "\n"),
+		Pool: r.name(), Text: unixLines(r.PostFormValue("manifest")),
 		Base: r.FormValue("base"), Generation: generation, Main: r.FormValue("main"),
 	}
 }
@@ -89,9 +88,7 @@ func (r *request) parse(ctx context.Context, d *draft) (objects []*provisionrv1.
 	if r.seesCluster() {
 		options.Known = r.known(ctx)
 		list, _ := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: local}) // Only to guess a misspelt name.
-		for _, p := range list.GetProviders() {
-			options.ProviderNames = append(options.ProviderNames, nameOf(p))
-		}
+		options.ProviderNames = namesOf(list.GetProviders())
 	}
 	objects, err = spec.ParseAll([]spec.Source{{Name: "manifest", Data: []byte(d.Text)}}, options)
 	switch pools := poolsOf(objects); {
@@ -167,19 +164,14 @@ func (r *request) check(ctx context.Context, d *draft) ([]*provisionrv1.Object, 
 	return objects, problemsOf(err)
 }
 
-// serveCheck answers the editor while a person types.
-func (c *console) serveCheck(w http.ResponseWriter, req *http.Request) {
-	session, err := c.authenticate(req)
-	if err != nil {
-		http.Error(w, "not signed in", http.StatusUnauthorized)
-		return
-	}
-	ctx, cancel := context.WithTimeout(auth.NewContext(req.Context(), session), pageTimeout)
+// checkDraft answers the editor while a person types.
+func checkDraft(ctx context.Context, w http.ResponseWriter, r *request) error {
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
-	r := &request{console: c, Request: req, session: session}
 	_, problems := r.check(ctx, r.draft())
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(map[string]any{"problems": problems}) // A failure means that the browser is gone.
+	return nil
 }
 
 // missingSecrets returns, by name, the commands that make the secrets which the pools use and the cluster lacks.
@@ -192,10 +184,12 @@ func (r *request) missingSecrets(ctx context.Context, objects []*provisionrv1.Ob
 		return nil
 	}
 	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: local})
-	missing := map[string]string{}
+	if err != nil {
+		return nil // The plan warns of them too.
+	}
+	stored, missing := namesOf(list.GetSecrets()), map[string]string{}
 	for _, name := range used {
-		// The plan warns of them too, so an error need not be shown.
-		if err == nil && !slices.ContainsFunc(list.GetSecrets(), func(s *provisionrv1.SecretInfo) bool { return nameOf(s) == name }) {
+		if !slices.Contains(stored, name) {
 			missing[name] = command("secret set", name)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/provisionr/provisionr/examples"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/origin"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -26,8 +25,8 @@ func (c *console) editorRoutes(mux *http.ServeMux) {
 			c.serve(build)(w, r)
 		})
 	}
-	mux.HandleFunc("POST /new/check", c.serveCheck)
-	mux.HandleFunc("POST /pools/{name}/edit/check", c.serveCheck)
+	mux.HandleFunc("POST /new/check", c.serveRaw(checkDraft))
+	mux.HandleFunc("POST /pools/{name}/edit/check", c.serveRaw(checkDraft))
 }
 
 // formLimit returns how many bytes the form of a request may have.
@@ -66,9 +65,7 @@ func newPage(ctx context.Context, r *request) (*page, error) {
 		Recipes:  examples.Recipes(),
 	}
 	v.Chosen = cmp.Or(r.FormValue("example"), v.Recipes[0].Name)
-	for _, p := range list.GetProviders() {
-		v.Provider.Choices = append(v.Provider.Choices, nameOf(p))
-	}
+	v.Provider.Choices = namesOf(list.GetProviders())
 	if len(v.Provider.Choices) == 1 {
 		v.Provider.Value = cmp.Or(v.Provider.Value, v.Provider.Choices[0])
 	}
@@ -104,7 +101,7 @@ func editPage(ctx context.Context, r *request) (*page, error) {
 		// The Back button may fetch the page again and restore the old text in it. The address keeps the base of that text.
 		return &page{redirect: fmt.Sprintf("%s?generation=%d&base=%s", r.URL.EscapedPath(), pool.GetMetadata().GetGeneration(), baseOf(pool))}, nil
 	}
-	text, err := spec.Manifest(&provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: pool}})
+	text, err := manifestOf(pool)
 	switch {
 	case err != nil:
 		return nil, err

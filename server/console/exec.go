@@ -111,10 +111,6 @@ func (r *request) execTarget(ctx context.Context, list machineLister) (*execTarg
 	return t, r.mayExec(pool)
 }
 
-func (r *request) machineNamed(ctx context.Context, slot string) (*provisionrv1.Machine, error) {
-	return r.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: slot, Consistency: local})
-}
-
 // targetName returns the name by which a command reaches a machine: that of its slot if it is known to have it, or else its ID.
 func (r *request) targetName(ctx context.Context, m *provisionrv1.Machine) string {
 	if named, err := r.machineNamed(ctx, findings.Name(m)); err == nil && nameOf(named) == nameOf(m) {

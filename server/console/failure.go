@@ -10,7 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// failureView is a failure and the way to its unit's logs.
+// failureView is a failure and the link to its unit's logs.
 type failureView struct {
 	*provisionrv1.SlotFailure
 	// Logs is empty if the failure names no unit, or the caller may not read logs.
@@ -43,22 +43,6 @@ func (r *request) describeFailure(pool, machine string, f *provisionrv1.SlotFail
 // failureOn describes a failure on the page of its machine, which need not be named.
 func (r *request) failureOn(m *provisionrv1.Machine, f *provisionrv1.Failure) *failureView {
 	return r.describeFailure(m.GetSpec().GetPool(), nameOf(m), findings.OnSlot("", f))
-}
-
-// concernView is a concern whose failure leads to its logs.
-type concernView struct {
-	concern
-	Failure *failureView
-}
-
-func (r *request) describeConcerns(concerns []concern) []concernView {
-	views := make([]concernView, len(concerns))
-	for i, c := range concerns {
-		slot := c.Failure.GetSlot()
-		pool := slot[:max(0, strings.LastIndexByte(slot, '-'))] // A slot is POOL-INDEX.
-		views[i] = concernView{c, r.describeFailure(pool, slot, c.Failure)}
-	}
-	return views
 }
 
 // logsOf returns the URL of a unit's logs on a machine, or "" if either is unknown or the caller may not read them.

@@ -26,6 +26,9 @@ func onEvents(pool string) refresh { return refresh{Seconds: 5, OnEvent: true, P
 // periodically is the refresh of pages that are too expensive to build for every event.
 func periodically() refresh { return refresh{Seconds: 10} }
 
+// isRefresh reports whether a script has asked for the page, and not a person.
+func isRefresh(r *http.Request) bool { return r.Header.Get("Sec-Fetch-Dest") == "empty" }
+
 // maxWait bounds a request to /changes, in seconds.
 const maxWait = 60
 

@@ -12,7 +12,6 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/access/auth"
 )
 
 const (
@@ -80,28 +79,20 @@ type logBatch struct {
 }
 
 // followLogs streams the lines after the positions in the parameters "at". The browser opens it again whenever it ends.
-func (c *console) followLogs(list machineLister) http.HandlerFunc {
-	return func(w http.ResponseWriter, req *http.Request) {
-		session, err := c.authenticate(req)
-		if err != nil {
-			http.Error(w, "sign in first", http.StatusUnauthorized)
-			return
-		}
-		ctx, cancel := context.WithTimeout(auth.NewContext(req.Context(), session), journal.MaxTime-time.Minute)
-		s := &logStream{
-			request: &request{console: c, Request: req, session: session},
-			sources: map[string]*logSource{}, batches: make(chan logBatch, journal.MaxFollowed),
-		}
+func followLogs(list machineLister) rawHandler {
+	return func(ctx context.Context, w http.ResponseWriter, r *request) error {
+		ctx, cancel := context.WithTimeout(ctx, journal.MaxTime-time.Minute)
+		s := &logStream{request: r, sources: map[string]*logSource{}, batches: make(chan logBatch, journal.MaxFollowed)}
 		defer s.readers.Wait()
 		defer cancel()
 		if err := s.prepare(ctx, list); err != nil {
-			http.Error(w, err.Error(), errs.KindOf(err).HTTPStatus())
-			return
+			return err
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		s.follow(ctx, list, func(m logMessage) bool {
 			return json.NewEncoder(w).Encode(m) == nil && http.NewResponseController(w).Flush() == nil
 		})
+		return nil
 	}
 }
 

@@ -37,7 +37,11 @@ func machineTab(fill func(context.Context, *request, *provisionrv1.Machine, *pag
 }
 
 func (r *request) getMachine(ctx context.Context) (*provisionrv1.Machine, error) {
-	return r.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: r.name(), Consistency: local})
+	return r.machineNamed(ctx, r.name())
+}
+
+func (r *request) machineNamed(ctx context.Context, name string) (*provisionrv1.Machine, error) {
+	return r.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name, Consistency: local})
 }
 
 func addMachineActions(p *page, m *provisionrv1.Machine) {
@@ -46,9 +50,13 @@ func addMachineActions(p *page, m *provisionrv1.Machine) {
 	if m.GetStatus().GetReplace() != "" {
 		replace = link{Text: "Cancel replacement", URL: base + "/keep"}
 	}
-	holds := holdActions(m) // The last one begins or extends a hold, and any before it ends one.
-	p.Actions = slices.Concat(holds[:len(holds)-1], []link{{Text: "Reboot", URL: base + "/reboot"}, replace})
-	p.More = append(p.More, holds[len(holds)-1], link{Text: "Drain and remove", URL: base + "/drain"})
+	hold := link{Text: "Hold", URL: base + "/hold"}
+	if held := m.GetStatus().GetHold(); held != nil && findings.HoldingRun(held) == "" {
+		hold.Text = "Extend hold"
+		p.Actions = []link{{Text: "Release", URL: base + "/release"}}
+	}
+	p.Actions = append(p.Actions, link{Text: "Reboot", URL: base + "/reboot"}, replace)
+	p.More = append(p.More, hold, link{Text: "Drain and remove", URL: base + "/drain"})
 }
 
 type machineView struct {

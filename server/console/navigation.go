@@ -41,6 +41,6 @@ func (r *request) navigation() navigation {
 			section("Workflows", "/workflows", provisionrv1.WorkflowService_ListWorkflows_FullMethodName),
 			[]link{{Text: "Events", URL: "/events"}},
 		),
-		Groups: filter(groups, func(g sectionGroup) bool { return len(g.Sections) > 0 }),
+		Groups: groups,
 	}
 }

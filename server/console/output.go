@@ -14,10 +14,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/access/auth"
 )
 
 // A run's page shows the end of each command's output: an equal share of maxOutput, but from minTail to maxTail. All are bytes.
@@ -74,7 +72,7 @@ func (r *request) outputOf(ctx context.Context, v *runView) runOutput {
 	if v.Run.GetEnded() == nil {
 		o.Follow = "/runs/" + o.run + "/output.jsonl?" + url.Values{"machine": {v.Only}, "tail": {fmt.Sprint(o.Tail)}}.Encode()
 	}
-	if len(o.spans) == 0 || r.Header.Get("Sec-Fetch-Dest") == "empty" {
+	if len(o.spans) == 0 || isRefresh(r.Request) {
 		return o
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*leaderTimeout)
@@ -198,20 +196,14 @@ func followOutput(w http.ResponseWriter, req *provisionrv1.GetWorkflowOutputRequ
 }
 
 // streamOutput serves a run's output, for as long as that takes.
-func (c *console) streamOutput(format outputFormat) http.HandlerFunc {
-	return func(w http.ResponseWriter, req *http.Request) {
-		session, err := c.authenticate(req)
-		if err != nil {
-			http.Error(w, "sign in first", http.StatusUnauthorized)
-			return
-		}
-		r := &request{console: c, Request: req, session: session}
+func streamOutput(format outputFormat) rawHandler {
+	return func(ctx context.Context, w http.ResponseWriter, r *request) (err error) {
 		query := &provisionrv1.GetWorkflowOutputRequest{Name: r.name(), Step: r.FormValue("step"), Machine: r.FormValue("machine")}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		write, end := format(w, query)
 		begun := false
 		if query.Tail, err = r.optionalNumber("tail"); err == nil {
-			err = c.readOutput(auth.NewContext(req.Context(), session), query, func(p *provisionrv1.WorkflowOutput) error {
+			err = r.readOutput(ctx, query, func(p *provisionrv1.WorkflowOutput) error {
 				begun = true
 				return write(p)
 			})
@@ -223,7 +215,7 @@ func (c *console) streamOutput(format outputFormat) http.HandlerFunc {
 			panic(http.ErrAbortHandler) // A download that broke off must not look complete.
 		default:
 			w.Header().Del("Content-Disposition")
-			http.Error(w, err.Error(), errs.KindOf(err).HTTPStatus())
 		}
+		return err
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/status/attention"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -88,13 +89,12 @@ func poolMachines(ctx context.Context, r *request, pool *provisionrv1.Pool, p *p
 	}
 	if rollout != nil {
 		v.Rollout = r.describeRollout(pool, rollout, p)
-		if slices.ContainsFunc(concerns, showing(rollout.GetFailure())) {
-			v.Rollout.Failure = nil
+		if slices.ContainsFunc(concerns, func(c attention.Concern) bool { return c.Shows(rollout.GetFailure()) }) {
+			v.Rollout.Failure = nil // The page need not repeat it.
 		}
 	}
 	machines = filter(machines, func(m *provisionrv1.Machine) bool {
-		phase := m.GetStatus().GetPhase()
-		return (v.Phase == "" || v.Phase == word(phase) || v.Phase == notReady && phase != provisionrv1.Phase_PHASE_READY) && machineMatches(v.Query, m)
+		return inState(word(m.GetStatus().GetPhase()), v.Phase) && machineMatches(v.Query, m)
 	})
 	v.Cells, v.Machines = cells(pool, head(machines, maxCells)), paginate(r.URL, "page", machines)
 	p.view, p.Data, p.Command = "pool", v, command("describe pool", nameOf(pool))

@@ -11,13 +11,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/origin"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/access/auth"
 )
 
 // maxItems bounds each entry of a pool's summary. The manifest has the rest.
@@ -58,7 +56,7 @@ func (r *request) summarise(pool *provisionrv1.Pool) []aspect {
 		labels = append(labels, link{Text: label, URL: "/pools?labels=" + url.QueryEscape(label)})
 	}
 	image := s.GetImage()
-	add("System", "unknown", unlinked(strings.TrimSpace(s.GetOs().GetDistribution()+" "+s.GetOs().GetRelease()),
+	add("System", "unknown", unlinked(strings.TrimSpace(systemName(pool)),
 		cmp.Or(image.GetId(), image.GetName(), image.GetFamily()),
 		countIfAny(len(s.GetPackages()), "package"), countIfAny(len(s.GetFiles()), "file")))
 	add("Hardware", "the provider's default", unlinked(hardwareOf(s)...))
@@ -147,23 +145,17 @@ func poolManifest(_ context.Context, _ *request, pool *provisionrv1.Pool, p *pag
 	return err
 }
 
-func (c *console) downloadManifest(w http.ResponseWriter, req *http.Request) {
-	session, err := c.authenticate(req)
+func downloadManifest(ctx context.Context, w http.ResponseWriter, r *request) error {
+	pool, err := r.getPool(ctx, r.name())
 	if err != nil {
-		http.Error(w, "sign in first", http.StatusUnauthorized)
-		return
+		return err
 	}
-	r := &request{console: c, Request: req, session: session}
-	var manifest []byte
-	pool, err := r.getPool(auth.NewContext(req.Context(), session), r.name())
-	if err == nil {
-		manifest, err = manifestOf(pool)
-	}
+	manifest, err := manifestOf(pool)
 	if err != nil {
-		http.Error(w, err.Error(), errs.KindOf(err).HTTPStatus())
-		return
+		return err
 	}
 	w.Header().Set("Content-Type", "application/yaml")
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": nameOf(pool) + ".yaml"}))
 	_, _ = w.Write(manifest) // A failure means that the browser is gone.
+	return nil
 }

@@ -112,7 +112,7 @@ func (c *console) render(w http.ResponseWriter, r *http.Request, p *page, f *fra
 		d.Section = p.Parents[0].URL
 	}
 	// A refresh in another tab must not take the notice.
-	if notice := cookie(r, noticeCookie); notice != "" && r.Header.Get("Sec-Fetch-Dest") != "empty" {
+	if notice := cookie(r, noticeCookie); notice != "" && !isRefresh(r) {
 		p.Notice = notice
 		clearCookie(w, r, noticeCookie)
 	}

@@ -76,6 +76,23 @@ func (c *console) serve(build handler) http.HandlerFunc {
 	}
 }
 
+// A rawHandler answers a script or sends a file. It returns an error only if it has written nothing.
+type rawHandler func(context.Context, http.ResponseWriter, *request) error
+
+// serveRaw authenticates the caller, and sends an error as plain text.
+func (c *console) serveRaw(answer rawHandler) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		session, err := c.authenticate(req)
+		if err != nil {
+			http.Error(w, "sign in first", http.StatusUnauthorized)
+			return
+		}
+		if err := answer(auth.NewContext(req.Context(), session), w, &request{console: c, Request: req, session: session}); err != nil {
+			http.Error(w, err.Error(), errs.KindOf(err).HTTPStatus())
+		}
+	}
+}
+
 // synchronise lets this server catch up with the leader. Without one it carries on, because people need the console most in an outage.
 func (r *request) synchronise(ctx context.Context) (err error) {
 	limited, cancel := context.WithTimeout(ctx, leaderTimeout)

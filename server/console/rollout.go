@@ -23,7 +23,7 @@ type rolloutView struct {
 	Waves    []wave
 	Actions  []link
 	Remedies []*provisionrv1.Remedy
-	// Interrupts counts the machines by what the change interrupts on them.
+	// Interrupts counts the machines by what the rollout interrupts on them.
 	Interrupts map[string]int
 	Machines   paged[rolloutRow]
 	Diff       []*provisionrv1.FieldChange
@@ -66,7 +66,7 @@ func (r *request) endingOf(ctx context.Context, pool string, generation uint64) 
 	return nil, err
 }
 
-// openRollout returns a pool's rollout, or nil if no change is under way or stopped.
+// openRollout returns a pool's rollout, or nil if none is under way or stopped.
 func (r *request) openRollout(ctx context.Context, pool *provisionrv1.Pool) (*provisionrv1.RolloutStatus, error) {
 	// GetRollout reads all events, which an overview of many idle pools should not pay for.
 	if own := pool.GetRollout(); findings.UpToDate(pool.GetStatus()) == pool.GetSpec().GetSize() && own.GetPaused() == "" && own.GetHalted() == "" {

@@ -68,16 +68,13 @@ func (c *console) signInWithToken(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	session, err := c.Sessions.WithToken(ctx, token, r.RemoteAddr)
 	switch errs.KindOf(err) {
-	case "":
-		setCookie(w, r, sessionCookie, session.GetSecret(), day)
 	case errs.Unavailable, errs.Timeout, errs.Unsupported:
 		// No session can be stored without a quorum or during an upgrade. The token stands in for it, and each request checks it.
 		setCookie(w, r, sessionCookie, token, time.Hour)
+		returnTo(w, next)
 	default:
-		c.refuseSignIn(w, r, next, err)
-		return
+		c.finishSignIn(w, r, next, session, err)
 	}
-	returnTo(w, next)
 }
 
 type linkView struct {
@@ -99,10 +96,8 @@ func (c *console) confirmLink(w http.ResponseWriter, r *http.Request) {
 		c.refuseSignIn(w, r, v.Next, err)
 		return
 	}
-	if session, err := c.authenticate(r); err == nil {
-		if present := session.Who(); present != v.Holder {
-			v.Present = present
-		}
+	if session, err := c.authenticate(r); err == nil && session.Who() != v.Holder {
+		v.Present = session.Who()
 	}
 	c.render(w, r, &page{view: "sign-in-link", Title: "Sign in", Data: v}, nil)
 }
@@ -111,12 +106,17 @@ func (c *console) signInWithLink(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), sessionTimeout)
 	defer cancel()
 	session, err := c.Sessions.WithLink(ctx, r.PostFormValue("code"), r.RemoteAddr)
+	c.finishSignIn(w, r, r.FormValue("next"), session, err)
+}
+
+// finishSignIn gives the browser its session and sends it on, or else shows why there is none.
+func (c *console) finishSignIn(w http.ResponseWriter, r *http.Request, next string, session *provisionrv1.NewSession, err error) {
 	if err != nil {
-		c.refuseSignIn(w, r, r.FormValue("next"), err)
+		c.refuseSignIn(w, r, next, err)
 		return
 	}
 	setCookie(w, r, sessionCookie, session.GetSecret(), day)
-	returnTo(w, r.FormValue("next"))
+	returnTo(w, next)
 }
 
 func callbackURL(r *http.Request) string { return "https://" + r.Host + callbackPath }
@@ -137,12 +137,7 @@ func (c *console) finishOIDC(w http.ResponseWriter, r *http.Request) {
 	clearCookie(w, r, nextCookie)
 	finish := &provisionrv1.FinishSignInRequest{RedirectUrl: callbackURL(r), Attempt: cookie(r, attemptCookie), Query: r.URL.RawQuery}
 	session, err := c.Sessions.Finish(r.Context(), finish, r.RemoteAddr)
-	if err != nil {
-		c.refuseSignIn(w, r, cookie(r, nextCookie), err)
-		return
-	}
-	setCookie(w, r, sessionCookie, session.GetSecret(), day)
-	returnTo(w, cookie(r, nextCookie))
+	c.finishSignIn(w, r, cookie(r, nextCookie), session, err)
 }
 
 // signOut ends the session on all servers. The browser forgets it even if that fails.

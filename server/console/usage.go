@@ -56,7 +56,7 @@ func (r *request) usageOf(ctx context.Context, m *provisionrv1.Machine) *usageVi
 	var now *provisionrv1.MachineUsage
 	if s := m.GetStatus(); s.GetAgent() != nil && s.GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE {
 		timeout := usageTimeout
-		if r.Header.Get("Sec-Fetch-Dest") == "empty" {
+		if isRefresh(r.Request) {
 			timeout = usageRefreshTimeout
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
