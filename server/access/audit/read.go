@@ -43,11 +43,11 @@ func (t *Trail) List(query *provisionrv1.ListAuditRecordsRequest) (records []*pr
 
 func matches(r *provisionrv1.AuditRecord, q *provisionrv1.ListAuditRecordsRequest) bool {
 	at := r.GetTime().AsTime()
-	return !at.Before(q.GetSince().AsTime()) && (q.GetUntil() == nil || at.Before(q.GetUntil().AsTime())) &&
-		madeBy(r, q.GetUser()) &&
-		slices.Contains([]string{"", r.GetOutcome()}, q.GetOutcome()) &&
-		strings.Contains(strings.ToLower(r.GetMethod()), strings.ToLower(q.GetMethod())) &&
-		strings.Contains(r.GetTarget()+"\n"+r.GetCredential()+"\n"+r.GetRemote(), q.GetText())
+	inRange := !at.Before(q.GetSince().AsTime()) && (q.GetUntil() == nil || at.Before(q.GetUntil().AsTime()))
+	hasOutcome := q.GetOutcome() == "" || q.GetOutcome() == r.GetOutcome()
+	hasMethod := strings.Contains(strings.ToLower(r.GetMethod()), strings.ToLower(q.GetMethod()))
+	hasText := strings.Contains(r.GetTarget()+"\n"+r.GetCredential()+"\n"+r.GetRemote(), q.GetText())
+	return inRange && madeBy(r, q.GetUser()) && hasOutcome && hasMethod && hasText
 }
 
 // madeBy reports whether a name is that of a record's user or person. A person written as "USERNAME (SUBJECT)" has both names.

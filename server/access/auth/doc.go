@@ -5,8 +5,8 @@
 // is an option in the .proto files, and compare it with the caller's. A call without a session, or to a method without a role, is
 // refused, so an omission fails closed.
 //
-// A caller that lacks the role on the whole cluster may have it on single pools. The table in scope.go says which pools a request
-// acts on, or that its response is filtered. Methods that are not in the table are refused to such callers.
+// A caller that lacks the role on the whole cluster may have it on single pools. A method's option scope says which pools a request
+// acts on, or that its response is filtered. Methods without that option are refused to such callers.
 //
 // A caller authenticates with a client certificate (users and members, not agents) or a token, as "Authorization: Bearer TOKEN" or as
 // the password of Basic authentication. A header wins over a certificate because a browser presents certificates unasked. Credentials

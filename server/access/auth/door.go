@@ -53,7 +53,6 @@ type Config struct {
 // Door authenticates and authorises calls. Its methods may be called concurrently.
 type Door struct {
 	config Config
-	public map[string]bool
 	roles  map[string]provisionrv1.Role
 	chains verifiedChains
 	// callers limits requests by credential, and anonymous by address.
@@ -81,11 +80,8 @@ func New(c Config) (*Door, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Door{config: c, roles: roles, public: make(map[string]bool)}
+	d := &Door{config: c, roles: roles}
 	d.callers, d.anonymous = newLimiter(cmp.Or(c.RateLimit, DefaultRateLimit)), newLimiter(anonymousRateLimit)
-	for _, m := range c.Public {
-		d.public[m] = true
-	}
 	return d, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,7 +31,7 @@ const (
 func (d *Door) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, err := r.Context(), error(nil)
-		if IsGRPC(r) && d.public[r.URL.Path] {
+		if IsGRPC(r) && slices.Contains(d.config.Public, r.URL.Path) {
 			r.Body = http.MaxBytesReader(w, r.Body, maxPublic)
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(publicTimeout)) // HTTP/2 always supports it.
 			if err = d.LimitAnonymous(r.RemoteAddr); err != nil {
@@ -102,8 +103,7 @@ type Body struct {
 func BodyOf(err error) Body {
 	kind := errs.KindOf(err)
 	b := Body{Code: kind.HTTPStatus(), Kind: kind, Hint: errs.HintOf(err), Message: err.Error()}
-	var own *errs.Error
-	if !errors.As(err, &own) && kind == errs.Internal {
+	if _, own := errors.AsType[*errs.Error](err); !own && kind == errs.Internal {
 		b.Message = "internal error"
 	}
 	b.Type, b.Title, b.Status, b.Detail = "/docs#problem-"+string(kind), http.StatusText(b.Code), b.Code, b.Message

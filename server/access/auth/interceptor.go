@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -57,7 +58,7 @@ func (d *Door) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo
 }
 
 func (d *Door) enter(ctx context.Context, method string, req any) error {
-	if d.public[method] {
+	if slices.Contains(d.config.Public, method) {
 		return nil
 	}
 	err := d.authorise(FromContext(ctx), method, req)

@@ -63,7 +63,7 @@ func targetLabels(s *state.Snapshot, machine *provisionrv1.Machine) map[string]s
 		"__meta_provisionr_fqdn":     machine.GetSpec().GetFqdn(),
 		"__meta_provisionr_address":  machine.GetStatus().GetAddress(),
 		"__meta_provisionr_provider": machine.GetSpec().GetProvider(),
-		"__meta_provisionr_phase":    phaseName(machine.GetStatus().GetPhase()),
+		"__meta_provisionr_phase":    state.PhaseName(machine.GetStatus().GetPhase()),
 	}
 	own := s.LabelsOf(machine)
 	for _, key := range slices.Sorted(maps.Keys(own)) { // Two keys can have the same name in Prometheus.

@@ -49,7 +49,7 @@ func collectRecord(out samples, machine *provisionrv1.Machine) {
 	id, s := machine.GetMetadata().GetName(), machine.GetStatus()
 	out.add("machine_info", "The machine's ID and software.", 1,
 		"id", id, "agent_version", s.GetAgent().GetVersion(), "os", s.GetFacts().GetOsRelease(), "kernel", s.GetFacts().GetKernel())
-	out.add("machine_phase", "The machine's phase.", 1, "phase", phaseName(s.GetPhase()))
+	out.add("machine_phase", "The machine's phase.", 1, "phase", state.PhaseName(s.GetPhase()))
 	out.add("machine_proven_generation", "The latest pool generation proven on the machine.", float64(s.GetProvenGeneration()))
 	out.add("machine_reboot_required", "Whether the machine needs a reboot.", oneIf(s.GetFacts().GetRebootRequired() != ""))
 	out.add("machine_held", "Whether a person or a run holds the machine.", oneIf(s.GetHold() != nil))

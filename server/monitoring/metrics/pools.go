@@ -69,7 +69,7 @@ func collectPool(out samples, snapshot *state.Snapshot, pool *provisionrv1.Pool)
 	}
 	for number := range provisionrv1.Phase_name {
 		if phase := provisionrv1.Phase(number); phase != provisionrv1.Phase_PHASE_UNSPECIFIED && phase != provisionrv1.Phase_PHASE_GONE {
-			out.add("pool_machines", "Machines by phase.", float64(phases[phase]), "pool", name, "phase", phaseName(phase))
+			out.add("pool_machines", "Machines by phase.", float64(phases[phase]), "pool", name, "phase", state.PhaseName(phase))
 		}
 	}
 }

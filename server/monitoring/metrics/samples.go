@@ -4,8 +4,6 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // collector computes samples at each scrape.
@@ -34,8 +32,4 @@ func oneIf(condition bool) float64 {
 		return 1
 	}
 	return 0
-}
-
-func phaseName(p provisionrv1.Phase) string {
-	return strings.ToLower(strings.TrimPrefix(p.String(), "PHASE_"))
 }

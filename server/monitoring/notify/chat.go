@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -28,12 +29,8 @@ func formatOf(u *url.URL) Format {
 func runsFlows(u *url.URL) bool { return within(u, "api.powerplatform.com", "logic.azure.com") }
 
 func within(u *url.URL, domains ...string) bool {
-	for _, domain := range domains {
-		if strings.HasSuffix("."+strings.ToLower(u.Hostname()), "."+domain) {
-			return true
-		}
-	}
-	return false
+	host := "." + strings.ToLower(u.Hostname())
+	return slices.ContainsFunc(domains, func(domain string) bool { return strings.HasSuffix(host, "."+domain) })
 }
 
 type object = map[string]any

@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -78,7 +77,7 @@ func (t *Tracer) recordProgress(ctx context.Context, snapshot *state.Snapshot, w
 		}
 	}
 	if was != nil && was.Phase != is.GetPhase() && was.Phase < provisionrv1.Phase_PHASE_READY && was.ProvenGeneration == 0 {
-		name := "machine." + strings.ToLower(strings.TrimPrefix(was.Phase.String(), "PHASE_"))
+		name := "machine." + state.PhaseName(was.Phase)
 		record(name, snapshot.Revision(pool, m.GetSpec().GetPoolGeneration()), was.GetSince().AsTime(), is.GetSince().AsTime())
 	}
 	if is.GetProvenGeneration() > was.GetProvenGeneration() {
