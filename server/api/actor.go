@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
@@ -51,7 +51,7 @@ func (a *Actor) Scale(ctx context.Context, who *provisionrv1.Caller, id, pool st
 		return err
 	}
 	if v := seen[workflow.ObjectName{Kind: "Pool", Name: pool}]; v != nil {
-		ctx = context.WithValue(ctx, conditionsKey{}, &conditions{precondition: &raftlogv1.Precondition{Versions: []*provisionrv1.Version{v}}})
+		ctx = call.WithVersion(ctx, v)
 	}
 	_, err = (&poolService{base: a.base}).ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: pool, Size: size, RequestId: requestID(id)})
 	return err
@@ -67,7 +67,7 @@ func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifes
 	if err != nil {
 		return nil, err
 	}
-	if err := prepare(ctx, objects); err != nil {
+	if err := call.PrepareObjects(ctx, objects); err != nil {
 		return nil, err
 	}
 	for _, o := range objects {
@@ -102,7 +102,7 @@ func (a *Actor) Preview(ctx context.Context, who *provisionrv1.Caller, p workflo
 		return nil, err
 	}
 	s, caller, now := &manifestService{base: a.base}, auth.CallerOf(ctx), a.base.State.Read()
-	if err := cmp.Or(prepare(ctx, p.Objects), mayApply(caller, p.Objects)); err != nil {
+	if err := cmp.Or(call.PrepareObjects(ctx, p.Objects), mayApply(caller, p.Objects)); err != nil {
 		return nil, err
 	}
 	before := now

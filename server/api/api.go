@@ -18,6 +18,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/api/rest"
 	"github.com/provisionr/provisionr/server/api/watch"
 	"github.com/provisionr/provisionr/server/cluster/ca"
@@ -34,8 +35,6 @@ const (
 	MaxConnections = 32768
 	// MaxWatches bounds the watches that run at a time on one server. One user may have half of them.
 	MaxWatches = 2000
-	// FanOut bounds how many machines one call works on at a time.
-	FanOut = 32
 	// MaxWait bounds a long poll.
 	MaxWait = 60 * time.Second
 )
@@ -187,19 +186,20 @@ func New(c Config) (*API, error) {
 	}
 	c.setDefaults()
 	b := newBase(c)
-	chain := newChain(b)
+	chain := &call.Chain{Door: c.Door, Read: b.read, Observe: c.Observe, Logger: c.Logger}
 	// gRPC clients call a server and the REST gateway calls the loopback. All share services and interceptors.
-	options := []grpc.ServerOption{grpc.MaxRecvMsgSize(MaxRequest), grpc.UnaryInterceptor(chain.unary), grpc.StreamInterceptor(chain.stream)}
+	options := []grpc.ServerOption{grpc.MaxRecvMsgSize(MaxRequest), grpc.UnaryInterceptor(chain.Unary), grpc.StreamInterceptor(chain.Stream)}
 	a := &API{config: c, grpc: grpc.NewServer(options...)}
 	a.direct = grpc.NewServer(append(options, a.directOptions()...)...)
-	loopback := rest.NewLoopback(chain.unary, chain.stream)
+	loopback := rest.NewLoopback(chain.Unary, chain.Stream)
 	register(registrars{a.grpc, a.direct, loopback}, b)
 	memberv1.RegisterJoinServiceServer(a.grpc, &joinService{base: b})
 	if c.SignIn != nil {
 		provisionrv1.RegisterSignInServiceServer(a.grpc, c.SignIn)
 	}
 	gateway, err := rest.NewGateway(rest.Config{
-		Door: c.Door, Services: loopback, Headers: []string{ifMatch, ifNoneMatch, idempotencyKey}, MaxRequest: MaxRequest, MaxEvents: maxEvents,
+		Door: c.Door, Services: loopback, MaxRequest: MaxRequest, MaxEvents: maxEvents,
+		Headers: []string{call.IfMatch, call.IfNoneMatch, call.IdempotencyKey},
 	})
 	if err != nil {
 		return nil, err

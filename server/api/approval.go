@@ -7,6 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -44,7 +45,7 @@ func (b *base) writeAsApproved(ctx context.Context, req approval, r plan.Request
 		return nil, err
 	}
 	// A request that was carried out has made its own plan stale.
-	if version, err := firstResult(ctx, snapshot, req.GetRequestId()); version != nil || err != nil {
+	if version, err := call.FirstResult(ctx, snapshot, req.GetRequestId()); version != nil || err != nil {
 		return version, err
 	}
 	if asked != nil {

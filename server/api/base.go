@@ -16,6 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/plan/providercheck"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -112,32 +113,25 @@ func (t *tracker) changed() (uint64, <-chan struct{}) {
 	return t.index, t.next
 }
 
-// maxRequestID bounds the ids that clients choose, in bytes.
-const maxRequestID = 64
-
 // write commits a command for the caller. A client's request id counts within that caller's requests only.
 func (b *base) write(ctx context.Context, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	caller := auth.CallerOf(ctx)
 	if caller == nil {
 		return nil, errs.New(errs.Internal, "cannot write: the request is not authenticated")
 	}
-	if len(requestID) > maxRequestID {
-		return nil, errs.New(errs.Invalid, "cannot accept request_id: longer than %d bytes", maxRequestID)
+	if len(requestID) > call.MaxRequestID {
+		return nil, errs.New(errs.Invalid, "cannot accept request_id: longer than %d bytes", call.MaxRequestID)
 	}
 	if requestID == "" {
 		// IDs that sort by time are much cheaper for every server to index and to expire.
 		requestID = strconv.FormatInt(time.Now().UnixMicro(), 36) + newID()[:16]
 	} else {
-		requestID = callersID(caller, requestID)
+		requestID = call.CallersID(caller, requestID)
 	}
-	if err := b.attachConditions(ctx, cmd); err != nil {
+	if err := call.AttachConditions(ctx, b.State.Read(), cmd); err != nil {
 		return nil, err
 	}
 	return b.Proposer.Do(ctx, caller, requestID, cmd)
-}
-
-func callersID(caller *provisionrv1.Caller, requestID string) string {
-	return caller.GetKind() + "/" + caller.GetName() + "/" + requestID
 }
 
 // written is write for methods that answer with nothing but the version.

@@ -1,7 +1,7 @@
 // Package api serves gRPC, REST and the web console on one TLS port.
 //
 // Package rest translates REST calls and passes them in-process to the same services and interceptors as gRPC calls.
-// Both are authenticated once, at the HTTP layer, by package auth.
+// Both are authenticated once, at the HTTP layer, by package auth. Package call holds the interceptors.
 //
 //	/PACKAGE.SERVICE/METHOD   gRPC
 //	/v1/...                   REST, described at /docs, /openapi.yaml and /openapi.json
@@ -14,7 +14,7 @@
 // not be modified.
 //
 // A request is limited to [MaxRequest] bytes, and a server to [MaxWatches] watches. Exec and verify contact at most
-// [FanOut] machines at a time, except that verify contacts a tenth of a large pool.
+// [fanout.Limit] machines at a time, except that verify contacts a tenth of a large pool.
 //
 // As a room, with the packages below it, it owns the services that clients call, over gRPC and REST, and their watches.
 //

@@ -14,6 +14,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/fanout"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/feature"
@@ -86,7 +87,7 @@ func (s *manifestService) enforcingLosses(ctx context.Context, after *state.Snap
 	})
 	var room atomic.Int64
 	room.Store(maxPreviews)
-	fanOut(machines, func(p *provisionrv1.MachinePlan) {
+	fanout.Each(machines, func(p *provisionrv1.MachinePlan) {
 		const unknown = "ports and logins may be cut off; which ones is unknown, because "
 		switch {
 		case auth.FromContext(ctx).RoleOn(pool) < provisionrv1.Role_ROLE_OPERATOR:

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -37,14 +38,14 @@ func (s *eventService) ListEvents(ctx context.Context, req *provisionrv1.ListEve
 func newest(ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.ListEventsRequest) ([]*provisionrv1.Event, error) {
 	limit := int(req.Limit)
 	switch {
-	case limit == 0 && paged(req):
+	case limit == 0 && call.Paged(req):
 		limit = maxEvents
 	case limit == 0:
 		limit = defaultEvents
 	case limit > maxEvents:
 		return nil, errs.New(errs.Invalid, "cannot list events: limit is above %d", maxEvents)
 	}
-	selector, err := selectorOf(req, &provisionrv1.Event{})
+	selector, err := call.SelectorOf(req, &provisionrv1.Event{})
 	if err != nil {
 		return nil, err
 	}
@@ -65,10 +66,10 @@ func matches(e *provisionrv1.Event, req *provisionrv1.ListEventsRequest) bool {
 
 // WatchEvents sends the result of ListEvents and then each new event. It fails after a restore, which replaces the history.
 func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream grpc.ServerStreamingServer[provisionrv1.Event]) error {
-	if paged(req) || req.OrderBy != "" {
+	if call.Paged(req) || req.OrderBy != "" {
 		return errs.New(errs.Invalid, "cannot sort or page a watch").WithHint("leave out orderBy, pageSize and pageToken")
 	}
-	selector, err := selectorOf(req, &provisionrv1.Event{})
+	selector, err := call.SelectorOf(req, &provisionrv1.Event{})
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/fanout"
 )
 
 const (
@@ -32,11 +33,11 @@ func (s *machineService) Exec(req *provisionrv1.ExecRequest, stream grpc.ServerS
 	if err != nil {
 		return err
 	}
-	chosen, err := s.selected(stream.Context(), req.Selector, req.Selectors, hasName)
+	chosen, err := s.selected(stream.Context(), req.Selector, req.Selectors, fanout.HasName)
 	if err != nil {
 		return err
 	}
-	if err := stream.SendHeader(chosen.header()); err != nil {
+	if err := stream.SendHeader(chosen.Header()); err != nil {
 		return err
 	}
 	// Other servers run it on the machine that comes with it, but older ones insist on a selector.
@@ -46,9 +47,9 @@ func (s *machineService) Exec(req *provisionrv1.ExecRequest, stream grpc.ServerS
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	out := &sender[provisionrv1.ExecResponse]{stream: stream, fail: cancel}
-	fanOut(chosen.machines, func(m *provisionrv1.Machine) {
+	fanout.Each(chosen.Machines, func(m *provisionrv1.Machine) {
 		if ctx.Err() == nil {
-			s.execOn(ctx, m.GetMetadata().GetName(), chosen.nameOf(m), order, timeout+execGrace, out)
+			s.execOn(ctx, m.GetMetadata().GetName(), chosen.NameOf(m), order, timeout+execGrace, out)
 		}
 	})
 	return context.Cause(ctx)

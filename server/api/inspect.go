@@ -11,6 +11,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/fanout"
 	"github.com/provisionr/provisionr/server/machine/session"
 )
 
@@ -69,7 +70,7 @@ func (s *poolService) MeasureClocks(ctx context.Context, req *provisionrv1.Measu
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	clocks := make([]*provisionrv1.ClockOffset, len(machines))
-	fanOut(machines, func(m *provisionrv1.Machine) { clocks[slices.Index(machines, m)] = s.measureClock(ctx, m) })
+	fanout.Each(machines, func(m *provisionrv1.Machine) { clocks[slices.Index(machines, m)] = s.measureClock(ctx, m) })
 	return &provisionrv1.MeasureClocksResponse{Clocks: slices.DeleteFunc(clocks, func(c *provisionrv1.ClockOffset) bool { return c == nil })}, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -31,7 +32,7 @@ func (s *joinService) Join(ctx context.Context, req *memberv1.JoinRequest) (*mem
 	if err != nil {
 		return nil, err
 	}
-	if len(req.GetSecret()) != sha256.Size || len(req.GetTokenId()) > maxRequestID {
+	if len(req.GetSecret()) != sha256.Size || len(req.GetTokenId()) > call.MaxRequestID {
 		return nil, errs.New(errs.Unauthenticated, "cannot accept join token: it is unknown or wrong")
 	}
 	fingerprint, err := pki.Fingerprint(key)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/api/fanout"
 )
 
 func TestHiddenMachinesDoNotFillAPage(t *testing.T) {
@@ -36,7 +37,7 @@ func TestHiddenMachinesDoNotFillAPage(t *testing.T) {
 
 func TestVerifyAsksATenthOfALargePoolAtOnce(t *testing.T) {
 	c := newCluster(t)
-	const atOnce = FanOut + 1
+	const atOnce = fanout.Limit + 1
 	c.commit(pool("web", verifyRounds*atOnce))
 	tx := c.store.Begin()
 	for i := range verifyRounds * atOnce {

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/feature"
 )
@@ -22,7 +23,7 @@ func (s *machineService) LeaveMachine(ctx context.Context, req *provisionrv1.Lea
 	if err != nil {
 		return nil, err
 	}
-	if version, err := firstResult(ctx, snapshot, req.RequestId); version != nil || err != nil {
+	if version, err := call.FirstResult(ctx, snapshot, req.RequestId); version != nil || err != nil {
 		return &provisionrv1.LeaveMachineResponse{Version: version}, err
 	}
 	m, err := s.adopted(ctx, req.Name)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/plan"
 )
 
@@ -15,7 +16,7 @@ func TestPlanningEndsWithItsCaller(t *testing.T) {
 	cancel()
 	objects := []*provisionrv1.Object{pool("web", 1)}
 	_, planned := plan.Make(gone, plan.Request{Before: c.store.Read(), Apply: objects})
-	for step, err := range map[string]error{"prepare": prepare(gone, objects), "plan": planned} {
+	for step, err := range map[string]error{"prepare": call.PrepareObjects(gone, objects), "plan": planned} {
 		if !errs.Is(err, errs.Canceled) {
 			t.Errorf("%s: got %v, want a cancellation", step, err)
 		}

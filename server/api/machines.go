@@ -4,9 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/call"
+	"github.com/provisionr/provisionr/server/api/fanout"
 	"github.com/provisionr/provisionr/server/plan/why"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 type machineService struct {
@@ -21,7 +25,7 @@ func (s *machineService) ListMachines(ctx context.Context, req *provisionrv1.Lis
 	}
 	resp := &provisionrv1.ListMachinesResponse{Version: snapshot.Version()}
 	caller := auth.FromContext(ctx)
-	q, _ := queryOf(req)
+	q, _ := call.QueryOf(req)
 	seek, seeks := q.Seek((*provisionrv1.Machine)(nil).ProtoReflect().Descriptor())
 	machines := snapshot.Machines()
 	if seeks {
@@ -99,4 +103,21 @@ func (s *machineService) ExplainMachine(ctx context.Context, req *provisionrv1.G
 		return nil, notFound("machine", req.Name)
 	}
 	return why.Machine(snapshot, m, time.Now()), nil
+}
+
+// selected is [fanout.Select] for a request, which has either a selector or several.
+func (s *machineService) selected(
+	ctx context.Context, selector string, selectors []string, wanted func(*state.Snapshot, *provisionrv1.Machine) bool,
+) (*fanout.Targets, error) {
+	if (selector == "") == (len(selectors) == 0) {
+		return nil, errs.New(errs.Invalid, "cannot select machines: give either selector or selectors")
+	}
+	if selector != "" {
+		selectors = []string{selector}
+	}
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return nil, err
+	}
+	return fanout.Select(snapshot, selectors, wanted)
 }

@@ -133,14 +133,6 @@ func mayApply(caller *provisionrv1.Caller, objects []*provisionrv1.Object) error
 	return nil
 }
 
-// prepare fills in defaults in place, and runs the validation that needs no state.
-func prepare(ctx context.Context, objects []*provisionrv1.Object) error {
-	for _, o := range objects {
-		spec.Default(o)
-	}
-	return spec.ValidateAll(objects, spec.Options{Done: ctx.Done()})
-}
-
 // planDeletions describes each deletion as if it were the only one. Their fingerprints hold if they are made in this order.
 func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Snapshot, deletions []*provisionrv1.Deletion) (*provisionrv1.PlanResponse, error) {
 	resp := planAt(snapshot)

@@ -25,6 +25,7 @@ import (
 	"github.com/provisionr/provisionr/server/access/audit"
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/access/signin"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -114,9 +115,9 @@ func (s *sandbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.Header.Set("Authorization", "Bearer "+secret)
 	}
 	if !s.conditional {
-		r.Header.Del(ifMatch)
-		r.Header.Del(ifNoneMatch)
-		r.Header.Del(idempotencyKey)
+		r.Header.Del(call.IfMatch)
+		r.Header.Del(call.IfNoneMatch)
+		r.Header.Del(call.IdempotencyKey)
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()

@@ -14,6 +14,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/fanout"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/state"
@@ -57,7 +58,7 @@ func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.Pl
 	}
 	var room atomic.Int64
 	room.Store(maxPreviews)
-	fanOut(resp.Machines, func(p *provisionrv1.MachinePlan) {
+	fanout.Each(resp.Machines, func(p *provisionrv1.MachinePlan) {
 		if p.Error != "" {
 			return
 		}
@@ -102,20 +103,20 @@ func previewed(after *state.Snapshot, req *provisionrv1.PlanMachinesRequest) ([]
 	return pools, nil
 }
 
-// interrupts asks connected machines what the changes would interrupt. It samples at most FanOut machines of each pool.
+// interrupts asks connected machines what the changes would interrupt. It samples at most [fanout.Limit] machines of each pool.
 func (s *manifestService) interrupts(ctx context.Context, planned *plan.Plan) {
 	ctx, cancel := context.WithTimeout(ctx, interruptTimeout)
 	defer cancel()
 	connected, _ := s.Agents.Connected()
 	turns := sync.OnceValue(func() map[string][]time.Duration { return why.Turns(planned.Before) })
 	for _, c := range planned.Changes {
-		sample := planned.Sample(c, auth.FromContext(ctx).RoleOn(c.Name), connected, FanOut)
+		sample := planned.Sample(c, auth.FromContext(ctx).RoleOn(c.Name), connected, fanout.Limit)
 		if sample == nil {
 			continue
 		}
 		var room atomic.Int64
 		room.Store(maxPreviews)
-		fanOut(sample.Ask, func(p *provisionrv1.MachinePlan) { s.preview(ctx, planned.After, p, &room) })
+		fanout.Each(sample.Ask, func(p *provisionrv1.MachinePlan) { s.preview(ctx, planned.After, p, &room) })
 		c.Interrupts = sample.Interrupts(turns()[c.Name])
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/api/fanout"
 	"github.com/provisionr/provisionr/server/network/reach"
 	"github.com/provisionr/provisionr/server/pool/bake/recipe"
 	"github.com/provisionr/provisionr/server/state"
@@ -148,7 +149,7 @@ func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPo
 	var mu sync.Mutex
 	answers := map[string]error{}
 	machines := livingOf(snapshot, req.Pool)
-	fanOutBy(max(FanOut, (len(machines)+verifyRounds-1)/verifyRounds), machines, func(m *provisionrv1.Machine) {
+	fanout.EachBy(max(fanout.Limit, (len(machines)+verifyRounds-1)/verifyRounds), machines, func(m *provisionrv1.Machine) {
 		err := s.Agents.Verify(limited, m.GetMetadata().GetName())
 		mu.Lock()
 		defer mu.Unlock()

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/reflect/protoregistry"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -81,25 +79,6 @@ func TestListIsSelectedSortedAndPaged(t *testing.T) {
 	}
 	if want := []string{"p4p2", "p0"}; !slices.Equal(pages, want) {
 		t.Errorf("got pages %q, want %q", pages, want)
-	}
-}
-
-func TestEveryListWithAQueryCanBePaged(t *testing.T) {
-	services := provisionrv1.File_provisionr_v1_services_proto.Services()
-	for i := range services.Len() {
-		for j := range services.Get(i).Methods().Len() {
-			m := services.Get(i).Methods().Get(j)
-			if m.Input().Fields().ByName("order_by") == nil || m.IsStreamingServer() {
-				continue
-			}
-			response, err := protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName())
-			if err == nil {
-				err = applyQuery(&provisionrv1.ListPoolsRequest{PageSize: 1}, response.New().Interface())
-			}
-			if err != nil || m.Output().Fields().ByName("next_page_token") == nil {
-				t.Errorf("%s needs a default order and next_page_token: %v", m.Name(), err)
-			}
-		}
 	}
 }
 
@@ -193,14 +172,4 @@ func TestApplyThatWaitsInVainSaysWhy(t *testing.T) {
 	if !strings.Contains(problem.Detail, "0 of 1 machines are ready") || c.store.Read().Pool("web") == nil {
 		t.Errorf("got %+v", problem)
 	}
-}
-
-func FuzzPrecondition(f *testing.F) {
-	f.Add(`"1.2.3", W/"4.5.6"`)
-	f.Add("")
-	f.Fuzz(func(t *testing.T, header string) {
-		if p, err := parsePrecondition([]string{header}, nil); err == nil && len(p.Versions) == 0 && header != "*" {
-			t.Errorf("If-Match: %s matches every version", header)
-		}
-	})
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/state"
@@ -62,7 +63,7 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
 	if err != nil {
 		// A repeated request has itself ended the generation that it names.
-		if first, _ := firstResult(ctx, s.State.Read(), req.RequestId); first != nil && req.Fingerprint != "" && req.Generation != 0 {
+		if first, _ := call.FirstResult(ctx, s.State.Read(), req.RequestId); first != nil && req.Fingerprint != "" && req.Generation != 0 {
 			return &provisionrv1.UndoRolloutResponse{To: req.To, Generation: req.Generation + 1, Version: first}, nil
 		}
 		return nil, err
@@ -78,7 +79,7 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Spec: wanted,
 		Metadata: &provisionrv1.Metadata{Name: m.GetName(), Labels: m.GetLabels(), Annotations: m.GetAnnotations()},
 	})}
-	if err := prepare(ctx, objects); err != nil {
+	if err := call.PrepareObjects(ctx, objects); err != nil {
 		return nil, errs.New(errs.Invalid, "cannot go back to generation %d of pool %s: %w", to.GetGeneration(), req.Pool, err)
 	}
 	manifests := &manifestService{base: s.base}

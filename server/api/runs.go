@@ -15,6 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
 )
@@ -27,11 +28,11 @@ func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv
 		return nil, err
 	}
 	resp := &provisionrv1.ListWorkflowRunsResponse{Version: snapshot.Version()}
-	selector, err := selectorOf(req, &provisionrv1.WorkflowRun{})
+	selector, err := call.SelectorOf(req, &provisionrv1.WorkflowRun{})
 	if err != nil {
 		return nil, err
 	}
-	limited := req.Limit > 0 || !paged(req)
+	limited := req.Limit > 0 || !call.Paged(req)
 	for _, r := range slices.Backward(slices.Collect(snapshot.Runs())) {
 		if limited && len(resp.Runs) == int(cmp.Or(req.Limit, defaultRuns)) {
 			break

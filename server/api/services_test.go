@@ -21,6 +21,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/api/fanout"
 )
 
 func TestPlanAndApply(t *testing.T) {
@@ -199,7 +200,7 @@ func TestLongPoll(t *testing.T) {
 
 func TestExec(t *testing.T) {
 	c := newCluster(t)
-	const machines = 3 * FanOut
+	const machines = 3 * fanout.Limit
 	c.commit(pool("web", machines))
 	for i := range uint32(machines) {
 		c.running("web", i+1)
@@ -212,7 +213,7 @@ func TestExec(t *testing.T) {
 		defer at.Add(-1)
 		for m := most.Load(); n > m && !most.CompareAndSwap(m, n); m = most.Load() {
 		}
-		if n == FanOut {
+		if n == fanout.Limit {
 			once.Do(func() { close(full) })
 		}
 		<-full // Every worker is at work at once.
@@ -245,7 +246,7 @@ func TestExec(t *testing.T) {
 	if len(seen) != machines || seen["web-1"] != 2 || seen["web-7"] != 1 || failure != "cannot reach it (wait)" {
 		t.Errorf("%d machines, web-1 %d, web-7 %d, %q", len(seen), seen["web-1"], seen["web-7"], failure)
 	}
-	if most.Load() != FanOut {
+	if most.Load() != fanout.Limit {
 		t.Errorf("%d at a time", most.Load())
 	}
 	for selector, kind := range map[string]errs.Kind{"pool/none": errs.NotFound, "none": errs.NotFound} {

@@ -16,8 +16,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text/fold"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/access/auth"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/api/fanout"
 )
 
 const (
@@ -43,7 +42,7 @@ func (s *machineService) GetUpdates(ctx context.Context, req *provisionrv1.GetUp
 	if err != nil {
 		return nil, err
 	}
-	t, err := visibleTargets(ctx, snapshot, req.Selectors)
+	t, err := fanout.SelectVisible(ctx, snapshot, req.Selectors)
 	if err != nil {
 		return nil, err
 	}
@@ -51,13 +50,13 @@ func (s *machineService) GetUpdates(ctx context.Context, req *provisionrv1.GetUp
 	defer cancel()
 	q := &agentv1.ListUpdates{Package: req.Package, OlderThan: req.OlderThan, Security: req.Security}
 	table := updateTable{packages: map[packageKey][]string{}}
-	fanOutBy(updatesFanOut, t.machines, func(m *provisionrv1.Machine) {
+	fanout.EachBy(updatesFanOut, t.Machines, func(m *provisionrv1.Machine) {
 		list, unknown := s.askForUpdates(ctx, m, q)
 		row := &provisionrv1.MachineUpdates{State: updates.Unknown, Unknown: unknown}
 		if list != nil {
 			row = updates.Judge(q, list, m.GetStatus().GetFacts().GetRebootRequired() != "")
 		}
-		row.Machine, row.Pool = t.nameOf(m), m.GetSpec().GetPool()
+		row.Machine, row.Pool = t.NameOf(m), m.GetSpec().GetPool()
 		table.add(row, list.GetPackages())
 	})
 	return table.response(), nil
@@ -73,34 +72,6 @@ func checkUpdatesRequest(req *provisionrv1.GetUpdatesRequest) error {
 		return errs.New(errs.Invalid, "%.128q is not a version", req.OlderThan).WithHint("write it as the distribution does, such as 3.0.17-1~deb12u2")
 	}
 	return nil
-}
-
-// visibleTargets returns the running machines that the selectors name and the caller may see. No selector means all.
-func visibleTargets(ctx context.Context, snapshot *state.Snapshot, selectors []string) (*targets, error) {
-	if len(selectors) == 0 {
-		selectors = []string{"all"}
-	}
-	t, seen := &targets{snapshot: snapshot, perSlot: map[string]int{}}, map[*provisionrv1.Machine]bool{}
-	for _, one := range slices.Compact(slices.Sorted(slices.Values(selectors))) {
-		pool, isPool := strings.CutPrefix(one, "pool/")
-		if !isPool {
-			pool = snapshot.MachineNamed(one).GetSpec().GetPool()
-		}
-		if one != "all" && !auth.Sees(ctx, pool) {
-			return nil, errs.New(errs.Denied, "cannot ask %.128q: it is outside the caller's pools", one).WithHint("`provisionr whoami` lists them")
-		}
-		machines, single, err := selectMachines(snapshot, one)
-		if err != nil {
-			return nil, err
-		}
-		for m := range machines {
-			if !seen[m] && (single || state.Living(m)) && auth.Sees(ctx, m.GetSpec().GetPool()) {
-				seen[m], t.machines = true, append(t.machines, m)
-				t.perSlot[m.GetSpec().GetSlot()]++
-			}
-		}
-	}
-	return t, nil
 }
 
 // askForUpdates returns a machine's answer, or why there is none. The reason does not name the machine, so that equal ones fold.

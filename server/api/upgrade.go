@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/api/fanout"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -41,15 +42,15 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 	if err != nil {
 		return err
 	}
-	if err := stream.SendHeader(chosen.header()); err != nil {
+	if err := stream.SendHeader(chosen.Header()); err != nil {
 		return err
 	}
 	pools := map[string][]*provisionrv1.Machine{}
 	var names []string
-	slices.SortStableFunc(chosen.machines, func(a, b *provisionrv1.Machine) int {
+	slices.SortStableFunc(chosen.Machines, func(a, b *provisionrv1.Machine) int {
 		return cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex())
 	})
-	for _, m := range chosen.machines {
+	for _, m := range chosen.Machines {
 		pool := m.GetSpec().GetPool()
 		if pools[pool] == nil {
 			names = append(names, pool)
@@ -60,12 +61,12 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 	defer cancel(nil)
 	out := &sender[provisionrv1.UpgradeAgentsResponse]{stream: stream, fail: cancel}
 	var stop atomic.Bool
-	fanOut(names, func(pool string) {
+	fanout.Each(names, func(pool string) {
 		for _, m := range pools[pool] {
 			if stop.Load() || ctx.Err() != nil {
 				return
 			}
-			r := s.upgrade(ctx, m.GetMetadata().GetName(), chosen.nameOf(m), timeout)
+			r := s.upgrade(ctx, m.GetMetadata().GetName(), chosen.NameOf(m), timeout)
 			if r.State == upgradeFailed {
 				stop.Store(true)
 			}

@@ -1,4 +1,4 @@
-package api
+package call
 
 import (
 	"google.golang.org/protobuf/proto"
@@ -7,18 +7,18 @@ import (
 	"github.com/provisionr/provisionr/internal/api/query"
 )
 
-// listRequest is a request for a list that can be selected, sorted and paged. Its response has the items in field 1, and a
+// ListRequest is a request for a list that can be selected, sorted and paged. Its response has the items in field 1, and a
 // next_page_token.
-type listRequest interface {
+type ListRequest interface {
 	GetFieldSelector() string
 	GetOrderBy() string
 	GetPageSize() uint32
 	GetPageToken() string
 }
 
-// queryOf returns what a request asks of its list, and whether it asks anything.
-func queryOf(req any) (q query.Query, asked bool) {
-	if r, ok := req.(listRequest); ok {
+// QueryOf returns what a request asks of its list, and whether it asks anything.
+func QueryOf(req any) (q query.Query, asked bool) {
+	if r, ok := req.(ListRequest); ok {
 		q = query.Query{Fields: r.GetFieldSelector(), OrderBy: r.GetOrderBy(), PageSize: r.GetPageSize(), PageToken: r.GetPageToken()}
 		if r, ok := req.(interface{ GetLabelSelector() string }); ok {
 			q.Labels = r.GetLabelSelector()
@@ -30,7 +30,7 @@ func queryOf(req any) (q query.Query, asked bool) {
 // applyQuery reduces a handler's list to what the request asks for. It runs after access control, so neither a page's
 // size nor its token reveals an item that the caller may not see.
 func applyQuery(req, resp any) error {
-	q, asked := queryOf(req)
+	q, asked := QueryOf(req)
 	if !asked {
 		return nil
 	}
@@ -56,10 +56,10 @@ func applyQuery(req, resp any) error {
 	return nil
 }
 
-// selectorOf returns a request's field selector for items like example. A history applies it itself, before its limit.
-func selectorOf(req listRequest, example proto.Message) (query.Selector, error) {
+// SelectorOf returns a request's field selector for items like example. A history applies it itself, before its limit.
+func SelectorOf(req ListRequest, example proto.Message) (query.Selector, error) {
 	return query.NewSelector(example.ProtoReflect().Descriptor(), "", req.GetFieldSelector())
 }
 
-// paged reports whether a request asks for pages, which lifts the default limit of a history.
-func paged(req listRequest) bool { return req.GetPageSize() > 0 || req.GetPageToken() != "" }
+// Paged reports whether a request asks for pages, which lifts the default limit of a history.
+func Paged(req ListRequest) bool { return req.GetPageSize() > 0 || req.GetPageToken() != "" }

@@ -1,4 +1,4 @@
-package api
+package call
 
 import (
 	"context"
@@ -12,35 +12,37 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-// chain holds the interceptors of every call. In order, they recover from panics, authorise the caller and validate the request.
-type chain struct {
-	base     *base
-	door     *auth.Door
-	validate protovalidate.Validator
-	logger   *slog.Logger
+// Chain holds the interceptors of every call. In order, they recover from panics, authorise the caller and validate the request.
+// All fields are required.
+type Chain struct {
+	Door *auth.Door
+	// Read returns a snapshot that is as fresh as asked.
+	Read func(context.Context, provisionrv1.Consistency) (*state.Snapshot, error)
+	// Observe is called when a call begins. It returns the call's context, and a function that gets its result.
+	Observe func(ctx context.Context, method string) (context.Context, func(error))
+	Logger  *slog.Logger
 }
 
-func newChain(b *base) *chain {
-	return &chain{base: b, door: b.Door, validate: protovalidate.GlobalValidator, logger: b.Logger}
-}
-
-func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
-	ctx, done := c.base.Observe(ctx, info.FullMethod)
+// Unary intercepts calls of one request and one answer.
+func (c *Chain) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
+	ctx, done := c.Observe(ctx, info.FullMethod)
 	defer func() {
 		if p := recover(); p != nil {
 			resp, err = nil, c.panicError(ctx, info.FullMethod, p)
 		}
 		done(err)
 	}()
-	resp, err = c.door.Unary(ctx, req, info, func(ctx context.Context, req any) (any, error) {
-		if err := c.check(ctx, req); err != nil {
+	resp, err = c.Door.Unary(ctx, req, info, func(ctx context.Context, req any) (any, error) {
+		if err := validate(ctx, req); err != nil {
 			return nil, err
 		}
-		return c.base.conditionally(ctx, info.FullMethod, req, handler)
+		return c.conditionally(ctx, info.FullMethod, req, handler)
 	})
 	if err == nil {
 		err = applyQuery(req, resp)
@@ -48,16 +50,17 @@ func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 	return resp, c.kinded(ctx, info.FullMethod, err)
 }
 
-func (c *chain) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
-	ctx, done := c.base.Observe(ss.Context(), info.FullMethod)
+// Stream intercepts streams.
+func (c *Chain) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
+	ctx, done := c.Observe(ss.Context(), info.FullMethod)
 	defer func() {
 		if p := recover(); p != nil {
 			err = c.panicError(ss.Context(), info.FullMethod, p)
 		}
 		done(err)
 	}()
-	err = c.door.Stream(srv, observed{ss, ctx}, info, func(srv any, ss grpc.ServerStream) error {
-		return handler(srv, &checked{ServerStream: ss, chain: c, method: info.FullMethod})
+	err = c.Door.Stream(srv, observed{ss, ctx}, info, func(srv any, ss grpc.ServerStream) error {
+		return handler(srv, &checked{ServerStream: ss, method: info.FullMethod})
 	})
 	return c.kinded(ss.Context(), info.FullMethod, err)
 }
@@ -73,7 +76,6 @@ func (s observed) Context() context.Context { return s.ctx }
 // checked is a stream whose requests are validated.
 type checked struct {
 	grpc.ServerStream
-	chain  *chain
 	method string
 }
 
@@ -85,24 +87,23 @@ func (s *checked) RecvMsg(m any) error {
 	if _, err := readConditions(s.Context(), s.method, m); err != nil {
 		return err
 	}
-	return s.chain.check(s.Context(), m)
+	return validate(s.Context(), m)
 }
 
-// check applies the rules annotated in the .proto files to a request, the objects of manifests within it included.
-func (c *chain) check(ctx context.Context, req any) error {
+// validate applies the rules annotated in the .proto files to a request, the objects of manifests within it included.
+func validate(ctx context.Context, req any) error {
 	m, ok := req.(proto.Message)
 	if !ok {
 		return errs.New(errs.Internal, "cannot validate a %T", req)
 	}
 	// Manifests first get the same defaults and validation as in the CLI.
 	if manifest, ok := req.(interface{ GetObjects() []*provisionrv1.Object }); ok {
-		if err := prepare(ctx, manifest.GetObjects()); err != nil {
+		if err := PrepareObjects(ctx, manifest.GetObjects()); err != nil {
 			return err
 		}
 	}
-	err := c.validate.Validate(m)
-	var invalid *protovalidate.ValidationError
-	if errors.As(err, &invalid) {
+	err := protovalidate.Validate(m)
+	if invalid, ok := errors.AsType[*protovalidate.ValidationError](err); ok {
 		return errs.New(errs.Invalid, "cannot accept request: %s", violations(invalid))
 	}
 	if err != nil {
@@ -132,9 +133,8 @@ func violations(e *protovalidate.ValidationError) string {
 }
 
 // kinded gives an error a kind. An internal error is logged and its text hidden from the caller.
-func (c *chain) kinded(ctx context.Context, method string, err error) error {
-	var own *errs.Error
-	if err == nil || errors.As(err, &own) {
+func (c *Chain) kinded(ctx context.Context, method string, err error) error {
+	if _, own := errors.AsType[*errs.Error](err); err == nil || own {
 		return err
 	}
 	if _, ok := status.FromError(err); ok {
@@ -144,13 +144,21 @@ func (c *chain) kinded(ctx context.Context, method string, err error) error {
 	if kind != errs.Internal {
 		return errs.New(kind, "cannot finish the call: %w", err)
 	}
-	c.logger.LogAttrs(ctx, slog.LevelError, "call failed", slog.String("method", method), slog.String("error", err.Error()))
+	c.Logger.LogAttrs(ctx, slog.LevelError, "call failed", slog.String("method", method), slog.String("error", err.Error()))
 	return errs.New(errs.Internal, "internal error").WithHint("the server's log has the cause")
 }
 
 // panicError converts a panic in one call into an error, so that the server keeps running.
-func (c *chain) panicError(ctx context.Context, method string, p any) error {
-	c.logger.LogAttrs(ctx, slog.LevelError, "call panicked", slog.String("method", method),
+func (c *Chain) panicError(ctx context.Context, method string, p any) error {
+	c.Logger.LogAttrs(ctx, slog.LevelError, "call panicked", slog.String("method", method),
 		slog.Any("panic", p), slog.String("stack", string(debug.Stack())))
 	return errs.New(errs.Internal, "internal error").WithHint("the server's log has the cause")
+}
+
+// PrepareObjects fills in defaults in place, and runs the validation that needs no state.
+func PrepareObjects(ctx context.Context, objects []*provisionrv1.Object) error {
+	for _, o := range objects {
+		spec.Default(o)
+	}
+	return spec.ValidateAll(objects, spec.Options{Done: ctx.Done()})
 }

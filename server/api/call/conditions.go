@@ -1,4 +1,4 @@
-package api
+package call
 
 import (
 	"context"
@@ -23,9 +23,9 @@ import (
 
 // The headers of a conditional write. Over gRPC they are metadata.
 const (
-	ifMatch        = "If-Match"
-	ifNoneMatch    = "If-None-Match"
-	idempotencyKey = "Idempotency-Key"
+	IfMatch        = "If-Match"
+	IfNoneMatch    = "If-None-Match"
+	IdempotencyKey = "Idempotency-Key"
 )
 
 // maxTags bounds the entity tags in If-Match.
@@ -44,8 +44,13 @@ type conditions struct {
 
 type conditionsKey struct{}
 
+// WithVersion returns a context whose write requires its object to have a version, as If-Match does.
+func WithVersion(ctx context.Context, v *provisionrv1.Version) context.Context {
+	return context.WithValue(ctx, conditionsKey{}, &conditions{precondition: &raftlogv1.Precondition{Versions: []*provisionrv1.Version{v}}})
+}
+
 // conditionally calls a handler under the conditions in the call's headers.
-func (b *base) conditionally(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
+func (chain *Chain) conditionally(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
 	c, err := readConditions(ctx, method, req)
 	if err != nil {
 		return nil, err
@@ -55,12 +60,12 @@ func (b *base) conditionally(ctx context.Context, method string, req any, handle
 	}
 	ctx = context.WithValue(ctx, conditionsKey{}, c)
 	if c.replayable {
-		snapshot, err := b.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+		snapshot, err := chain.Read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 		if err != nil {
 			return nil, err
 		}
 		// The handler must not run again: it might miss the machine that it deleted, or reboot one a second time.
-		switch version, err := firstResult(ctx, snapshot, c.key); {
+		switch version, err := FirstResult(ctx, snapshot, c.key); {
 		case err != nil:
 			return nil, err
 		case version != nil:
@@ -70,9 +75,9 @@ func (b *base) conditionally(ctx context.Context, method string, req any, handle
 	return handler(ctx, req)
 }
 
-// firstResult returns the result of the caller's earlier request with an ID. Both are nil if there was none.
-func firstResult(ctx context.Context, snapshot *state.Snapshot, requestID string) (*provisionrv1.Version, error) {
-	first := snapshot.AppliedRequest(callersID(auth.CallerOf(ctx), requestID))
+// FirstResult returns the result of the caller's earlier request with an ID. Both are nil if there was none.
+func FirstResult(ctx context.Context, snapshot *state.Snapshot, requestID string) (*provisionrv1.Version, error) {
+	first := snapshot.AppliedRequest(CallersID(auth.CallerOf(ctx), requestID))
 	var hash []byte
 	if c, ok := ctx.Value(conditionsKey{}).(*conditions); ok {
 		hash = c.fingerprint
@@ -86,8 +91,8 @@ func firstResult(ctx context.Context, snapshot *state.Snapshot, requestID string
 // readConditions returns nil if a call has no conditions or only reads. It refuses conditions that the method cannot keep, and
 // copies an idempotency key into the request.
 func readConditions(ctx context.Context, fullMethod string, req any) (*conditions, error) {
-	match, none := metadata.ValueFromIncomingContext(ctx, ifMatch), metadata.ValueFromIncomingContext(ctx, ifNoneMatch)
-	keys := metadata.ValueFromIncomingContext(ctx, idempotencyKey)
+	match, none := metadata.ValueFromIncomingContext(ctx, IfMatch), metadata.ValueFromIncomingContext(ctx, IfNoneMatch)
+	keys := metadata.ValueFromIncomingContext(ctx, IdempotencyKey)
 	if len(match)+len(none)+len(keys) == 0 {
 		return nil, nil
 	}
@@ -151,8 +156,8 @@ func (c *conditions) useKey(method protoreflect.MethodDescriptor, req proto.Mess
 	case field == nil:
 		return errs.New(errs.Invalid, "cannot use Idempotency-Key: the result of %s is not stored", method.Name()).
 			WithHint("leave the header out, and check the outcome before you repeat the call")
-	case key == "" || len(key) > maxRequestID || strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' }):
-		return errs.New(errs.Invalid, "cannot use Idempotency-Key: it must be 1 to %d printable ASCII characters", maxRequestID).WithHint("use a UUID")
+	case key == "" || len(key) > MaxRequestID || strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' }):
+		return errs.New(errs.Invalid, "cannot use Idempotency-Key: it must be 1 to %d printable ASCII characters", MaxRequestID).WithHint("use a UUID")
 	case m.Has(field) && m.Get(field).String() != key:
 		return errs.New(errs.Invalid, "cannot use Idempotency-Key: it differs from %s", field.JSONName()).WithHint("send only one of them")
 	}
@@ -175,14 +180,14 @@ func (c *conditions) useKey(method protoreflect.MethodDescriptor, req proto.Mess
 	return nil
 }
 
-// attachConditions adds the call's conditions, if it has any, to its command.
-func (b *base) attachConditions(ctx context.Context, cmd *raftlogv1.Command) error {
+// AttachConditions adds the call's conditions, if it has any, to its command.
+func AttachConditions(ctx context.Context, snapshot *state.Snapshot, cmd *raftlogv1.Command) error {
 	c, ok := ctx.Value(conditionsKey{}).(*conditions)
 	if !ok {
 		return nil
 	}
 	// During an upgrade, keys work without the check for reuse.
-	if b.State.Read().FeatureLevel() >= state.LevelConditions {
+	if snapshot.FeatureLevel() >= state.LevelConditions {
 		cmd.Fingerprint = c.fingerprint
 	}
 	if p := proto.CloneOf(c.precondition); p != nil {
@@ -205,4 +210,12 @@ func changedBy(cmd *raftlogv1.Command) (kind, name string) {
 		}
 	}
 	return kind, name
+}
+
+// MaxRequestID bounds the ids that clients choose, in bytes.
+const MaxRequestID = 64
+
+// CallersID is a client's request id as the log knows it, apart from those of other callers.
+func CallersID(caller *provisionrv1.Caller, requestID string) string {
+	return caller.GetKind() + "/" + caller.GetName() + "/" + requestID
 }

@@ -1,4 +1,4 @@
-package api
+package fanout
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -22,29 +23,30 @@ const (
 	maxLeftOut = 50
 )
 
-// targets are the machines that a call reaches, each once, and the slots that it selects in vain.
-type targets struct {
+// Targets are the machines that a call reaches, each once, and the slots that it selects in vain.
+type Targets struct {
 	snapshot *state.Snapshot
-	machines []*provisionrv1.Machine
+	Machines []*provisionrv1.Machine
 	leftOut  map[string]bool
 	// perSlot counts the machines.
 	perSlot map[string]int
 }
 
-// hasName reports whether a machine is the one that its slot's name stands for.
-func hasName(s *state.Snapshot, m *provisionrv1.Machine) bool {
+// HasName reports whether a machine is the one that its slot's name stands for.
+func HasName(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	return s.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName()
 }
 
-// nameOf labels a machine's results, so that those of two machines of one slot never mix.
-func (t *targets) nameOf(m *provisionrv1.Machine) string {
-	if hasName(t.snapshot, m) || t.perSlot[m.GetSpec().GetSlot()] == 1 {
+// NameOf labels a machine's results, so that those of two machines of one slot never mix.
+func (t *Targets) NameOf(m *provisionrv1.Machine) string {
+	if HasName(t.snapshot, m) || t.perSlot[m.GetSpec().GetSlot()] == 1 {
 		return m.GetSpec().GetSlot()
 	}
 	return m.GetMetadata().GetName()
 }
 
-func (t *targets) header() metadata.MD {
+// Header tells the client which slots are left out.
+func (t *Targets) Header() metadata.MD {
 	if len(t.leftOut) == 0 {
 		return nil
 	}
@@ -55,22 +57,10 @@ func (t *targets) header() metadata.MD {
 	return metadata.MD{leftOutHeader: names}
 }
 
-// selected returns the machines that a request's selector or selectors name, or an error if there are none. A pool stands for those of
+// Select returns the machines that selectors name, or an error if there are none. A pool stands for those of
 // its running machines that are wanted.
-func (s *machineService) selected(
-	ctx context.Context, selector string, selectors []string, wanted func(*state.Snapshot, *provisionrv1.Machine) bool,
-) (*targets, error) {
-	if (selector == "") == (len(selectors) == 0) {
-		return nil, errs.New(errs.Invalid, "cannot select machines: give either selector or selectors")
-	}
-	if selector != "" {
-		selectors = []string{selector}
-	}
-	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
-	if err != nil {
-		return nil, err
-	}
-	t, seen := &targets{snapshot: snapshot, leftOut: map[string]bool{}, perSlot: map[string]int{}}, map[*provisionrv1.Machine]bool{}
+func Select(snapshot *state.Snapshot, selectors []string, wanted func(*state.Snapshot, *provisionrv1.Machine) bool) (*Targets, error) {
+	t, seen := &Targets{snapshot: snapshot, leftOut: map[string]bool{}, perSlot: map[string]int{}}, map[*provisionrv1.Machine]bool{}
 	for _, one := range slices.Compact(slices.SortedFunc(slices.Values(selectors), fold.Compare)) {
 		machines, single, err := selectMachines(snapshot, one)
 		if err != nil {
@@ -80,18 +70,18 @@ func (s *machineService) selected(
 			switch {
 			case seen[m]:
 			case single, state.Living(m) && wanted(snapshot, m):
-				seen[m], t.machines = true, append(t.machines, m)
+				seen[m], t.Machines = true, append(t.Machines, m)
 				t.perSlot[m.GetSpec().GetSlot()]++
 			case m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE:
 				t.leftOut[m.GetSpec().GetSlot()] = true
 			}
 		}
 	}
-	if len(t.machines) == 0 {
+	if len(t.Machines) == 0 {
 		return nil, errs.New(errs.NotFound, "cannot find a running machine in %q", fold.Names(selectors))
 	}
-	for _, m := range t.machines {
-		delete(t.leftOut, t.nameOf(m))
+	for _, m := range t.Machines {
+		delete(t.leftOut, t.NameOf(m))
 	}
 	return t, nil
 }
@@ -102,7 +92,7 @@ func selectMachines(snapshot *state.Snapshot, selector string) (machines iter.Se
 	case selector == "all":
 		return snapshot.Machines(), false, nil
 	case isPool && snapshot.Pool(pool) == nil:
-		return nil, false, notFound("pool", pool)
+		return nil, false, errs.New(errs.NotFound, "cannot find pool %q", pool)
 	case isPool:
 		return snapshot.MachinesOf(pool), false, nil
 	}
@@ -112,4 +102,32 @@ func selectMachines(snapshot *state.Snapshot, selector string) (machines iter.Se
 			WithHint("a selector is a machine's name or id, pool/NAME, or all")
 	}
 	return slices.Values([]*provisionrv1.Machine{m}), true, nil
+}
+
+// SelectVisible returns the running machines that the selectors name and the caller may see. No selector means all.
+func SelectVisible(ctx context.Context, snapshot *state.Snapshot, selectors []string) (*Targets, error) {
+	if len(selectors) == 0 {
+		selectors = []string{"all"}
+	}
+	t, seen := &Targets{snapshot: snapshot, perSlot: map[string]int{}}, map[*provisionrv1.Machine]bool{}
+	for _, one := range slices.Compact(slices.Sorted(slices.Values(selectors))) {
+		pool, isPool := strings.CutPrefix(one, "pool/")
+		if !isPool {
+			pool = snapshot.MachineNamed(one).GetSpec().GetPool()
+		}
+		if one != "all" && !auth.Sees(ctx, pool) {
+			return nil, errs.New(errs.Denied, "cannot ask %.128q: it is outside the caller's pools", one).WithHint("`provisionr whoami` lists them")
+		}
+		machines, single, err := selectMachines(snapshot, one)
+		if err != nil {
+			return nil, err
+		}
+		for m := range machines {
+			if !seen[m] && (single || state.Living(m)) && auth.Sees(ctx, m.GetSpec().GetPool()) {
+				seen[m], t.Machines = true, append(t.Machines, m)
+				t.perSlot[m.GetSpec().GetSlot()]++
+			}
+		}
+	}
+	return t, nil
 }
