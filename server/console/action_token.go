@@ -9,12 +9,13 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/chart"
 )
 
 // secretView shows a secret once, in the response to the request that created it.
 type secretView struct {
 	Secret, Back string
-	QR           *qrImage
+	QR           *chart.QR
 }
 
 func accessParents() []link { return []link{{Text: "Users and tokens", URL: "/access"}} }

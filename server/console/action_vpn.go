@@ -5,14 +5,12 @@ import (
 	"crypto/ecdh"
 	"crypto/rand"
 	"encoding/base64"
-	"fmt"
 	"slices"
 	"strings"
 
-	"rsc.io/qr"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/chart"
 )
 
 func networkParents() []link { return []link{{Text: "Network", URL: "/network"}} }
@@ -52,31 +50,7 @@ func addPeer(ctx context.Context, r *request) (*page, error) {
 	}
 	blank, err := r.vpns.GetVpnPeerConfig(ctx, &provisionrv1.GetVpnPeerConfigRequest{Name: name})
 	config := strings.Replace(blank.GetConfig(), "PrivateKey = ", "PrivateKey = "+base64.StdEncoding.EncodeToString(key.Bytes()), 1)
-	return &page{view: "secret", Title: "Device " + name, Parents: networkParents(), Data: secretView{config, "/network", drawQR(config)}}, err
-}
-
-// qrImage is a QR code as SVG path data, with one unit per module.
-type qrImage struct {
-	Size int
-	Path string
-}
-
-// drawQR returns nil if the text is too long for a QR code.
-func drawQR(text string) *qrImage {
-	const quietZone = 4 // ISO/IEC 18004
-	code, err := qr.Encode(text, qr.L)
-	if err != nil {
-		return nil
-	}
-	var path strings.Builder
-	for y := range code.Size {
-		for x := range code.Size {
-			if code.Black(x, y) {
-				fmt.Fprintf(&path, "M%d %dh1v1h-1z", x+quietZone, y+quietZone)
-			}
-		}
-	}
-	return &qrImage{code.Size + 2*quietZone, path.String()}
+	return &page{view: "secret", Title: "Device " + name, Parents: networkParents(), Data: secretView{config, "/network", chart.NewQR(config)}}, err
 }
 
 func proposeRemovePeer(_ context.Context, r *request) (*proposal, error) {

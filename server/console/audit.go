@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/auditwords"
 	"github.com/provisionr/provisionr/internal/text/linediff"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 
 type auditView struct {
 	Filter  *provisionrv1.ListAuditRecordsRequest
-	Actions paged[auditRow]
+	Actions lists.Paged[auditRow]
 }
 
 type auditRow struct {
@@ -50,12 +51,12 @@ func auditPage(ctx context.Context, r *request) (*page, error) {
 	}
 	actions, err := r.searchAudit(ctx, search)
 	var rows []auditRow
-	for _, a := range reversed(actions) {
-		rows = append(rows, auditRow{a, a.Records[0], head(a.Records, maxRowRecords), max(0, len(a.Records)-maxRowRecords)})
+	for _, a := range lists.Reversed(actions) {
+		rows = append(rows, auditRow{a, a.Records[0], lists.Head(a.Records, maxRowRecords), max(0, len(a.Records)-maxRowRecords)})
 	}
 	return &page{
 		view: "audit", Title: "Audit", Subtitle: "Who did what through this server. Each server keeps its own trail.",
-		Command: command("audit trail"), Data: auditView{search, paginate(r.URL, "page", rows)},
+		Command: command("audit trail"), Data: auditView{search, lists.Paginate(r.URL, "page", rows)},
 	}, err
 }
 
@@ -71,5 +72,5 @@ func (r *request) searchAudit(ctx context.Context, search *provisionrv1.ListAudi
 		list, err = r.cluster.ListAuditRecords(ctx, query)
 		records = append(list.GetRecords(), records...)
 	}
-	return filter(auditwords.Actions(records), func(a *auditwords.Action) bool { return a.Mentions(search.Text) }), err
+	return lists.Filter(auditwords.Actions(records), func(a *auditwords.Action) bool { return a.Mentions(search.Text) }), err
 }

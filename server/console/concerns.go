@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/status/attention"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // maxMachineConcerns bounds the machines of one pool that are named as needing a person.
@@ -30,7 +31,7 @@ func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, 
 	if more := len(found) - named; more > 1 {
 		found = append(found[:named], attention.Concern{
 			State: found[named].State, Title: fmt.Sprintf("%d more machines of %s need attention", more, nameOf(pool)),
-			URL: "/pools/" + nameOf(pool) + "?phase=" + notReady,
+			URL: "/pools/" + nameOf(pool) + "?phase=" + lists.NotReady,
 		})
 	}
 	return found

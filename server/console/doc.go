@@ -4,7 +4,8 @@
 // so the API authorises, filters and audits everything. The console's own permission checks only decide which links to show.
 //
 // A page is a function that fills a [page] from API calls, plus a template. An action is a pair of functions: one describes the
-// consequences without changing anything (GET), and the other makes the change (POST). routes.go lists both.
+// consequences without changing anything (GET), and the other makes the change (POST). routes.go lists both. What needs
+// no request is in the packages chart, format, lists and terminal.
 //
 // With JavaScript, a page waits at /changes for the next event, fetches itself again and patches the differences in. A page whose
 // calls are audited or reach a cloud is never refreshed in this way.

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 const (
@@ -70,7 +71,7 @@ func problemOf(p spec.Problem) problem {
 func problemsOf(err error) []problem {
 	problems := []problem{}
 	found, placed := errors.AsType[spec.Problems](err)
-	for _, p := range head(found, maxProblems) {
+	for _, p := range lists.Head(found, maxProblems) {
 		problems = append(problems, problemOf(p))
 	}
 	if err != nil && !placed {
@@ -99,7 +100,7 @@ func (r *request) parse(ctx context.Context, d *draft) (objects []*provisionrv1.
 	case len(pools) == 0:
 		err = errs.New(errs.Invalid, "the manifest contains no pool").WithHint("apply other objects with `provisionr apply`")
 	}
-	return objects, head(warnings, maxProblems), err
+	return objects, lists.Head(warnings, maxProblems), err
 }
 
 func errTooLarge() error {

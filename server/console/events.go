@@ -4,13 +4,14 @@ import (
 	"context"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // allEvents is the number of events that a cluster keeps.
 const allEvents = 10000
 
 type eventsView struct {
-	Events   paged[*provisionrv1.Event]
+	Events   lists.Paged[*provisionrv1.Event]
 	Query    string
 	Warnings bool
 }
@@ -27,8 +28,8 @@ func (r *request) listEvents(ctx context.Context, pool, machine string) ([]*prov
 func (r *request) fillEvents(ctx context.Context, p *page, pool, machine string) error {
 	events, err := r.listEvents(ctx, pool, machine)
 	v := eventsView{Query: r.FormValue("q"), Warnings: r.Form.Has("warnings")}
-	v.Events = paginate(r.URL, "page", reversed(filter(events, func(e *provisionrv1.Event) bool {
-		return (e.GetWarning() || !v.Warnings) && matches(v.Query, e.GetMessage(), e.GetReason(), e.GetSlot(), e.GetCaller().GetName())
+	v.Events = lists.Paginate(r.URL, "page", lists.Reversed(lists.Filter(events, func(e *provisionrv1.Event) bool {
+		return (e.GetWarning() || !v.Warnings) && lists.Matches(v.Query, e.GetMessage(), e.GetReason(), e.GetSlot(), e.GetCaller().GetName())
 	})))
 	p.view, p.Data = "events", v
 	return err

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/console/execution"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 const (
@@ -48,7 +49,7 @@ type execView struct {
 	// Skipped names the machines that are not running.
 	Skipped string
 	Run     *execution.Report
-	Groups  paged[execution.Group]
+	Groups  lists.Paged[execution.Group]
 	// Running leads to the commands of this session that can still be stopped.
 	Running []link
 }
@@ -165,7 +166,7 @@ func (r *request) showCommand(v *execView) error {
 			WithHint("the server that ran it keeps it for an hour at most, and only for the session that started it")
 	}
 	v.Run = run.Report()
-	v.Command, v.Groups = v.Run.Request.GetCommand()[2], paginate(r.URL, "page", v.Run.Groups)
+	v.Command, v.Groups = v.Run.Request.GetCommand()[2], lists.Paginate(r.URL, "page", v.Run.Groups)
 	for _, limit := range execTimeouts {
 		if d, _ := time.ParseDuration(limit); d == v.Run.Request.GetTimeout().AsDuration() {
 			v.Timeout = limit

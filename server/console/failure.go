@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // failureView is a failure and the link to its unit's logs.
@@ -71,7 +72,7 @@ func unitOf(f *provisionrv1.Failure) string {
 
 // withoutButtons returns the remedies that none of a page's links carries out.
 func withoutButtons(remedies []*provisionrv1.Remedy, links ...[]link) []*provisionrv1.Remedy {
-	return filter(remedies, func(remedy *provisionrv1.Remedy) bool { return !hasButton(remedy.GetCommand(), links) })
+	return lists.Filter(remedies, func(remedy *provisionrv1.Remedy) bool { return !hasButton(remedy.GetCommand(), links) })
 }
 
 func hasButton(command string, links [][]link) bool {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // ledgerTimeout bounds the wait for one provider's listing.
@@ -16,7 +17,7 @@ type providerLedger struct {
 	Name string
 	// Verdicts counts the entries by verdict.
 	Verdicts map[string]int
-	Entries  paged[*provisionrv1.AuditEntry]
+	Entries  lists.Paged[*provisionrv1.AuditEntry]
 	Error    error
 }
 
@@ -38,8 +39,8 @@ func (r *request) ledgerOf(ctx context.Context, provider string) providerLedger 
 	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	audit, err := r.infra.AuditProvider(ctx, &provisionrv1.AuditProviderRequest{Name: provider})
-	entries := firstIf(audit.GetEntries(), func(e *provisionrv1.AuditEntry) bool { return e.GetVerdict() != "matched" })
-	l := providerLedger{Name: provider, Verdicts: map[string]int{}, Entries: paginate(r.URL, provider, entries), Error: err}
+	entries := lists.FirstIf(audit.GetEntries(), func(e *provisionrv1.AuditEntry) bool { return e.GetVerdict() != "matched" })
+	l := providerLedger{Name: provider, Verdicts: map[string]int{}, Entries: lists.Paginate(r.URL, provider, entries), Error: err}
 	for _, e := range entries {
 		l.Verdicts[e.GetVerdict()]++
 	}

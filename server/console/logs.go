@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text/moment"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 const (
@@ -51,7 +52,7 @@ type logsView struct {
 	// Follow is where a script gets later lines. It is empty if the range has an end.
 	Follow string
 	// Instead are the machines of a pool that is too large.
-	Instead paged[link]
+	Instead lists.Paged[link]
 }
 
 type unitChoice struct {
@@ -128,13 +129,13 @@ func (r *request) fillLogs(ctx context.Context, p *page, pool *provisionrv1.Pool
 		return nil
 	}
 	p.Command = v.command(selector, q)
-	machines = filter(machines, isRunning)
+	machines = lists.Filter(machines, isRunning)
 	if p.Error = tooManyToFollow(machines); p.Error != nil {
 		var links []link
-		for _, m := range firstIf(machines, func(m *provisionrv1.Machine) bool { return findings.FailureOf(m) != nil }) {
+		for _, m := range lists.FirstIf(machines, func(m *provisionrv1.Machine) bool { return findings.FailureOf(m) != nil }) {
 			links = append(links, link{Text: findings.Name(m), URL: "/machines/" + nameOf(m) + "/logs" + r.logsWith("page", "")})
 		}
-		v.Instead = paginate(r.URL, "page", links)
+		v.Instead = lists.Paginate(r.URL, "page", links)
 		return nil
 	}
 	positions, answered := r.readLogs(ctx, v, q, machines)
@@ -171,7 +172,7 @@ func tooManyToFollow(machines []*provisionrv1.Machine) error {
 
 // logsWith returns the query of this page with one parameter changed.
 func (r *request) logsWith(name, value string) string {
-	return "?" + queryWith(r.URL, name, value).Encode()
+	return "?" + lists.QueryWith(r.URL, name, value).Encode()
 }
 
 // servicesOf returns the services that a pool runs.
@@ -270,7 +271,7 @@ func (r *request) readLogs(
 	for i, m := range machines {
 		readers.Go(func() {
 			failures[i] = r.journalOf(m).Read(ctx, q, func(entries []journal.Entry) error {
-				for _, e := range head(entries, logLines-len(newestFirst[i])) {
+				for _, e := range lists.Head(entries, logLines-len(newestFirst[i])) {
 					newestFirst[i] = append(newestFirst[i], lineOf(m, e))
 				}
 				return nil
@@ -279,7 +280,7 @@ func (r *request) readLogs(
 	}
 	readers.Wait()
 	for i, m := range machines {
-		v.Lines = append(v.Lines, reversed(newestFirst[i])...)
+		v.Lines = append(v.Lines, lists.Reversed(newestFirst[i])...)
 		if newest := slices.IndexFunc(newestFirst[i], func(l logLine) bool { return l.At != "" }); newest >= 0 {
 			positions = append(positions, newestFirst[i][newest].At)
 		} else if failures[i] == nil {

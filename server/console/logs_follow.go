@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 const (
@@ -116,14 +117,14 @@ func (s *logStream) prepare(ctx context.Context, list machineLister) error {
 		id, cursor, _ := strings.Cut(at, " ")
 		s.sources[id] = &logSource{cursor: cursor, read: true}
 	}
-	return tooManyToFollow(filter(machines, isRunning))
+	return tooManyToFollow(lists.Filter(machines, isRunning))
 }
 
 // follow returns when the browser is gone, or has to ask again to learn what stands in the way.
 func (s *logStream) follow(ctx context.Context, list machineLister, send func(logMessage) bool) {
 	check := func() bool {
 		_, machines, err := list(ctx, s.request)
-		machines = filter(machines, isRunning)
+		machines = lists.Filter(machines, isRunning)
 		return err == nil && tooManyToFollow(machines) == nil && send(s.attend(ctx, machines))
 	}
 	tick := time.NewTicker(followTick)

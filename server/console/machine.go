@@ -9,6 +9,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/chart"
+	"github.com/provisionr/provisionr/server/console/format"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // machineTab returns a handler that builds the head of a machine's page, and lets fill add the rest.
@@ -20,7 +23,7 @@ func machineTab(fill func(context.Context, *request, *provisionrv1.Machine, *pag
 		}
 		pool, base := m.GetSpec().GetPool(), "/machines/"+r.name()
 		p := &page{
-			Title: m.GetSpec().GetSlot(), Subtitle: m.GetSpec().GetFqdn(), State: word(m.GetStatus().GetPhase()),
+			Title: m.GetSpec().GetSlot(), Subtitle: m.GetSpec().GetFqdn(), State: format.Word(m.GetStatus().GetPhase()),
 			Parents: machineParents(pool), Refresh: onEvents(pool),
 			Tabs: append(tabs(base, "Summary", "Proofs", "Resources", "Events"),
 				r.offer(provisionrv1.MachineService_GetConsole_FullMethodName, pool, link{Text: "Console", URL: base + "/console"})...),
@@ -69,7 +72,7 @@ type machineView struct {
 	Usage    *usageView
 	Failures []evidence
 	History  []*provisionrv1.ExplanationStep
-	Boot     []bar
+	Boot     []chart.Bar
 	Tasks    []task
 }
 
@@ -89,17 +92,17 @@ func machineSummary(ctx context.Context, r *request, m *provisionrv1.Machine, p 
 	leadsThePage := func(o observation) bool {
 		return slices.ContainsFunc(leading, func(f *provisionrv1.Failure) bool { return findings.Alike(o.GetFailure(), f) })
 	}
-	failures := filter(proofs, func(e evidence) bool { return e.failed() && !slices.ContainsFunc(e.Observations, leadsThePage) })
+	failures := lists.Filter(proofs, func(e evidence) bool { return e.failed() && !slices.ContainsFunc(e.Observations, leadsThePage) })
 	v := machineView{
 		Machine: m, Why: why, Failure: r.failureOn(m, m.GetStatus().GetFailure()).beside(p.Actions, p.Tabs),
 		Remedies: withoutButtons(why.GetRemedies(), p.Actions, p.Tabs),
-		Usage:    r.usageOf(ctx, m), Failures: failures, Boot: bootTimeline(events, time.Now()), Tasks: tasks,
+		Usage:    r.usageOf(ctx, m), Failures: failures, Boot: chart.BootTimeline(events, time.Now()), Tasks: tasks,
 	}
 	for _, warning := range m.GetStatus().GetWarnings() {
 		v.Warnings = append(v.Warnings, r.failureOn(m, warning).beside(p.Actions, p.Tabs))
 	}
 	// The failure's evidence is folded beneath its cause.
-	v.History = filter(why.GetSteps(), func(s *provisionrv1.ExplanationStep) bool { return s.GetStage() != "failure" })
+	v.History = lists.Filter(why.GetSteps(), func(s *provisionrv1.ExplanationStep) bool { return s.GetStage() != "failure" })
 	p.Data = v
 	return cmp.Or(errWhy, errProofs, errEvents, errTasks)
 }
@@ -120,14 +123,14 @@ func (r *request) tasksOf(ctx context.Context, m *provisionrv1.Machine) ([]task,
 			}
 		}
 	}
-	return head(tasks, 10), err
+	return lists.Head(tasks, 10), err
 }
 
 func machineResources(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) error {
 	list, err := r.machines.ListResources(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: local})
 	notable := func(s *provisionrv1.ResourceStatus) bool { return s.GetError() != "" || s.GetDiffers() || s.GetDrift() }
 	changed := func(s *provisionrv1.ResourceStatus) bool { return s.GetAt() != nil }
-	p.view, p.Data, p.Error = "resources", firstIf(firstIf(list.GetResources(), changed), notable), err
+	p.view, p.Data, p.Error = "resources", lists.FirstIf(lists.FirstIf(list.GetResources(), changed), notable), err
 	p.Refresh, p.Command = periodically(), command("plan --machines", m.GetSpec().GetPool())
 	return nil
 }

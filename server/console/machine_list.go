@@ -5,6 +5,8 @@ import (
 	"net/netip"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/format"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 func machineParents(pool string) []link {
@@ -13,28 +15,28 @@ func machineParents(pool string) []link {
 
 func machinesPage(ctx context.Context, r *request) (*page, error) {
 	type machine = *provisionrv1.Machine
-	phase := func(m machine) string { return word(m.GetStatus().GetPhase()) }
+	phase := func(m machine) string { return format.Word(m.GetStatus().GetPhase()) }
 	address := func(m machine) netip.Addr {
 		parsed, _ := netip.ParseAddr(m.GetStatus().GetAddress()) // Machines without one come first.
 		return parsed
 	}
 	p := &page{Title: "Machines", Subtitle: "The machines of all pools"}
 	err := listing[machine]{
-		kind: "machines", fieldExample: "spec.pool=web", stateParameter: "phase", state: phase, matches: machineMatches,
+		kind: "machines", fieldExample: "spec.pool=web", stateParameter: "phase", state: phase, finds: machineMatches,
 		fetch: func(labels, fields string) ([]machine, error) {
 			request := &provisionrv1.ListMachinesRequest{LabelSelector: labels, FieldSelector: fields, Consistency: local}
 			list, err := r.machines.ListMachines(ctx, request)
 			return sortedBySlot(list.GetMachines()), err
 		},
-		columns: []column[machine]{
-			{"Machine", compareSlots},
-			{title: "Pool"},
-			columnBy("Provider", func(m machine) string { return m.GetSpec().GetProvider() }),
-			{"Phase", func(a, b machine) int { return worstFirst(phase(a), phase(b)) }},
-			columnBy("Since", func(m machine) int64 { return -m.GetStatus().GetSince().GetSeconds() }),
-			{"Address", func(a, b machine) int { return address(a).Compare(address(b)) }},
-			columnBy("Generation", func(m machine) uint64 { return m.GetStatus().GetProvenGeneration() }),
-			{title: "Detail"},
+		columns: []lists.Column[machine]{
+			{Title: "Machine", Compare: compareSlots},
+			{Title: "Pool"},
+			lists.ColumnBy("Provider", func(m machine) string { return m.GetSpec().GetProvider() }),
+			{Title: "Phase", Compare: func(a, b machine) int { return format.WorstFirst(phase(a), phase(b)) }},
+			lists.ColumnBy("Since", func(m machine) int64 { return -m.GetStatus().GetSince().GetSeconds() }),
+			{Title: "Address", Compare: func(a, b machine) int { return address(a).Compare(address(b)) }},
+			lists.ColumnBy("Generation", func(m machine) uint64 { return m.GetStatus().GetProvenGeneration() }),
+			{Title: "Detail"},
 		},
 	}.fill(r, p)
 	return p, err

@@ -10,14 +10,15 @@ import (
 	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 type namesView struct {
 	Zones []*provisionrv1.Zone
 	// Served holds what the servers answer about each zone, by domain.
 	Served map[string]servedZone
-	Hosts  paged[hostNames]
-	Others paged[*provisionrv1.Record]
+	Hosts  lists.Paged[hostNames]
+	Others lists.Paged[*provisionrv1.Record]
 	Query  string
 }
 
@@ -48,10 +49,12 @@ func namesPage(ctx context.Context, r *request) (*page, error) {
 			v.Served[strings.TrimSuffix(record.GetName(), ".")] = servedZone{fields[2], record.GetTtl()}
 		}
 	}
-	v.Hosts = paginate(r.URL, "page", filter(hosts, func(h hostNames) bool {
-		return matches(v.Query, h.Address.String(), h.Reverse) || matches(v.Query, h.Forward...)
+	v.Hosts = lists.Paginate(r.URL, "page", lists.Filter(hosts, func(h hostNames) bool {
+		return lists.Matches(v.Query, h.Address.String(), h.Reverse) || lists.Matches(v.Query, h.Forward...)
 	}))
-	v.Others = paginate(r.URL, "others", filter(others, func(o *provisionrv1.Record) bool { return matches(v.Query, o.GetName(), o.GetType(), o.GetData()) }))
+	v.Others = lists.Paginate(r.URL, "others", lists.Filter(others, func(o *provisionrv1.Record) bool {
+		return lists.Matches(v.Query, o.GetName(), o.GetType(), o.GetData())
+	}))
 	return &page{
 		view: "names", Title: "Names", Subtitle: "What the cluster's DNS servers answer",
 		Command: command("dns records"), Refresh: periodically(), Data: v,
@@ -83,13 +86,13 @@ func pairRecords(records []*provisionrv1.Record) ([]hostNames, []*provisionrv1.R
 		paired[pointer] = true
 		hosts = append(hosts, hostNames{address, forward[address], strings.TrimSuffix(pointer.GetData(), ".")})
 	}
-	return hosts, filter(records, func(record *provisionrv1.Record) bool { return !paired[record] })
+	return hosts, lists.Filter(records, func(record *provisionrv1.Record) bool { return !paired[record] })
 }
 
 // reverseName returns the owner of an address's PTR record (RFC 1035 section 3.5, RFC 3596 section 2.5).
 func reverseName(address netip.Addr) string {
 	if address.Is4() {
-		return strings.Join(reversed(strings.Split(address.String(), ".")), ".") + ".in-addr.arpa"
+		return strings.Join(lists.Reversed(strings.Split(address.String(), ".")), ".") + ".in-addr.arpa"
 	}
-	return strings.Join(reversed(strings.Split(hex.EncodeToString(address.AsSlice()), "")), ".") + ".ip6.arpa"
+	return strings.Join(lists.Reversed(strings.Split(hex.EncodeToString(address.AsSlice()), "")), ".") + ".ip6.arpa"
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/chart"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // maxCardCells bounds the machines that a pool's card draws one by one.
@@ -17,10 +19,10 @@ const maxCardCells = 24
 const maxHolds = 10
 
 type overviewView struct {
-	Concerns  paged[concernView]
+	Concerns  lists.Paged[concernView]
 	Held      []*provisionrv1.Machine
-	Pools     paged[poolCard]
-	Readiness areaChart
+	Pools     lists.Paged[poolCard]
+	Readiness chart.Area
 	Events    []*provisionrv1.Event
 	Create    []link
 }
@@ -28,8 +30,8 @@ type overviewView struct {
 type poolCard struct {
 	*provisionrv1.Pool
 	Ready, UpToDate uint32
-	Cells           []cell
-	Phases          []phaseShare
+	Cells           []chart.Cell
+	Phases          []chart.PhaseShare
 }
 
 func overviewPage(ctx context.Context, r *request) (*page, error) {
@@ -44,7 +46,7 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 	for _, m := range machines {
 		byPool[m.GetSpec().GetPool()] = append(byPool[m.GetSpec().GetPool()], m)
 	}
-	held := filter(machines, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetHold() != nil })
+	held := lists.Filter(machines, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetHold() != nil })
 	var cards []poolCard
 	for _, pool := range pools.GetPools() {
 		own := byPool[nameOf(pool)]
@@ -54,9 +56,9 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 		}
 		concerns = append(concerns, poolConcerns(pool, rollout, own, time.Now())...)
 		status := pool.GetStatus()
-		card := poolCard{Pool: pool, Ready: findings.Ready(status), UpToDate: findings.UpToDate(status), Phases: phaseShares(own)}
+		card := poolCard{Pool: pool, Ready: findings.Ready(status), UpToDate: findings.UpToDate(status), Phases: chart.PhaseShares(own)}
 		if len(own) <= maxCardCells {
-			card.Cells = cells(pool, own)
+			card.Cells = chart.Cells(pool, own)
 		}
 		cards = append(cards, card)
 	}
@@ -64,8 +66,9 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 		view: "overview", Title: "Overview", Subtitle: text.Count(len(machines), "machine") + " in " + text.Count(len(cards), "pool"),
 		Command: command("get pools"), Refresh: onEvents(""), Actions: r.newPool(),
 		Data: overviewView{
-			Concerns: paginate(r.URL, "concerns", r.describeConcerns(concerns)), Pools: paginate(r.URL, "page", cards), Held: head(held, maxHolds),
-			Readiness: readinessChart(machines, events, time.Now()), Events: reversed(events[max(0, len(events)-6):]), Create: r.newPool(),
+			Concerns: lists.Paginate(r.URL, "concerns", r.describeConcerns(concerns)), Pools: lists.Paginate(r.URL, "page", cards),
+			Held: lists.Head(held, maxHolds), Create: r.newPool(),
+			Readiness: chart.Readiness(machines, events, time.Now()), Events: lists.Reversed(events[max(0, len(events)-6):]),
 		},
 	}, nil
 }

@@ -70,18 +70,6 @@ func TestAPoolSaysWhatItIs(t *testing.T) {
 	expect(t, f.send("GET", "/pools/web/manifest.yaml", "Cookie", ""), http.StatusUnauthorized, "sign in")
 }
 
-func TestMetersFallBackToFacts(t *testing.T) {
-	facts := &provisionrv1.Facts{Cpus: 8, MemoryMib: 512, Filesystems: []*provisionrv1.DiskUsage{
-		{Path: "/", SizeBytes: 4 << 20, AvailableBytes: 3 << 20, Inodes: 100, AvailableInodes: 1},
-	}}
-	const disk = "{Disk / of 100 inodes; 1 MiB of 4 MiB 99}]"
-	equal(t, meters(nil, facts), "[{CPU 8 CPUs -1} {Memory 512 MiB -1} "+disk)
-	now := &provisionrv1.MachineUsage{MemoryBytes: 8 << 20, MemoryAvailableBytes: 2 << 20}
-	equal(t, meters(now, facts), "[{CPU 8 CPUs -1} {Memory 6 MiB of 8 MiB 75} "+disk)
-	now.Cpus, now.CpuBusy = 2, proto.Float64(0)
-	equal(t, meters(now, facts)[0], "{CPU of 2 CPUs 0}")
-}
-
 func TestASilentAgentDoesNotHoldUpItsPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

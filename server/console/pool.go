@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -12,14 +11,13 @@ import (
 	"github.com/provisionr/provisionr/internal/status/attention"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/chart"
+	"github.com/provisionr/provisionr/server/console/format"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
-const (
-	// maxCells bounds the grid of a pool's machines.
-	maxCells = 1000
-	// notReady is the phase filter that selects all phases but ready.
-	notReady = "not-ready"
-)
+// maxCells bounds the grid of a pool's machines.
+const maxCells = 1000
 
 func poolParents(pool string) []link {
 	return []link{{Text: "Pools", URL: "/pools"}, {Text: pool, URL: "/pools/" + pool}}
@@ -73,9 +71,9 @@ type poolView struct {
 	Concerns     []concernView
 	Summary      []aspect
 	Rollout      *rolloutView
-	Phases       []phaseShare
-	Cells        []cell
-	Machines     paged[*provisionrv1.Machine]
+	Phases       []chart.PhaseShare
+	Cells        []chart.Cell
+	Machines     lists.Paged[*provisionrv1.Machine]
 	Query, Phase string
 }
 
@@ -84,7 +82,7 @@ func poolMachines(ctx context.Context, r *request, pool *provisionrv1.Pool, p *p
 	rollout, errRollout := r.openRollout(ctx, pool)
 	concerns := poolConcerns(pool, nil, machines, time.Now())
 	v := poolView{
-		Pool: pool, Concerns: r.describeConcerns(concerns), Summary: r.summarise(pool), Phases: phaseShares(machines),
+		Pool: pool, Concerns: r.describeConcerns(concerns), Summary: r.summarise(pool), Phases: chart.PhaseShares(machines),
 		Query: r.FormValue("q"), Phase: r.FormValue("phase"),
 	}
 	if rollout != nil {
@@ -93,51 +91,24 @@ func poolMachines(ctx context.Context, r *request, pool *provisionrv1.Pool, p *p
 			v.Rollout.Failure = nil // The page need not repeat it.
 		}
 	}
-	machines = filter(machines, func(m *provisionrv1.Machine) bool {
-		return inState(word(m.GetStatus().GetPhase()), v.Phase) && machineMatches(v.Query, m)
+	machines = lists.Filter(machines, func(m *provisionrv1.Machine) bool {
+		return lists.InState(format.Word(m.GetStatus().GetPhase()), v.Phase) && machineMatches(v.Query, m)
 	})
-	v.Cells, v.Machines = cells(pool, head(machines, maxCells)), paginate(r.URL, "page", machines)
+	v.Cells, v.Machines = chart.Cells(pool, lists.Head(machines, maxCells)), lists.Paginate(r.URL, "page", machines)
 	p.view, p.Data, p.Command = "pool", v, command("describe pool", nameOf(pool))
 	return cmp.Or(errMachines, errRollout)
 }
 
-// A cell is one machine in a grid.
-type cell struct{ ID, Label, Class string }
-
-func cells(pool *provisionrv1.Pool, machines []*provisionrv1.Machine) []cell {
-	all := make([]cell, len(machines))
-	for i, m := range machines {
-		phase := word(m.GetStatus().GetPhase())
-		all[i] = cell{nameOf(m), m.GetSpec().GetSlot() + ": " + phase, tone(phase)}
-		if hold := m.GetStatus().GetHold(); hold != nil {
-			all[i].Label, all[i].Class = all[i].Label+", "+findings.Held(hold), "warn"
-		}
-		if proven := m.GetStatus().GetProvenGeneration(); phase == "ready" && proven < pool.GetMetadata().GetGeneration() {
-			all[i].Label += fmt.Sprint(", still on generation ", proven)
-			all[i].Class += " behind"
-		}
-	}
-	return all
+type chartsView struct {
+	Readiness        chart.Area
+	Converge, Clocks []chart.Bar
 }
 
-// phaseShare is the machines in one phase, as a segment of a bar. X and Width are percentages.
-type phaseShare struct {
-	Phase    string
-	Count    int
-	X, Width float64
-}
-
-func phaseShares(machines []*provisionrv1.Machine) []phaseShare {
-	counts := map[provisionrv1.Phase]int{}
-	for _, m := range machines {
-		counts[m.GetStatus().GetPhase()]++
-	}
-	var shares []phaseShare
-	x := 0.0
-	for _, phase := range firstIf(slices.Sorted(maps.Keys(counts)), func(p provisionrv1.Phase) bool { return p == provisionrv1.Phase_PHASE_READY }) {
-		width := percent(counts[phase], len(machines))
-		shares = append(shares, phaseShare{word(phase), counts[phase], x, width})
-		x += width
-	}
-	return shares
+func poolCharts(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
+	machines, errMachines := r.listMachines(ctx, nameOf(pool))
+	events, errEvents := r.listEvents(ctx, nameOf(pool), "")
+	clocks, errClocks := r.pools.MeasureClocks(ctx, &provisionrv1.MeasureClocksRequest{Pool: nameOf(pool)})
+	p.view, p.Refresh = "charts", periodically()
+	p.Data = chartsView{chart.Readiness(machines, events, time.Now()), chart.ConvergeTimes(events), chart.ClockOffsets(clocks.GetClocks())}
+	return cmp.Or(errMachines, errEvents, errClocks)
 }

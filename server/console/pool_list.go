@@ -7,6 +7,8 @@ import (
 
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/format"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 func poolsPage(ctx context.Context, r *request) (*page, error) {
@@ -19,16 +21,18 @@ func poolsPage(ctx context.Context, r *request) (*page, error) {
 			list, err := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{LabelSelector: labels, FieldSelector: fields, Consistency: local})
 			return list.GetPools(), err
 		},
-		matches: func(query string, p pool) bool { return matches(query, nameOf(p), systemName(p), providerNames(p)) },
-		columns: []column[pool]{
-			columnBy("Pool", func(p pool) string { return nameOf(p) }),
-			{"State", func(a, b pool) int { return worstFirst(state(a), state(b)) }},
-			columnBy("Ready", func(p pool) uint32 { return findings.Ready(p.GetStatus()) }),
-			columnBy("System", systemName),
-			columnBy("Provider", providerNames),
-			columnBy("Created", func(p pool) int64 { return -p.GetMetadata().GetCreated().GetSeconds() }),
-			{title: "Labels"},
-			{title: "Detail"},
+		finds: func(query string, p pool) bool {
+			return lists.Matches(query, nameOf(p), systemName(p), providerNames(p))
+		},
+		columns: []lists.Column[pool]{
+			lists.ColumnBy("Pool", func(p pool) string { return nameOf(p) }),
+			{Title: "State", Compare: func(a, b pool) int { return format.WorstFirst(state(a), state(b)) }},
+			lists.ColumnBy("Ready", func(p pool) uint32 { return findings.Ready(p.GetStatus()) }),
+			lists.ColumnBy("System", systemName),
+			lists.ColumnBy("Provider", providerNames),
+			lists.ColumnBy("Created", func(p pool) int64 { return -p.GetMetadata().GetCreated().GetSeconds() }),
+			{Title: "Labels"},
+			{Title: "Detail"},
 		},
 	}.fill(r, p)
 	return p, err

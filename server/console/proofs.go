@@ -6,6 +6,8 @@ import (
 
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/format"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // maxResults bounds the cells on one page of the matrix, so a wide one has fewer rows.
@@ -17,7 +19,7 @@ type matrixView struct {
 	// Objection is what speaks against the pool as a whole.
 	Objection string
 	Gaps      []findings.Gap
-	Machines  paged[matrixRow]
+	Machines  lists.Paged[matrixRow]
 }
 
 type matrixRow struct {
@@ -54,17 +56,17 @@ func newMatrix(u *url.URL, sheet findings.Sheet) matrixView {
 		}
 		rows = append(rows, row)
 	}
-	rows = firstIf(rows, func(row matrixRow) bool { return row.fails || row.Objection != nil })
-	shown := paginateBy(min(pageSize, max(1, maxResults/max(1, len(sheet.Assumptions)))), u, "page", rows)
+	rows = lists.FirstIf(rows, func(row matrixRow) bool { return row.fails || row.Objection != nil })
+	shown := lists.PaginateBy(min(lists.PageSize, max(1, maxResults/max(1, len(sheet.Assumptions)))), u, "page", rows)
 	for i, row := range shown.Rows {
 		for _, assumption := range sheet.Assumptions {
 			result, evidence := sheet.Result(row.Machine, assumption).String(), "/machines/"+nameOf(row)+"/proofs#proof-"+url.PathEscape(assumption)
-			shown.Rows[i].Results = append(shown.Rows[i].Results, resultCell{tone(result) + " " + result, evidence, assumption + ": " + result})
+			shown.Rows[i].Results = append(shown.Rows[i].Results, resultCell{format.Tone(result) + " " + result, evidence, assumption + ": " + result})
 		}
 	}
 	return matrixView{
 		Assumptions: sheet.Assumptions, Totals: sheet.Totals(sheet.Machines...), Objection: sheet.PoolObjection(),
-		Gaps: head(sheet.Gaps(), pageSize), Machines: shown,
+		Gaps: lists.Head(sheet.Gaps(), lists.PageSize), Machines: shown,
 	}
 }
 
@@ -107,7 +109,7 @@ func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine, only 
 		}
 		all = append(all, e)
 	}
-	return firstIf(all, evidence.failed), err
+	return lists.FirstIf(all, evidence.failed), err
 }
 
 func machineProofs(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) (err error) {

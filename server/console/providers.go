@@ -9,6 +9,9 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/chart"
+	"github.com/provisionr/provisionr/server/console/format"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // levelOutages is the feature level from which the leader records that a provider does not answer.
@@ -23,7 +26,7 @@ type providerCard struct {
 	Blocked     *provisionrv1.Machine
 	Networks    []*provisionrv1.Network
 	Pools       []poolShare
-	Phases      []phaseShare
+	Phases      []chart.PhaseShare
 	MachinesURL string
 	Links       []link
 }
@@ -50,8 +53,8 @@ func providersPage(ctx context.Context, r *request) (*page, error) {
 		name := nameOf(p)
 		card := providerCard{
 			Provider: p, Type: spec.ProviderKind(p), Region: spec.Region(p), Owner: spec.Owner(p),
-			Networks: filter(networks.GetNetworks(), func(n *provisionrv1.Network) bool { return n.GetSpec().GetProvider() == name }),
-			Pools:    sharesAt[name], Phases: phaseShares(machinesAt[name]), MachinesURL: "/machines?fields=" + url.QueryEscape("spec.provider="+name),
+			Networks: lists.Filter(networks.GetNetworks(), func(n *provisionrv1.Network) bool { return n.GetSpec().GetProvider() == name }),
+			Pools:    sharesAt[name], Phases: chart.PhaseShares(machinesAt[name]), MachinesURL: "/machines?fields=" + url.QueryEscape("spec.provider="+name),
 			Links: r.offer(provisionrv1.InfraService_AuditProvider_FullMethodName, "", link{Text: "Ledger", URL: "/ledger#provider-" + name}),
 		}
 		if i := slices.IndexFunc(machinesAt[name], launchIsBlocked); i >= 0 {
@@ -63,10 +66,10 @@ func providersPage(ctx context.Context, r *request) (*page, error) {
 		card.Health = card.health(recorded)
 		cards = append(cards, card)
 	}
-	slices.SortStableFunc(cards, func(a, b providerCard) int { return worstFirst(a.Health, b.Health) })
+	slices.SortStableFunc(cards, func(a, b providerCard) int { return format.WorstFirst(a.Health, b.Health) })
 	return &page{
 		view: "providers", Title: "Providers", Subtitle: "Where machines run, as the leader last found it",
-		Command: command("get providers"), Refresh: periodically(), Data: paginate(r.URL, "page", cards),
+		Command: command("get providers"), Refresh: periodically(), Data: lists.Paginate(r.URL, "page", cards),
 	}, cmp.Or(errProviders, errNetworks, errPools, errMachines)
 }
 

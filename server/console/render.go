@@ -8,11 +8,18 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/status/plantext"
+	"github.com/provisionr/provisionr/internal/status/runplan"
+	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/text/linediff"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/format"
 )
 
 //go:embed assets templates
@@ -125,4 +132,47 @@ func (c *console) render(w http.ResponseWriter, r *http.Request, p *page, f *fra
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(cmp.Or(p.status, http.StatusOK))
 	_, _ = body.WriteTo(w) // A failure means that the browser is gone.
+}
+
+func templateFuncs() template.FuncMap {
+	return template.FuncMap{
+		"ago":         func(t time.Time) string { return format.Relative(time.Since(t)) },
+		"backups":     func(s *provisionrv1.BackupStatus) string { return findings.Backups(s, time.Now()) },
+		"bytes":       findings.Bytes,
+		"headline":    func(slot string, f *provisionrv1.Failure) string { return text.Plain(findings.Headline(slot, f)) },
+		"stillServes": func() string { return findings.StillServes },
+		"held":        findings.Held,
+		"places":      findings.Places,
+		"undoCause":   findings.UndoCause,
+		"providersOf": providerNames,
+
+		"ahead":       runplan.Ahead,
+		"question":    runplan.Question,
+		"escaped":     linediff.Visible,
+		"fingerprint": runplan.Shown,
+		"losses":      runplan.Losses,
+		"visible":     runplan.Visible,
+		"waves":       runplan.Waves,
+
+		"count":   text.Count,
+		"elapsed": format.Elapsed,
+		"fold":    plantext.Fold,
+		"hint":    errs.HintOf,
+		"join":    strings.Join,
+		"lines":   format.DiffLines,
+		"plain":   text.Plain,
+		"split":   strings.Split,
+		"tone":    format.Tone,
+		"value":   linediff.Value,
+		"word":    format.Word,
+	}
+}
+
+// command returns a CLI command that is safe to paste into a POSIX shell, whatever its arguments contain.
+func command(verb string, args ...string) string {
+	words := []string{"provisionr", verb}
+	for _, arg := range args {
+		words = append(words, text.ShellWord(arg))
+	}
+	return strings.Join(words, " ")
 }

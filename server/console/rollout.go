@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/attention"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // maxWaves bounds the waves that are drawn. The last one stands for all the rest.
@@ -25,7 +26,7 @@ type rolloutView struct {
 	Remedies []*provisionrv1.Remedy
 	// Interrupts counts the machines by what the rollout interrupts on them.
 	Interrupts map[string]int
-	Machines   paged[rolloutRow]
+	Machines   lists.Paged[rolloutRow]
 	Diff       []*provisionrv1.FieldChange
 }
 
@@ -145,17 +146,17 @@ func poolRollout(ctx context.Context, r *request, pool *provisionrv1.Pool, p *pa
 	}
 	active := func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" || m.GetState() == "turn" }
 	var rows []rolloutRow
-	for _, m := range firstIf(status.GetMachines(), active) {
+	for _, m := range lists.FirstIf(status.GetMachines(), active) {
 		rows = append(rows, rolloutRow{m, r.logsOf(nameOf(pool), m.GetId(), unitOf(m.GetFailure()))})
 	}
-	v.Machines = paginate(r.URL, "page", rows)
+	v.Machines = lists.Paginate(r.URL, "page", rows)
 	v.Diff, err = r.generationDiff(ctx, nameOf(pool), status.GetGeneration())
 	p.view, p.Data, p.Command = "rollout", v, command("rollout status", nameOf(pool))
 	return err
 }
 
 type revisionsView struct {
-	Revisions paged[*provisionrv1.RevisionInfo]
+	Revisions lists.Paged[*provisionrv1.RevisionInfo]
 	Selected  uint64
 	Ending    *ending
 	Diff      []*provisionrv1.FieldChange
@@ -172,7 +173,7 @@ func poolRevisions(ctx context.Context, r *request, pool *provisionrv1.Pool, p *
 	if err != nil {
 		return err
 	}
-	v := revisionsView{Revisions: paginate(r.URL, "page", list.GetRevisions()), Selected: cmp.Or(selected, current)}
+	v := revisionsView{Revisions: lists.Paginate(r.URL, "page", list.GetRevisions()), Selected: cmp.Or(selected, current)}
 	if v.Selected < current {
 		back := link{Text: "Return to this generation", URL: fmt.Sprintf("/pools/%s/undo?to=%d", name, v.Selected)}
 		v.Actions = r.offer(provisionrv1.RolloutService_UndoRollout_FullMethodName, name, back)

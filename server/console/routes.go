@@ -5,6 +5,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/access/signin"
+	"github.com/provisionr/provisionr/server/console/terminal"
 )
 
 func pages() map[string]handler {
@@ -84,8 +85,8 @@ func (c *console) routes() http.Handler {
 	mux.Handle("GET /assets/", c.assets)
 	mux.HandleFunc("GET /assets/theme.css", serveTheme)
 	mux.HandleFunc("GET /pools/{name}/manifest.yaml", c.serveRaw(downloadManifest))
-	mux.HandleFunc("GET /runs/{name}/output.txt", c.serveRaw(streamOutput(downloadOutput)))
-	mux.HandleFunc("GET /runs/{name}/output.jsonl", c.serveRaw(streamOutput(followOutput)))
+	mux.HandleFunc("GET /runs/{name}/output.txt", c.serveRaw(streamOutput(terminal.Download)))
+	mux.HandleFunc("GET /runs/{name}/output.jsonl", c.serveRaw(streamOutput(terminal.Follow)))
 	mux.HandleFunc("GET /pools/{name}/logs.jsonl", c.serveRaw(followLogs(machinesOfPool)))
 	mux.HandleFunc("GET /machines/{name}/logs.jsonl", c.serveRaw(followLogs(machineAlone)))
 	mux.Handle("POST /pools/{name}/exec", c.serve(execPage(machinesOfPool)))

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/attention"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 type runView struct {
@@ -27,7 +28,7 @@ type runView struct {
 
 type stepView struct {
 	*provisionrv1.StepRun
-	Parts paged[*provisionrv1.MachineRun]
+	Parts lists.Paged[*provisionrv1.MachineRun]
 	// Child names the run that the step started, if any.
 	Child string
 }
@@ -77,9 +78,9 @@ func (v *runView) addSteps(u *url.URL) {
 	defined, begun := v.Run.GetSpec().GetSteps(), 0
 	for i, step := range v.Run.GetSteps() {
 		begun = max(begun, int(step.GetStep())+1)
-		parts := filter(step.GetMachines(), func(m *provisionrv1.MachineRun) bool { return v.Only == "" || m.GetName() == v.Only })
-		parts = firstIf(parts, func(m *provisionrv1.MachineRun) bool { return unsuccessful(m.GetState()) })
-		s := stepView{StepRun: step, Parts: paginate(u, fmt.Sprint("step", i), parts)}
+		parts := lists.Filter(step.GetMachines(), func(m *provisionrv1.MachineRun) bool { return v.Only == "" || m.GetName() == v.Only })
+		parts = lists.FirstIf(parts, func(m *provisionrv1.MachineRun) bool { return unsuccessful(m.GetState()) })
+		s := stepView{StepRun: step, Parts: lists.Paginate(u, fmt.Sprint("step", i), parts)}
 		if defined[step.GetStep()].GetWorkflow() != nil {
 			s.Child = step.GetHandle()
 		}

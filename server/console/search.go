@@ -7,19 +7,20 @@ import (
 	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 type searchView struct {
 	Query     string
 	Pools     []*provisionrv1.Pool
 	Workflows []link
-	Machines  paged[*provisionrv1.Machine]
+	Machines  lists.Paged[*provisionrv1.Machine]
 }
 
 func machineMatches(query string, m *provisionrv1.Machine) bool {
 	s := m.GetStatus()
 	// IDs are random, so a part of one would match by chance.
-	return matches(query, m.GetSpec().GetFqdn(), s.GetAddress(), s.GetAddress6(), s.GetVpnAddress()) || query == nameOf(m) || query == s.GetProviderId()
+	return lists.Matches(query, m.GetSpec().GetFqdn(), s.GetAddress(), s.GetAddress6(), s.GetVpnAddress()) || query == nameOf(m) || query == s.GetProviderId()
 }
 
 // searchPage finds pools, machines and workflows, and goes straight to an exact or single match.
@@ -30,8 +31,8 @@ func searchPage(ctx context.Context, r *request) (*page, error) {
 	if err := cmp.Or(errPools, errMachines); err != nil {
 		return nil, err
 	}
-	pools := filter(list.GetPools(), func(p *provisionrv1.Pool) bool { return matches(query, nameOf(p)) })
-	machines = filter(machines, func(m *provisionrv1.Machine) bool { return machineMatches(query, m) })
+	pools := lists.Filter(list.GetPools(), func(p *provisionrv1.Pool) bool { return lists.Matches(query, nameOf(p)) })
+	machines = lists.Filter(machines, func(m *provisionrv1.Machine) bool { return machineMatches(query, m) })
 	workflows, err := r.findWorkflows(ctx, query)
 	switch {
 	case err != nil:
@@ -43,7 +44,7 @@ func searchPage(ctx context.Context, r *request) (*page, error) {
 	case len(machines) == 1 && len(pools)+len(workflows) == 0:
 		return &page{redirect: "/machines/" + nameOf(machines[0])}, nil
 	}
-	v := searchView{query, head(pools, pageSize), head(workflows, pageSize), paginate(r.URL, "page", machines)}
+	v := searchView{query, lists.Head(pools, lists.PageSize), lists.Head(workflows, lists.PageSize), lists.Paginate(r.URL, "page", machines)}
 	return &page{view: "search", Title: "Search", Data: v}, nil
 }
 
@@ -53,7 +54,7 @@ func (r *request) findWorkflows(ctx context.Context, query string) (found []link
 	}
 	list, err := r.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: local})
 	for _, info := range list.GetWorkflows() {
-		if name := nameOf(info.GetWorkflow()); matches(query, name) {
+		if name := nameOf(info.GetWorkflow()); lists.Matches(query, name) {
 			found = append(found, workflowLink(name))
 		}
 	}

@@ -5,11 +5,12 @@ import (
 	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 type secretsView struct {
 	Query   string
-	Secrets paged[*provisionrv1.SecretInfo]
+	Secrets lists.Paged[*provisionrv1.SecretInfo]
 	MaySet  bool
 }
 
@@ -17,13 +18,13 @@ type secretsView struct {
 func secretsPage(ctx context.Context, r *request) (*page, error) {
 	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: local})
 	query := r.FormValue("q")
-	secrets := filter(list.GetSecrets(), func(s *provisionrv1.SecretInfo) bool {
-		return matches(query, nameOf(s)) || matches(query, slices.Concat(s.GetPools(), s.GetWorkflows(), s.GetZones())...)
+	secrets := lists.Filter(list.GetSecrets(), func(s *provisionrv1.SecretInfo) bool {
+		return lists.Matches(query, nameOf(s)) || lists.Matches(query, slices.Concat(s.GetPools(), s.GetWorkflows(), s.GetZones())...)
 	})
-	secrets = firstIf(secrets, func(s *provisionrv1.SecretInfo) bool { return len(s.GetEarlier()) > 0 })
+	secrets = lists.FirstIf(secrets, func(s *provisionrv1.SecretInfo) bool { return len(s.GetEarlier()) > 0 })
 	set := r.offer(provisionrv1.SecretService_PutSecret_FullMethodName, "", link{Text: "Set a secret", URL: "/secrets/set", Primary: true})
 	return &page{
 		view: "secrets", Title: "Secrets", Subtitle: "What manifests refer to by name. Values are never shown", Actions: set,
-		Command: command("get secrets"), Refresh: periodically(), Data: secretsView{query, paginate(r.URL, "page", secrets), set != nil},
+		Command: command("get secrets"), Refresh: periodically(), Data: secretsView{query, lists.Paginate(r.URL, "page", secrets), set != nil},
 	}, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/updates"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 type updatesView struct {
@@ -17,8 +18,8 @@ type updatesView struct {
 	// Invalid is shown below the form, so that the question can be corrected.
 	Invalid  error
 	Summary  []string
-	Machines paged[updates.Row]
-	Packages paged[packageRow]
+	Machines lists.Paged[updates.Row]
+	Packages lists.Paged[packageRow]
 }
 
 type packageRow struct{ *provisionrv1.PackageUpdate }
@@ -43,8 +44,8 @@ func updatesPage(ctx context.Context, r *request) (*page, error) {
 		packages = append(packages, packageRow{p})
 	}
 	v.Summary = updates.Summary(resp)
-	v.Machines = paginate(r.URL, "machines", updates.Rows(resp.GetMachines(), false))
-	v.Packages = paginate(r.URL, "packages", packages)
+	v.Machines = lists.Paginate(r.URL, "machines", updates.Rows(resp.GetMachines(), false))
+	v.Packages = lists.Paginate(r.URL, "packages", packages)
 	return &page{
 		view: "updates", Title: "Updates", Subtitle: "What each machine answered just now, from its own package lists",
 		Command: updatesCommand(q), Data: v,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 func equal(t *testing.T, got any, want string) {
@@ -21,41 +22,8 @@ func equal(t *testing.T, got any, want string) {
 	}
 }
 
-func eventAt(second int64, machine, reason string) *provisionrv1.Event {
-	return &provisionrv1.Event{Time: &timestamppb.Timestamp{Seconds: second}, Machine: machine, Slot: machine, Reason: reason}
-}
-
 func machineIn(name string, phase provisionrv1.Phase) *provisionrv1.Machine {
 	return &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.MachineSpec{Slot: name}, Status: &provisionrv1.MachineStatus{Phase: phase}}
-}
-
-func describeBars(bars []bar) string {
-	var rows []string
-	for _, b := range bars {
-		rows = append(rows, fmt.Sprintf("%s %s at %g+%g", b.Label, b.Value, b.X, b.Width))
-	}
-	return strings.Join(rows, ", ")
-}
-
-func TestReadinessShowsShortOutagesAndOldMachines(t *testing.T) {
-	ready := provisionrv1.Phase_PHASE_READY
-	machines := []*provisionrv1.Machine{machineIn("quiet", ready), machineIn("old", ready), machineIn("new", ready)}
-	events := []*provisionrv1.Event{
-		eventAt(1, "new", "MachineCreated"), eventAt(5, "new", "MachineReady"), eventAt(21, "old", "MachineDegraded"), eventAt(22, "old", "MachineReady"),
-	}
-	equal(t, readiness(machines, events, time.Unix(0, 0), 10*time.Second, 4), "[2 3 2 3 3]")
-}
-
-func TestBootTimesEndWhenTheMachineIsFirstReady(t *testing.T) {
-	events := []*provisionrv1.Event{
-		eventAt(0, "m", "MachineCreated"), eventAt(10, "m", "MachineLaunching"), eventAt(20, "m", "MachineLaunching"),
-		eventAt(60, "m", "MachineConnected"), eventAt(100, "m", "MachineReady"),
-		eventAt(200, "m", "TurnBegun"), eventAt(205, "m", "MachineReady"), eventAt(210, "m", "TurnEnded"),
-	}
-	now := time.Unix(900, 0)
-	equal(t, describeBars(bootTimeline(events, now)), "pending 10 s at 0+10, launching 50 s at 10+50, converging 40 s at 60+40, total 100 s at 0+100")
-	equal(t, bootTimeline(events[1:], now), "[]")
-	equal(t, describeBars(convergeTimes(events)), "m · turn 10 s at 0+25, m · first boot 40 s at 0+100")
 }
 
 func TestWaves(t *testing.T) {
@@ -122,14 +90,6 @@ func TestRecordsArePairedInBothDirections(t *testing.T) {
 	equal(t, len(others), "1")
 }
 
-func TestOpenPortsOmitWhatTheCloudBlocks(t *testing.T) {
-	reach := func(from string, port uint32, open bool) *provisionrv1.Reach {
-		return &provisionrv1.Reach{From: from, To: "web", Protocol: "tcp", First: port, Last: port, Open: open, Rule: "r"}
-	}
-	ports := openPorts([]*provisionrv1.Reach{reach("outside", 80, true), reach("db", 80, true), reach("outside", 22, false), reach("db", 22, true)})
-	equal(t, ports, "[{web 22/tcp [r] [db] 22} {web 80/tcp [r] [anyone] 80}]")
-}
-
 func TestAPageBeyondTheEndShowsTheLast(t *testing.T) {
-	equal(t, paginate(&url.URL{RawQuery: "page=9&q=x"}, "page", make([]int, 101)), "{[0] 101 101 101 ?page=2&q=x }")
+	equal(t, lists.Paginate(&url.URL{RawQuery: "page=9&q=x"}, "page", make([]int, 101)), "{[0] 101 101 101 ?page=2&q=x }")
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/format"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 // recentRuns bounds the runs on a workflow's page.
@@ -47,7 +49,7 @@ func workflowPage(ctx context.Context, r *request) (*page, error) {
 		return nil, err
 	}
 	role := max(w.GetSpec().GetRole(), provisionrv1.Role_ROLE_OPERATOR)
-	v := workflowView{Workflow: w, Role: word(role), Runs: runs.GetRuns(), Manifest: string(manifest)}
+	v := workflowView{Workflow: w, Role: format.Word(role), Runs: runs.GetRuns(), Manifest: string(manifest)}
 	v.Attention = r.triggersOf(w)
 	for _, step := range w.GetSpec().GetSteps() {
 		unnamed := proto.CloneOf(step)
@@ -61,7 +63,7 @@ func workflowPage(ctx context.Context, r *request) (*page, error) {
 	for _, trigger := range w.GetSpec().GetTriggers() {
 		alone := proto.CloneOf(w)
 		alone.Spec = &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{trigger}}
-		v.Triggers = append(v.Triggers, definedTrigger{trigger, head(nextFirings(alone, time.Now()), 3)})
+		v.Triggers = append(v.Triggers, definedTrigger{trigger, lists.Head(nextFirings(alone, time.Now()), 3)})
 	}
 	p := &page{
 		view: "workflow", Title: nameOf(w), Subtitle: w.GetSpec().GetDescription(), Parents: workflowParents(),

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 const (
@@ -21,8 +22,8 @@ const (
 )
 
 type workflowsView struct {
-	Workflows paged[workflowRow]
-	Runs      paged[*provisionrv1.WorkflowRun]
+	Workflows lists.Paged[workflowRow]
+	Runs      lists.Paged[*provisionrv1.WorkflowRun]
 	Firings   []firing
 	// Only names the workflow whose runs are shown. Empty means all.
 	Only string
@@ -51,7 +52,8 @@ func workflowsPage(ctx context.Context, r *request) (*page, error) {
 		v.Firings = append(v.Firings, nextFirings(info.GetWorkflow(), time.Now())...)
 	}
 	slices.SortStableFunc(v.Firings, func(a, b firing) int { return a.At.AsTime().Compare(b.At.AsTime()) })
-	v.Workflows, v.Runs, v.Firings = paginate(r.URL, "workflows", rows), paginate(r.URL, "page", runs.GetRuns()), head(v.Firings, maxFirings)
+	v.Workflows, v.Runs = lists.Paginate(r.URL, "workflows", rows), lists.Paginate(r.URL, "page", runs.GetRuns())
+	v.Firings = lists.Head(v.Firings, maxFirings)
 	return &page{
 		view: "workflows", Title: "Workflows", Subtitle: "Operations in several steps, with approvals in between",
 		Command: command("workflow list"), Refresh: onEvents(""), Data: v,

@@ -1,10 +1,12 @@
-package console
+package chart
 
 import (
 	"fmt"
 	"math"
 	"slices"
 	"time"
+
+	"github.com/provisionr/provisionr/server/console/format"
 )
 
 // percent returns part as a percentage of whole, to two decimals. It is 0 if whole is.
@@ -15,8 +17,8 @@ func percent[N ~int | ~int64 | ~uint64](part, whole N) float64 {
 	return math.Round(10000*float64(part)/float64(whole)) / 100
 }
 
-// areaChart shows values over equal intervals that end now.
-type areaChart struct {
+// Area shows values over equal intervals that end now.
+type Area struct {
 	Title string
 	// Path is the upper edge, as SVG path data in a box of 100 by 100.
 	Path      string
@@ -25,8 +27,9 @@ type areaChart struct {
 	Span string
 }
 
-func newAreaChart(title string, values []uint64, span time.Duration) areaChart {
-	c := areaChart{Title: title, Max: max(1, slices.Max(values)), Last: values[len(values)-1], Span: duration(span)}
+// NewArea draws values, of which there must be at least one.
+func NewArea(title string, values []uint64, span time.Duration) Area {
+	c := Area{Title: title, Max: max(1, slices.Max(values)), Last: values[len(values)-1], Span: format.Duration(span)}
 	c.Path = fmt.Sprintf("M0 %g", percent(c.Max-values[0], c.Max))
 	for i := 1; i < len(values); i++ {
 		if values[i] != values[i-1] {
@@ -37,8 +40,8 @@ func newAreaChart(title string, values []uint64, span time.Duration) areaChart {
 	return c
 }
 
-// A bar is one row of a horizontal chart of time ranges.
-type bar struct {
+// A Bar is one row of a horizontal chart of time ranges.
+type Bar struct {
 	Label, Value, Tone string
 	from, to           time.Duration
 	// X and Width are percentages, set by [placeBars].
@@ -46,7 +49,7 @@ type bar struct {
 }
 
 // placeBars puts bars on an axis from low to high. Even an empty range stays visible.
-func placeBars(bars []bar, low, high time.Duration) []bar {
+func placeBars(bars []Bar, low, high time.Duration) []Bar {
 	for i := range bars {
 		b := &bars[i]
 		b.Width = max(1, percent(b.to-b.from, high-low))

@@ -1,13 +1,14 @@
-package console
+package chart
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strings"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/format"
+	"github.com/provisionr/provisionr/server/console/lists"
 )
 
 const (
@@ -16,20 +17,6 @@ const (
 	// maxBars bounds the rows of a bar chart.
 	maxBars = 16
 )
-
-type chartsView struct {
-	Readiness        areaChart
-	Converge, Clocks []bar
-}
-
-func poolCharts(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
-	machines, errMachines := r.listMachines(ctx, nameOf(pool))
-	events, errEvents := r.listEvents(ctx, nameOf(pool), "")
-	clocks, errClocks := r.pools.MeasureClocks(ctx, &provisionrv1.MeasureClocksRequest{Pool: nameOf(pool)})
-	p.view, p.Refresh = "charts", periodically()
-	p.Data = chartsView{readinessChart(machines, events, time.Now()), convergeTimes(events), clockOffsets(clocks.GetClocks())}
-	return cmp.Or(errMachines, errEvents, errClocks)
-}
 
 // phaseEntered returns the phase that a machine entered with an event, or unspecified for other events.
 func phaseEntered(e *provisionrv1.Event) provisionrv1.Phase {
@@ -58,13 +45,13 @@ func phaseEntered(e *provisionrv1.Event) provisionrv1.Phase {
 	return provisionrv1.Phase_PHASE_UNSPECIFIED
 }
 
-// readinessChart covers the time since the oldest event, up to a day.
-func readinessChart(machines []*provisionrv1.Machine, events []*provisionrv1.Event, now time.Time) areaChart {
+// Readiness covers the time since the oldest event, up to a day.
+func Readiness(machines []*provisionrv1.Machine, events []*provisionrv1.Event, now time.Time) Area {
 	span := time.Minute
 	if len(events) > 0 {
-		span = max(span, min(day, now.Sub(events[0].GetTime().AsTime())))
+		span = max(span, min(24*time.Hour, now.Sub(events[0].GetTime().AsTime())))
 	}
-	return newAreaChart("Ready machines", readiness(machines, events, now.Add(-span), span/readinessIntervals, readinessIntervals), span)
+	return NewArea("Ready machines", readiness(machines, events, now.Add(-span), span/readinessIntervals, readinessIntervals), span)
 }
 
 // readiness replays events, and returns the lowest number of ready machines in each of n intervals, followed by the current number.
@@ -79,10 +66,10 @@ func readiness(machines []*provisionrv1.Machine, events []*provisionrv1.Event, s
 		}
 	}
 	for _, m := range machines {
-		set(nameOf(m), m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY)
+		set(m.GetMetadata().GetName(), m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY)
 	}
 	current := len(ready)
-	events = filter(events, func(e *provisionrv1.Event) bool { return phaseEntered(e) != provisionrv1.Phase_PHASE_UNSPECIFIED })
+	events = lists.Filter(events, func(e *provisionrv1.Event) bool { return phaseEntered(e) != provisionrv1.Phase_PHASE_UNSPECIFIED })
 	// A machine counts as ready at first if its oldest event takes it out of service.
 	for _, e := range slices.Backward(events) {
 		phase := phaseEntered(e)
@@ -104,24 +91,24 @@ func readiness(machines []*provisionrv1.Machine, events []*provisionrv1.Event, s
 	return append(values, uint64(current))
 }
 
-// bootTimeline returns the phases of one machine from its creation until it was first ready, or nothing if its creation is no longer
+// BootTimeline returns the phases of one machine from its creation until it was first ready, or nothing if its creation is no longer
 // among the events.
-func bootTimeline(events []*provisionrv1.Event, now time.Time) []bar {
+func BootTimeline(events []*provisionrv1.Event, now time.Time) []Bar {
 	if len(events) == 0 || phaseEntered(events[0]) != provisionrv1.Phase_PHASE_PENDING {
 		return nil
 	}
 	start, reached := events[0].GetTime().AsTime(), provisionrv1.Phase_PHASE_PENDING
-	var bars []bar
+	var bars []Bar
 	var total time.Duration
-	end := func(at time.Time, tone string) {
+	end := func(at time.Time, class string) {
 		took := max(0, at.Sub(start)-total)
-		bars = append(bars, bar{Label: word(reached), Value: duration(took), Tone: tone, from: total, to: total + took})
+		bars = append(bars, Bar{Label: format.Word(reached), Value: format.Duration(took), Tone: class, from: total, to: total + took})
 		total += took
 	}
 	outcome := "busy"
 	for _, e := range events {
 		if phase := phaseEntered(e); phase == provisionrv1.Phase_PHASE_READY || phase >= provisionrv1.Phase_PHASE_GONE {
-			now, outcome = e.GetTime().AsTime(), tone(word(phase))
+			now, outcome = e.GetTime().AsTime(), format.Tone(format.Word(phase))
 			break
 		} else if phase > reached && phase < provisionrv1.Phase_PHASE_READY {
 			end(e.GetTime().AsTime(), "busy")
@@ -129,14 +116,14 @@ func bootTimeline(events []*provisionrv1.Event, now time.Time) []bar {
 		}
 	}
 	end(now, "busy")
-	return placeBars(append(bars, bar{Label: "total", Value: duration(total), Tone: outcome, to: total}), 0, total)
+	return placeBars(append(bars, Bar{Label: "total", Value: format.Duration(total), Tone: outcome, to: total}), 0, total)
 }
 
-// convergeTimes returns how long the latest first convergences and rollout turns took, newest first.
-func convergeTimes(events []*provisionrv1.Event) []bar {
+// ConvergeTimes returns how long the latest first convergences and rollout turns took, newest first.
+func ConvergeTimes(events []*provisionrv1.Event) []Bar {
 	type key struct{ machine, kind string }
 	began := map[key]time.Time{}
-	var bars []bar
+	var bars []Bar
 	for _, e := range events {
 		k := key{e.GetMachine(), "first boot"}
 		if strings.HasPrefix(e.GetReason(), "Turn") {
@@ -148,12 +135,12 @@ func convergeTimes(events []*provisionrv1.Event) []bar {
 		case "MachineReady", "TurnEnded":
 			if start, ok := began[k]; ok {
 				took := max(0, e.GetTime().AsTime().Sub(start))
-				bars = append(bars, bar{Label: e.GetSlot() + " · " + k.kind, Value: duration(took), Tone: "busy", to: took})
+				bars = append(bars, Bar{Label: e.GetSlot() + " · " + k.kind, Value: format.Duration(took), Tone: "busy", to: took})
 				delete(began, k)
 			}
 		}
 	}
-	bars = head(reversed(bars), maxBars)
+	bars = lists.Head(lists.Reversed(bars), maxBars)
 	var longest time.Duration
 	for _, b := range bars {
 		longest = max(longest, b.to)
@@ -161,8 +148,8 @@ func convergeTimes(events []*provisionrv1.Event) []bar {
 	return placeBars(bars, 0, longest)
 }
 
-// clockOffsets draws the largest offsets as ranges of uncertainty around zero, on an axis of at least ±100 ms.
-func clockOffsets(clocks []*provisionrv1.ClockOffset) []bar {
+// ClockOffsets draws the largest offsets as ranges of uncertainty around zero, on an axis of at least ±100 ms.
+func ClockOffsets(clocks []*provisionrv1.ClockOffset) []Bar {
 	clocks = slices.SortedStableFunc(slices.Values(clocks), func(a, b *provisionrv1.ClockOffset) int {
 		// Only what exceeds the uncertainty counts, so that noise does not reorder the rows.
 		certain := func(c *provisionrv1.ClockOffset) time.Duration {
@@ -170,12 +157,12 @@ func clockOffsets(clocks []*provisionrv1.ClockOffset) []bar {
 		}
 		return cmp.Compare(certain(b), certain(a))
 	})
-	var bars []bar
+	var bars []Bar
 	limit := 100 * time.Millisecond
-	for _, c := range head(clocks, maxBars) {
+	for _, c := range lists.Head(clocks, maxBars) {
 		offset, margin := c.GetOffset().AsDuration(), c.GetUncertainty().AsDuration()
-		value := duration(offset) + " ± " + duration(margin)
-		bars = append(bars, bar{Label: c.GetMachine(), Value: value, Tone: "busy", from: offset - margin, to: offset + margin})
+		value := format.Duration(offset) + " ± " + format.Duration(margin)
+		bars = append(bars, Bar{Label: c.GetMachine(), Value: value, Tone: "busy", from: offset - margin, to: offset + margin})
 		limit = max(limit, offset.Abs()+margin)
 	}
 	return placeBars(bars, -limit, limit)

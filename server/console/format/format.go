@@ -1,0 +1,108 @@
+// Package format spells states, durations and differences as all pages of the console show them.
+package format
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/status/updates"
+	"github.com/provisionr/provisionr/internal/text/linediff"
+)
+
+// Word returns the name of an enum value as manifests spell it: PHASE_READY is ready.
+func Word(value fmt.Stringer) string {
+	name := value.String()
+	return strings.ToLower(name[strings.LastIndexByte(name, '_')+1:])
+}
+
+// Tone returns the CSS class that colours a state of any kind of object.
+func Tone(state string) string {
+	switch state {
+	case "ready", "done", "proven", "succeeded", "approved", "alive", "matched", "ok", "active", "open":
+		return "good"
+	case "degraded", "unreachable", "failed", "failing", "halted", "rejected", "orphan", "missing", "altered", "denied", "unauthenticated", "quarantined":
+		return "bad"
+	case "waiting", "paused", "unknown", "unprovable", "expired", "differs", "slow", "warning", "disabled", "blocked":
+		return "warn"
+	case "launching", "booting", "joining", "converging", "progressing", "running", "turn", "changing", "settling", "undoing":
+		return "busy"
+	case updates.Older, updates.Security:
+		return "bad"
+	case updates.Pending, updates.Restart:
+		return "warn"
+	case updates.None, updates.NoSecurity, updates.NotOlder:
+		return "good"
+	}
+	return "idle"
+}
+
+// Duration formats a duration with about two significant digits.
+func Duration(d time.Duration) string {
+	switch size := d.Abs(); {
+	case size < 10*time.Millisecond:
+		return fmt.Sprintf("%.1f ms", d.Seconds()*1000)
+	case size < time.Second:
+		return fmt.Sprintf("%d ms", d.Milliseconds())
+	case size < 10*time.Second:
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	case size < 2*time.Minute:
+		return fmt.Sprintf("%.0f s", d.Seconds())
+	case size < 2*time.Hour:
+		return fmt.Sprintf("%.0f min", d.Minutes())
+	case size < 48*time.Hour:
+		return fmt.Sprintf("%.0f h", d.Hours())
+	}
+	return fmt.Sprintf("%.0f days", d.Hours()/24)
+}
+
+// Relative describes a time by its age, which is negative in the future.
+func Relative(age time.Duration) string {
+	switch {
+	case age < -time.Second:
+		return "in " + Duration(-age)
+	case age < 10*time.Second:
+		return "just now"
+	}
+	return Duration(age) + " ago"
+}
+
+// Elapsed returns how long something took, or has taken so far.
+func Elapsed(start, end *timestamppb.Timestamp) string {
+	if start == nil {
+		return ""
+	}
+	return Duration(cmp.Or(end, timestamppb.Now()).AsTime().Sub(start.AsTime()))
+}
+
+// DiffLine is a line of a unified diff, with its CSS class.
+type DiffLine struct{ Class, Text string }
+
+// DiffLines marks the lines that a unified diff adds and removes.
+func DiffLines(diff string) []DiffLine {
+	var lines []DiffLine
+	for _, line := range linediff.Lines(diff) {
+		class := ""
+		switch {
+		case strings.HasPrefix(line, "+"):
+			class = "added"
+		case strings.HasPrefix(line, "-"):
+			class = "removed"
+		}
+		lines = append(lines, DiffLine{class, line + "\n"})
+	}
+	return lines
+}
+
+// WorstFirst orders states by how much attention they need.
+func WorstFirst(a, b string) int {
+	if a == b {
+		return 0
+	}
+	tones := []string{"bad", "warn", "busy", "idle", "good"}
+	return cmp.Or(cmp.Compare(slices.Index(tones, Tone(a)), slices.Index(tones, Tone(b))), cmp.Compare(a, b))
+}

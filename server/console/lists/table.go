@@ -1,0 +1,108 @@
+package lists
+
+import (
+	"cmp"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/console/format"
+)
+
+// NotReady is the filter that selects all states but ready.
+const NotReady = "not-ready"
+
+// A StateFilter leads to the items in one state.
+type StateFilter struct {
+	State, URL string
+	Count      int
+	Current    bool
+}
+
+// InState reports whether a filter selects a state. The empty one selects all.
+func InState(state, wanted string) bool {
+	return wanted == "" || wanted == state || wanted == NotReady && state != "ready"
+}
+
+// StateFilters counts the items in each state. The current filter stays when its last item leaves, to explain the empty table.
+func StateFilters[T any](u *url.URL, parameter string, items []T, stateOf func(T) string, current string) []StateFilter {
+	counts := map[string]int{current: 0}
+	for _, item := range items {
+		counts[stateOf(item)]++
+	}
+	delete(counts, "")
+	delete(counts, NotReady)
+	to := func(title, state string, count int) StateFilter {
+		return StateFilter{title, withParameter(u, parameter, state), count, state == current}
+	}
+	filters := []StateFilter{to("all", "", len(items))}
+	if unready := len(items) - counts["ready"]; unready > 0 || current == NotReady {
+		filters = append(filters, to("not ready", NotReady, unready))
+	}
+	for _, state := range slices.SortedFunc(maps.Keys(counts), format.WorstFirst) {
+		filters = append(filters, to(state, state, counts[state]))
+	}
+	return filters
+}
+
+// A Column without Compare cannot be sorted by.
+type Column[T any] struct {
+	Title   string
+	Compare func(a, b T) int
+}
+
+// ColumnBy returns a column that is sorted by a key.
+func ColumnBy[T any, K cmp.Ordered](title string, key func(T) K) Column[T] {
+	return Column[T]{title, func(a, b T) int { return cmp.Compare(key(a), key(b)) }}
+}
+
+// Heading leads to the table as sorted by its column.
+type Heading struct {
+	Title, URL string
+	// Order is ascending or descending in the column that the table is sorted by.
+	Order string
+}
+
+// SortBy sorts items in place by the column whose title is by, in lower case. A leading minus reverses the order.
+func SortBy[T any](u *url.URL, columns []Column[T], items []T, by string) ([]Heading, error) {
+	by, descending := strings.CutPrefix(cmp.Or(by, strings.ToLower(columns[0].Title)), "-")
+	var headings []Heading
+	var keys []string
+	for _, c := range columns {
+		h, key := Heading{Title: c.Title}, strings.ToLower(c.Title)
+		if c.Compare != nil {
+			h.URL, keys = withParameter(u, "sort", key), append(keys, key)
+		}
+		switch {
+		case key != by || c.Compare == nil:
+		case descending:
+			h.Order = "descending"
+			slices.SortStableFunc(items, func(a, b T) int { return c.Compare(b, a) })
+		default:
+			h.Order, h.URL = "ascending", withParameter(u, "sort", "-"+key)
+			slices.SortStableFunc(items, c.Compare)
+		}
+		headings = append(headings, h)
+	}
+	if !slices.Contains(keys, by) {
+		return nil, errs.New(errs.Invalid, "cannot sort by %q", by).WithHint("set sort to one of %s", strings.Join(keys, ", "))
+	}
+	return headings, nil
+}
+
+// withParameter returns the address of the first page of a list with one parameter changed.
+func withParameter(u *url.URL, name, value string) string {
+	parameters := QueryWith(u, name, value)
+	parameters.Del("page")
+	return (&url.URL{Path: u.Path, RawQuery: parameters.Encode()}).String()
+}
+
+// QueryWith returns the parameters of an address with one of them changed, and without those that are empty.
+func QueryWith(u *url.URL, name, value string) url.Values {
+	parameters := u.Query()
+	parameters.Set(name, value)
+	maps.DeleteFunc(parameters, func(_ string, values []string) bool { return values[0] == "" })
+	return parameters
+}
