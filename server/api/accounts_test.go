@@ -1,14 +1,19 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/metadata"
+
+	"github.com/provisionr/provisionr/internal/api/etag"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/provider"
 )
 
@@ -130,4 +135,22 @@ func TestDeleteProviderAbandonsNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// ifMatchOutdated returns the context of a call whose If-Match names a version that no object has.
+func ifMatchOutdated(t *testing.T) context.Context {
+	return metadata.AppendToOutgoingContext(t.Context(), call.IfMatch, `"1.9999.0"`)
+}
+
+func TestOutdatedDeletionKeepsFirewallGroups(t *testing.T) {
+	c := newCluster(t)
+	c.commit(cloudObjects("amazon")[0])
+	cloud := c.clouds.set("amazon", &fakeCloud{groups: []string{"web"}})
+	api, req := provisionrv1.NewInfraServiceClient(c.as(admin)), &provisionrv1.DeleteInfraRequest{Kind: "providers", Name: "amazon"}
+	if _, err := api.DeleteInfra(ifMatchOutdated(t), req); !errs.Is(errs.FromRPC(err), errs.Stale) || len(cloud.groups) != 1 {
+		t.Errorf("got %v and the groups %q, want a refusal that deletes nothing", err, cloud.groups)
+	}
+	current := etag.Of(c.store.Read().Provider("amazon").GetMetadata().GetVersion())
+	_, err := api.DeleteInfra(metadata.AppendToOutgoingContext(t.Context(), call.IfMatch, current), req)
+	c.ok(err)
 }

@@ -134,6 +134,17 @@ func (b *base) write(ctx context.Context, requestID string, cmd *raftlogv1.Comma
 	return b.Proposer.Do(ctx, caller, requestID, cmd)
 }
 
+// tryConditions returns the error of a conditional write that would be refused now. A method calls it before it does anything that
+// such a refusal could not take back.
+func (b *base) tryConditions(ctx context.Context, cmd *raftlogv1.Command) error {
+	snapshot := b.State.Read()
+	if err := call.AttachConditions(ctx, snapshot, cmd); err != nil || cmd.Precondition == nil {
+		return err
+	}
+	_, err := b.Future(snapshot, auth.CallerOf(ctx), cmd)
+	return err
+}
+
 // written is write for methods that answer with nothing but the version.
 func (b *base) written(ctx context.Context, requestID string, cmd *raftlogv1.Command) (*provisionrv1.WriteResponse, error) {
 	version, err := b.write(ctx, requestID, cmd)

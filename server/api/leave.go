@@ -31,6 +31,9 @@ func (s *machineService) LeaveMachine(ctx context.Context, req *provisionrv1.Lea
 		return nil, err
 	}
 	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
+	if err := s.tryConditions(ctx, deleteObject("machines", id)); err != nil {
+		return nil, err
+	}
 	// The machine goes on even if the caller does not wait.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()

@@ -78,7 +78,11 @@ func (s *infraService) deleteProvider(ctx context.Context, req *provisionrv1.Del
 	if object == nil || providerInUse(snapshot, req.Name) {
 		return s.writtenAsApproved(ctx, req, deleteObject(req.Kind, req.Name))
 	}
-	if req.Fingerprint != "" { // The firewall groups go before the commit.
+	// The firewall groups go before the commit.
+	if err := s.tryConditions(ctx, deleteObject(req.Kind, req.Name)); err != nil {
+		return nil, err
+	}
+	if req.Fingerprint != "" {
 		p, err := s.feasible(ctx, snapshot, plan.Request{Delete: plan.DeletionOf(req.Kind, req.Name), Ask: s.planProviderDeletion})
 		if err == nil {
 			err = p.Bind(req.Fingerprint)
