@@ -45,6 +45,9 @@ func (d *Door) Audited(method string) bool {
 
 // AuditSignIn records an attempt to create a session, which is nil if no user was identified.
 func (d *Door) AuditSignIn(session *provisionrv1.Token, remote string, err error) {
+	if session == nil && errs.Is(err, errs.Exhausted) {
+		return // As in recordRejection, a flood costs no records.
+	}
 	r := &provisionrv1.AuditRecord{
 		Method: "SignIn", Remote: remote, Person: session.GetSession().GetPerson(), Outcome: "ok", Target: "issued=token/" + session.GetMetadata().GetName(),
 	}

@@ -58,9 +58,7 @@ func (s *Service) LinkHolder(ctx context.Context, code, remote string) (string, 
 func (s *Service) WithLink(ctx context.Context, code, remote string) (*provisionrv1.NewSession, error) {
 	link, err := s.checkLink(ctx, code, remote)
 	if err != nil {
-		if !errs.Is(err, errs.Exhausted) {
-			s.config.Door.AuditSignIn(nil, remote, err)
-		}
+		s.config.Door.AuditSignIn(nil, remote, err)
 		return nil, err
 	}
 	return s.create(ctx, remote, link.GetMetadata().GetName(), &provisionrv1.Token{

@@ -241,3 +241,14 @@ func FuzzCodeOf(f *testing.F) {
 		}
 	})
 }
+
+func TestSignInsOverTheRateLimitAreNotAudited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, OIDC{})
+		for r.config.Door.LimitAnonymous(remote) == nil {
+		}
+		if _, err := r.WithToken(t.Context(), "wrong", remote); !errs.Is(err, errs.Exhausted) || len(r.trail) > 0 {
+			t.Errorf("got %v and the records %v, want the limit and none", err, r.trail)
+		}
+	})
+}
