@@ -125,3 +125,14 @@ func TestAFailureLeadsToItsLogsAndButtonsReplaceCommands(t *testing.T) {
 	equal(t, logsPath("timer-tidy.timer"), "/logs?unit=timer-tidy.service")
 	equal(t, unitOf(&provisionrv1.Failure{Subject: "service/left"})+unitOf(&provisionrv1.Failure{Subject: "file//etc/a.service"}), "")
 }
+
+func TestASessionNamesItsCertificate(t *testing.T) {
+	f := newFixture(t)
+	f.answer = func(_, resp any) error {
+		if list, ok := resp.(*provisionrv1.ListTokensResponse); ok {
+			list.Tokens[0].Session = &provisionrv1.SessionOrigin{Certificate: &provisionrv1.CertificateOrigin{Serial: "0123456789abcdef"}}
+		}
+		return nil
+	}
+	expect(t, f.send("GET", "/access"), http.StatusOK, "from certificate 01234567…<")
+}
