@@ -47,3 +47,9 @@ func (b broken) KeptDisks(context.Context, string) ([]*provisionrv1.KeptDisk, er
 
 func (b broken) GrowKeptDisk(context.Context, string, uint32) error { return b.unknown() }
 func (b broken) DeleteKeptDisk(context.Context, string) error       { return b.unknown() }
+
+func (b broken) Capture(context.Context, Capture) (*provisionrv1.BakedImage, error) {
+	return nil, b.unknown()
+}
+func (b broken) Images(context.Context) ([]*provisionrv1.BakedImage, error) { return nil, b.unknown() }
+func (b broken) DeleteImage(context.Context, string) error                  { return b.unknown() }

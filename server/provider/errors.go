@@ -115,8 +115,7 @@ func InvalidIfMissing(err error) error { return Reclassify(err, Invalid, NotFoun
 
 // AfterOf returns how long err asks to wait, or zero.
 func AfterOf(err error) time.Duration {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.After
 	}
 	return 0
@@ -128,8 +127,7 @@ func FromRPC(err error) error {
 	if err == nil {
 		return nil
 	}
-	var own *Error
-	if errors.As(err, &own) {
+	if _, ok := errors.AsType[*Error](err); ok {
 		return err
 	}
 	s := status.Convert(err)

@@ -88,9 +88,3 @@ func Images(ctx context.Context, p Provider) ([]*provisionrv1.BakedImage, error)
 	}
 	return nil, nil
 }
-
-func (b broken) Capture(context.Context, Capture) (*provisionrv1.BakedImage, error) {
-	return nil, b.unknown()
-}
-func (b broken) Images(context.Context) ([]*provisionrv1.BakedImage, error) { return nil, b.unknown() }
-func (b broken) DeleteImage(context.Context, string) error                  { return b.unknown() }

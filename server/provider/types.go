@@ -35,6 +35,12 @@ func AllDisks(h *provisionrv1.Hardware) []*provisionrv1.Disk {
 
 // PickTypes returns the types that hardware.types names, in its order, or else the cheapest few that suit. Its errors are Invalid.
 func PickTypes(all []MachineType, h *provisionrv1.Hardware) ([]MachineType, error) {
+	cheapestFirst := func(a, b MachineType) int { return cmp.Or(cmp.Compare(a.Cost, b.Cost), cmp.Compare(a.Name, b.Name)) }
+	return FirstTypes(slices.SortedFunc(slices.Values(all), cheapestFirst), h)
+}
+
+// FirstTypes is [PickTypes] for a catalogue that is in order of preference, whatever the costs.
+func FirstTypes(all []MachineType, h *provisionrv1.Hardware) ([]MachineType, error) {
 	var picked []MachineType
 	for _, name := range h.GetTypes() {
 		t, err := Find("machine type", name, all, func(t MachineType) []string { return []string{t.Name} })
@@ -54,7 +60,6 @@ func PickTypes(all []MachineType, h *provisionrv1.Hardware) ([]MachineType, erro
 		return nil, Errorf(Invalid, "no general machine type for %s has %d processors and %d MiB and suits the pool: ask for less, or set hardware.types",
 			Architecture(h), h.GetCpus(), h.GetMemoryMib())
 	}
-	slices.SortFunc(picked, func(a, b MachineType) int { return cmp.Or(cmp.Compare(a.Cost, b.Cost), cmp.Compare(a.Name, b.Name)) })
 	return picked[:min(offeredTypes, len(picked))], nil
 }
 

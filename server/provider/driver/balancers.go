@@ -48,7 +48,8 @@ func Balance(ctx context.Context, api provider.Balancer, group *provisionrv1.Loa
 		if provider.KindOf(err) == provider.Held {
 			err = m.tolerate(err, wasBusy)
 		}
-		if m.Error = ""; err != nil {
+		m.Error = ""
+		if err != nil {
 			m.Error = err.Error()
 		}
 	}
@@ -62,7 +63,8 @@ func (m Member) tolerate(held error, wasBusy bool) error {
 	if !wasBusy && m.State != provisionrv1.Membership_STATE_DRAINING {
 		m.Since = timestamppb.Now()
 	}
-	if m.Detail = busy + held.Error(); time.Since(m.Since.AsTime()) < joinWithin+provider.DrainTimeout(m.Group) {
+	m.Detail = busy + held.Error()
+	if time.Since(m.Since.AsTime()) < joinWithin+provider.DrainTimeout(m.Group) {
 		return nil
 	}
 	return held

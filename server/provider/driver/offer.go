@@ -81,20 +81,24 @@ func PickTypes(all []Type, h *provisionrv1.Hardware) (picked []Type, _ error) {
 		return cmp.Or(slices.Compare(a.Rank, b.Rank), cmp.Compare(a.Cost, b.Cost), cmp.Compare(a.Name, b.Name))
 	})
 	var catalogue []provider.MachineType
-	named := map[string]bool{}
-	for position, t := range all {
-		t.Cost = float64(position)
-		// Each name may be there only once, or it would be ambiguous.
-		if !named[t.Name] {
-			catalogue, named[t.Name] = append(catalogue, t.MachineType), true
-		}
-		if t.Name = t.ID; !named[t.ID] && slices.Contains(h.GetTypes(), t.ID) {
-			catalogue, named[t.ID] = append(catalogue, t.MachineType), true
+	named := map[string]Type{}
+	// Each name may be there only once, or it would be ambiguous.
+	add := func(name string, t Type) {
+		if _, taken := named[name]; !taken {
+			named[name] = t
+			t.Name = name
+			catalogue = append(catalogue, t.MachineType)
 		}
 	}
-	found, err := provider.PickTypes(catalogue, h)
+	for _, t := range all {
+		add(t.Name, t)
+		if slices.Contains(h.GetTypes(), t.ID) {
+			add(t.ID, t)
+		}
+	}
+	found, err := provider.FirstTypes(catalogue, h)
 	for _, t := range found {
-		picked = append(picked, all[int(t.Cost)])
+		picked = append(picked, named[t.Name])
 	}
 	return picked, err
 }
