@@ -55,7 +55,7 @@ func poll(ctx context.Context, step func(context.Context) (missing string, err e
 func (p *connected) requireAlive(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance) (types.Instance, error) {
 	now, err := p.current(ctx, made)
 	if err == nil && !alive(now) {
-		err = provider.Errorf(provider.Unknown, "cannot launch machine %s: its instance %s was terminated%s", r.GetMachineId(), awssdk.ToString(now.InstanceId), reason(now))
+		err = terminatedError(r.GetMachineId(), now)
 	}
 	return now, err
 }

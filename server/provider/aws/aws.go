@@ -11,7 +11,6 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/aws/ami"
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
@@ -33,12 +32,10 @@ type Config struct {
 	Spec *provisionrv1.AwsProvider
 	// CallsPerSecond bounds all calls together. Default: only EC2's published buckets, one for each action.
 	CallsPerSecond float64
-	// Limiter lets providers share an account's limits, and overrides CallsPerSecond. Default: a new limiter.
+	// Limiter overrides CallsPerSecond and those buckets, for tests. Default: a new limiter.
 	Limiter *provider.Limiter
 	// HTTP sends the requests; if set, the endpoints' certificate authorities are ignored. Default: the SDK's client.
 	HTTP *http.Client
-	// CallTimeout bounds one call, without the wait for the Limiter. Default: 60s.
-	CallTimeout time.Duration
 	// SettleWindow is how long after a launch's deadline the instance may still appear. Default: 2m.
 	SettleWindow time.Duration
 	// Logger defaults to slog.Default.
@@ -91,7 +88,6 @@ func New(config Config) (*Provider, error) {
 	case config.Spec.GetRegion() == "":
 		return nil, provider.Errorf(provider.Invalid, "cannot use provider aws: no region")
 	}
-	config.CallTimeout = cmp.Or(config.CallTimeout, time.Minute)
 	config.SettleWindow = cmp.Or(config.SettleWindow, 2*time.Minute)
 	config.Logger = cmp.Or(config.Logger, slog.Default())
 	p := &Provider{
@@ -100,10 +96,10 @@ func New(config Config) (*Provider, error) {
 	}
 	p.Instances, p.DiskKeeper = driver.NewInstances(p.api), driver.Disks(p.api)
 	p.Cascades = true
-	p.Imager = &driver.Imager{Open: p.openImages, Cluster: config.ClusterID, Poll: ami.Poll, Cache: &p.cache}
+	p.Imager = &driver.Imager{Open: p.openImages, Cluster: config.ClusterID, Poll: imagePoll, Cache: &p.cache}
 	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Limits: checkRuleCount, Serial: true, Log: p.log}
 	if p.limiter == nil {
-		p.limiter = NewLimiter(config.CallsPerSecond)
+		p.limiter = newLimiter(config.CallsPerSecond)
 	}
 	var err error
 	if p.http, err = httpClients(config); err != nil {

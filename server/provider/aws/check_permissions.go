@@ -244,3 +244,19 @@ func (c *checkup) launches() []probe {
 	}
 	return []probe{probeOf("ec2:RunInstances", c.ec2.RunInstances, &bare), probeOf("iam:PassRole", c.ec2.RunInstances, in)}
 }
+
+// bakes returns dry runs of the actions for images, if the wish needs them.
+func (c *checkup) bakes(instance string) []probe {
+	if !c.wish.GetBakes() {
+		return nil
+	}
+	e, dry, image, snapshot := c.ec2, awssdk.Bool(true), "ami"+standInID, "snap"+standInID
+	create := c.imageInput(instance, provider.Capture{MachineID: "check", Key: "0"})
+	create.DryRun = dry
+	return []probe{
+		probeOf("ec2:CreateImage", e.CreateImage, create).on(instance),
+		probeOf("ec2:DescribeSnapshots", e.DescribeSnapshots, &ec2.DescribeSnapshotsInput{DryRun: dry, OwnerIds: []string{"self"}}),
+		probeOf("ec2:DeregisterImage", e.DeregisterImage, &ec2.DeregisterImageInput{DryRun: dry, ImageId: &image}).on(image),
+		probeOf("ec2:DeleteSnapshot", e.DeleteSnapshot, &ec2.DeleteSnapshotInput{DryRun: dry, SnapshotId: &snapshot}).on(snapshot),
+	}
+}

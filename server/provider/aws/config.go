@@ -97,7 +97,7 @@ func (p *Provider) api(ctx context.Context) (*connected, error) {
 	}
 	compute := func() *ec2.Client {
 		return ec2.NewFromConfig(c, func(o *ec2.Options) {
-			p.setEndpoint(serviceEC2, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
+			o.BaseEndpoint, o.HTTPClient = p.configured(serviceEC2, o.BaseEndpoint, o.HTTPClient)
 		})
 	}
 	// The environment may name the endpoint as well (AWS_ENDPOINT_URL), so read it from the client.
@@ -110,7 +110,7 @@ func (p *Provider) api(ctx context.Context) (*connected, error) {
 				// AWS would reject these credentials, and such servers serve all APIs at one address.
 				at, o.BaseEndpoint = serviceEC2, cmp.Or(o.BaseEndpoint, address)
 			}
-			p.setEndpoint(at, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
+			o.BaseEndpoint, o.HTTPClient = p.configured(at, o.BaseEndpoint, o.HTTPClient)
 		})
 	}
 	if arn := p.config.Spec.GetRoleArn(); arn != "" {
@@ -123,10 +123,10 @@ func (p *Provider) api(ctx context.Context) (*connected, error) {
 		if all.foreign && o.BaseEndpoint == nil {
 			at, o.BaseEndpoint = serviceEC2, address
 		}
-		p.setEndpoint(at, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
+		o.BaseEndpoint, o.HTTPClient = p.configured(at, o.BaseEndpoint, o.HTTPClient)
 	})
 	parameters := ssm.NewFromConfig(c, func(o *ssm.Options) {
-		p.setEndpoint(serviceSSM, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
+		o.BaseEndpoint, o.HTTPClient = p.configured(serviceSSM, o.BaseEndpoint, o.HTTPClient)
 	})
 	if !all.foreign || parameters.Options().BaseEndpoint != nil {
 		all.ssm = parameters
@@ -166,7 +166,7 @@ func (p *Provider) load(ctx context.Context) (awssdk.Config, error) {
 		if ctx.Err() != nil {
 			return c, provider.Errorf(provider.Unknown, "loading the aws configuration: %w", ctx.Err())
 		}
-		if missing := (config.SharedConfigProfileNotExistError{}); errors.As(err, &missing) {
+		if missing, ok := errors.AsType[config.SharedConfigProfileNotExistError](err); ok {
 			return c, p.unauthorized("profile " + missing.Profile + " does not exist")
 		}
 		return c, p.unauthorized("the shared configuration cannot be used")
@@ -184,16 +184,12 @@ func (p *Provider) logSDK(level logging.Classification, format string, values ..
 	p.log.Debug("aws sdk message", "level", string(level), "message", fmt.Sprintf(format, values...))
 }
 
-// setEndpoint applies the configured endpoint and HTTP client of a service.
-func (p *Provider) setEndpoint(s service, base **string, current httpClient, use func(httpClient)) {
-	if at := endpoint(p.config.Spec, s).GetUrl(); at != "" {
-		*base = &at
-	}
-	client := current
+// configured returns the endpoint and HTTP client of a service: the configured ones, or else the given ones.
+func (p *Provider) configured(s service, base *string, client httpClient) (*string, httpClient) {
 	if own := p.http[s]; own != nil {
 		client = own
 	}
-	use(inMemory{client})
+	return cmp.Or(optional(endpoint(p.config.Spec, s).GetUrl()), base), inMemory{client}
 }
 
 // inMemory buffers request bodies. The SDK closes a body as soon as the response arrives. If net/http has not yet read the body's

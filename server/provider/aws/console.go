@@ -19,9 +19,7 @@ func (p *connected) ReadConsole(ctx context.Context, i types.Instance) (string, 
 	if alive(i) {
 		return text, err
 	}
-	if err != nil {
-		text = "" // EC2 soon discards the console of a terminated instance
-	}
+	// The error does not matter: EC2 soon discards the console of a terminated instance.
 	end := fmt.Sprintf("instance %s is %s%s\n", awssdk.ToString(i.InstanceId), i.State.Name, reason(i))
 	return strings.TrimLeft(strings.TrimRight(text, "\n")+"\n"+end, "\n"), nil
 }

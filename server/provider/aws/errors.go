@@ -48,6 +48,8 @@ var kindOf = map[string]provider.ErrorKind{
 	"VcpuLimitExceeded":                       provider.QuotaExceeded,
 	"VolumeIOPSLimit":                         provider.QuotaExceeded,
 	"VolumeLimitExceeded":                     provider.QuotaExceeded,
+
+	// Requests that can never succeed.
 	"InstanceCreditSpecificationNotSupported": provider.Invalid,
 	"EncryptedVolumesNotSupported":            provider.Invalid,
 	"DefaultVpcDoesNotExist":                  provider.Invalid,
@@ -144,12 +146,10 @@ func kindOfCode(code string, status int) provider.ErrorKind {
 
 // codeOf returns the error code of AWS in err, and the HTTP status of its response; "" and 0 if there is none.
 func codeOf(err error) (code string, status int) {
-	var response *smithyhttp.ResponseError
-	if errors.As(err, &response) && response.HTTPResponse() != nil {
+	if response, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && response.HTTPResponse() != nil {
 		status = response.HTTPStatusCode()
 	}
-	var api smithy.APIError
-	if errors.As(err, &api) {
+	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		code = api.ErrorCode()
 	}
 	return code, status
@@ -182,11 +182,6 @@ func (p *Provider) warnOnce(ctx context.Context, text string, args ...any) {
 	if _, logged := p.warned.LoadOrStore(text, true); !logged {
 		p.log.WarnContext(ctx, text, args...)
 	}
-}
-
-func throttled(err error) bool {
-	code, status := codeOf(err)
-	return (code != "" || status != 0) && kindOfCode(code, status) == provider.RateLimited
 }
 
 // classify converts an SDK error to a provider error. doing names the operation, such as "list instances".
@@ -243,16 +238,13 @@ type transport struct{ err error }
 func (t transport) Unwrap() error { return t.err }
 
 func (t transport) Error() string {
-	var send *smithyhttp.RequestSendError
-	if errors.As(t.err, &send) {
+	if send, ok := errors.AsType[*smithyhttp.RequestSendError](t.err); ok {
 		return "no answer: " + send.Err.Error()
 	}
-	var unread *smithy.DeserializationError
-	if errors.As(t.err, &unread) {
+	if unread, ok := errors.AsType[*smithy.DeserializationError](t.err); ok {
 		return "the answer cannot be read: " + unread.Err.Error()
 	}
-	var operation *smithy.OperationError
-	if errors.As(t.err, &operation) {
+	if operation, ok := errors.AsType[*smithy.OperationError](t.err); ok {
 		return operation.Err.Error()
 	}
 	return t.err.Error()

@@ -16,22 +16,25 @@ import (
 
 // allGroups returns the security groups of the cluster's pools in a network, or in all for "".
 func (p *connected) allGroups(ctx context.Context, vpc string) ([]types.SecurityGroup, error) {
-	in := &ec2.DescribeSecurityGroupsInput{Filters: []types.Filter{p.clusterFilter()}, MaxResults: awssdk.Int32(pageSize)}
+	filters := []types.Filter{p.clusterFilter()}
 	if vpc != "" {
-		in.Filters = append(in.Filters, filter("vpc-id", vpc))
+		filters = append(filters, filter("vpc-id", vpc))
 	}
-	var all []types.SecurityGroup
-	pages := ec2.NewDescribeSecurityGroupsPaginator(p.ec2, in)
+	all, err := p.describeGroups(ctx, filters...)
+	return slices.DeleteFunc(all, func(g types.SecurityGroup) bool {
+		elsewhere := vpc != "" && awssdk.ToString(g.VpcId) != vpc
+		return elsewhere || poolOf(g) == "" || !p.belongs(g.Tags, "")
+	}), err
+}
+
+func (p *connected) describeGroups(ctx context.Context, by ...types.Filter) (all []types.SecurityGroup, _ error) {
+	pages := ec2.NewDescribeSecurityGroupsPaginator(p.ec2, &ec2.DescribeSecurityGroupsInput{Filters: by, MaxResults: awssdk.Int32(pageSize)})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
 			return nil, p.classify(ctx, "list security groups", err)
 		}
-		for _, g := range page.SecurityGroups {
-			if poolOf(g) != "" && p.belongs(g.Tags, "") && (vpc == "" || awssdk.ToString(g.VpcId) == vpc) {
-				all = append(all, g)
-			}
-		}
+		all = append(all, page.SecurityGroups...)
 	}
 	return all, nil
 }
@@ -109,16 +112,7 @@ func (p *connected) extraGroups(ctx context.Context, vpc string, names []string)
 		return nil, nil
 	}
 	all, err := provider.Cached(ctx, &p.cache, "all groups "+vpc, networkTTL, func() ([]types.SecurityGroup, error) {
-		var all []types.SecurityGroup
-		pages := ec2.NewDescribeSecurityGroupsPaginator(p.ec2, &ec2.DescribeSecurityGroupsInput{Filters: []types.Filter{filter("vpc-id", vpc)}, MaxResults: awssdk.Int32(pageSize)})
-		for pages.HasMorePages() {
-			page, err := pages.NextPage(ctx)
-			if err != nil {
-				return nil, p.classify(ctx, "list security groups", err)
-			}
-			all = append(all, page.SecurityGroups...)
-		}
-		return all, nil
+		return p.describeGroups(ctx, filter("vpc-id", vpc))
 	})
 	if err != nil {
 		return nil, err

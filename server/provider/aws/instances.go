@@ -67,10 +67,7 @@ func (p *connected) RestartInstance(ctx context.Context, i types.Instance) error
 
 // unattached returns the unattached volumes and interfaces of a machine, or of all machines for "".
 func (p *connected) unattached(ctx context.Context, machineID string) ([]provider.Instance, error) {
-	filters := []types.Filter{p.clusterFilter(), filter("status", "available")}
-	if machineID != "" {
-		filters = append(filters, filter("tag:"+provider.TagMachine, escaped(machineID)))
-	}
+	filters := p.ownFilters(provider.TagMachine, machineID, filter("status", "available"))
 	var all []provider.Instance
 	volumes := ec2.NewDescribeVolumesPaginator(p.ec2, &ec2.DescribeVolumesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
 	for volumes.HasMorePages() {
@@ -108,7 +105,7 @@ func (p *connected) unattached(ctx context.Context, machineID string) ([]provide
 // DeleteLeftovers deletes a machine's unattached volumes and interfaces, ignoring those that are already gone.
 func (p *connected) DeleteLeftovers(ctx context.Context, machineID string) error {
 	left, err := p.unattached(ctx, machineID)
-	if err != nil || len(left) == 0 {
+	if err != nil {
 		return err
 	}
 	for _, l := range left {

@@ -65,10 +65,7 @@ func diskNumber(v types.Volume) (number, set uint32) {
 
 // listKept returns the volumes that outlive their machines, those of a slot or all for "".
 func (p *connected) listKept(ctx context.Context, slot string) ([]keptDisk, error) {
-	filters := []types.Filter{p.clusterFilter(), filter("tag-key", tagKeep)}
-	if slot != "" {
-		filters = append(filters, filter("tag:"+provider.TagSlot, escaped(slot)))
-	}
+	filters := p.ownFilters(provider.TagSlot, slot, filter("tag-key", tagKeep))
 	var all []keptDisk
 	pages := ec2.NewDescribeVolumesPaginator(p.ec2, &ec2.DescribeVolumesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
 	for pages.HasMorePages() {

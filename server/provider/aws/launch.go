@@ -48,7 +48,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	if err := api.associateAddress(ctx, request, made); err != nil {
 		return provider.Instance{}, err
 	}
-	return p.instanceOf(made, id), nil
+	return instanceOf(made, id), nil
 }
 
 // run makes the machine's instance, or finds the one that an earlier call has made.
@@ -64,7 +64,7 @@ func (p *connected) run(ctx context.Context, request *provisionrv1.LaunchRequest
 			return existing[at], nil
 		}
 		if first && len(existing) > 0 {
-			return types.Instance{}, provider.Errorf(provider.Unknown, "cannot %s: its instance %s was terminated%s", doing, awssdk.ToString(existing[0].InstanceId), reason(existing[0]))
+			return types.Instance{}, terminatedError(id, existing[0])
 		}
 	}
 	began := time.Now()
@@ -88,19 +88,12 @@ func (p *connected) run(ctx context.Context, request *provisionrv1.LaunchRequest
 		}
 	}
 	if !alive(made) {
-		return types.Instance{}, provider.Errorf(provider.Unknown, "cannot %s: its instance %s was terminated%s", doing, awssdk.ToString(made.InstanceId), reason(made))
+		return types.Instance{}, terminatedError(id, made)
 	}
-	instance := p.instanceOf(made, id)
+	instance := instanceOf(made, id)
 	p.recent.launched(instance, time.Now())
 	p.log.InfoContext(ctx, "instance launched", "machine", id, "slot", request.GetSlot(), "instance", instance.ProviderID, "type", made.InstanceType)
 	return made, nil
-}
-
-// instanceOf converts an instance from a RunInstances response, which may lack the tags.
-func (p *Provider) instanceOf(i types.Instance, machineID string) provider.Instance {
-	instance := p.instance(i)
-	instance.MachineID = machineID
-	return instance
 }
 
 // untaggable reports whether a launch failed because the server cannot tag one of the resource types.
@@ -126,12 +119,10 @@ func (p *Provider) launchError(ctx context.Context, doing string, err error) err
 		return provider.Errorf(provider.Unknown, "cannot %s: an earlier call for this attempt had other parameters, and may have made an instance: %s", doing, code)
 	case hasCode(err, "IdempotentInstanceTerminated"):
 		return provider.Errorf(provider.Unknown, "cannot %s: its instance was terminated: %s", doing, code)
-	case provider.KindOf(classified) != provider.NotFound:
-		return classified
 	case strings.HasPrefix(code, "InvalidGroup"):
-		return provider.Errorf(provider.Unknown, "%w", classified)
+		return provider.Reclassify(classified, provider.Unknown, provider.NotFound)
 	}
-	return provider.Errorf(provider.Invalid, "%w", classified)
+	return provider.InvalidIfMissing(classified)
 }
 
 // replayed reports whether the answer may be that of an earlier call with the same token: a new instance is pending and was
@@ -162,6 +153,11 @@ func alive(i types.Instance) bool {
 	return i.State == nil || i.State.Name != types.InstanceStateNameTerminated && i.State.Name != types.InstanceStateNameShuttingDown
 }
 
+func terminatedError(machineID string, i types.Instance) error {
+	return provider.Errorf(provider.Unknown, "cannot launch machine %s: its instance %s was terminated%s",
+		machineID, awssdk.ToString(i.InstanceId), reason(i))
+}
+
 // reason returns why EC2 terminated an instance, as a suffix such as ": Client.VolumeLimitExceeded: Volume limit exceeded".
 func reason(i types.Instance) string {
 	if i.StateReason == nil {
@@ -177,9 +173,10 @@ func reason(i types.Instance) string {
 	return ": " + text
 }
 
-// instance converts an EC2 instance. One that is shutting down still exists, and counts as stopped.
-func (p *Provider) instance(i types.Instance) provider.Instance {
-	made := provider.Instance{MachineID: tag(i.Tags, provider.TagMachine), ProviderID: awssdk.ToString(i.InstanceId), State: provider.Stopped}
+// instanceOf converts a machine's instance, which may lack its tags in an answer of RunInstances. One that is shutting down still exists,
+// and counts as stopped.
+func instanceOf(i types.Instance, machineID string) provider.Instance {
+	made := provider.Instance{MachineID: machineID, ProviderID: awssdk.ToString(i.InstanceId), State: provider.Stopped}
 	if i.State != nil {
 		switch i.State.Name {
 		case types.InstanceStateNamePending:

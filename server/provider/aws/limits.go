@@ -15,6 +15,9 @@ import (
 // pageSize is the most that EC2 returns in one page of instances, volumes, interfaces and groups.
 const pageSize = 1000
 
+// callTimeout bounds one call, without the wait for the Limiter.
+const callTimeout = time.Minute
+
 // The token buckets that EC2 documents for each account and region, each action on its own ("Request throttling for the
 // Amazon EC2 API", Amazon EC2 Developer Guide). All our reads are filtered or paginated, which the larger bucket of the
 // non-mutating actions asks for. RunInstances has a second bucket of 1000 instances with a refill of 2 a second: at one
@@ -34,9 +37,9 @@ func published(size int, rate float64) provider.Bucket {
 	return provider.Bucket{Size: size - max(1, size/20), Rate: rate}
 }
 
-// NewLimiter makes the buckets of an account and region: one for each action, and one for all calls together where
+// newLimiter makes the buckets of an account and region: one for each action, and one for all calls together where
 // callsPerSecond is more than 0.
-func NewLimiter(callsPerSecond float64) *provider.Limiter {
+func newLimiter(callsPerSecond float64) *provider.Limiter {
 	classes := map[string]provider.Bucket{
 		"RunInstances": running, "TerminateInstances": ending, "ssm:GetParameter": parameter, "sts:AssumeRole": assuming,
 		string(serviceELB): balancing,
@@ -68,7 +71,7 @@ func (p *Provider) limit(stack *middleware.Stack) error {
 		if err := p.limiter.Wait(ctx, class(ctx)); err != nil {
 			return middleware.FinalizeOutput{}, middleware.Metadata{}, err
 		}
-		ctx, cancel := context.WithTimeout(ctx, p.config.CallTimeout)
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		out, metadata, err := next.HandleFinalize(ctx, in)
 		if after := p.pause.next(err); after > 0 {
@@ -114,7 +117,7 @@ func (b *backoff) next(err error) time.Duration {
 		b.current = 0
 		return 0
 	}
-	if !throttled(err) {
+	if kindOfCode(codeOf(err)) != provider.RateLimited {
 		return 0
 	}
 	b.current = min(max(2*b.current, firstPause), lastPause)

@@ -31,7 +31,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 	var all []provider.Instance
 	seen, spot := map[string]bool{}, map[string]string{}
 	for _, i := range found {
-		instance := p.instance(i)
+		instance := instanceOf(i, tag(i.Tags, provider.TagMachine))
 		seen[instance.ProviderID] = true
 		if !alive(i) {
 			p.recent.ended(instance.ProviderID)
@@ -44,7 +44,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 			continue
 		}
 		if request := awssdk.ToString(i.SpotInstanceRequestId); request != "" {
-			spot[request] = instance.ProviderID
+			spot[instance.ProviderID] = request
 		}
 		all = append(all, instance)
 	}
@@ -61,11 +61,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 
 // describe returns the cluster's instances of a machine, or all for "", terminated ones included.
 func (p *connected) describe(ctx context.Context, machineID string) ([]types.Instance, error) {
-	filters := []types.Filter{p.clusterFilter()}
-	if machineID != "" {
-		filters = append(filters, filter("tag:"+provider.TagMachine, escaped(machineID)))
-	}
-	all, err := p.describeAll(ctx, filters...)
+	all, err := p.describeAll(ctx, p.ownFilters(provider.TagMachine, machineID)...)
 	return slices.DeleteFunc(all, func(i types.Instance) bool { return !p.belongs(i.Tags, machineID) }), err
 }
 

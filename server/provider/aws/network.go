@@ -14,6 +14,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // timeServer is the Amazon Time Sync Service, which every instance reaches ("Set the time reference on your EC2 instance",
@@ -51,10 +52,7 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 	if err != nil {
 		return nil, err
 	}
-	spec := proto.CloneOf(n.GetSpec())
-	if spec == nil {
-		spec = &provisionrv1.NetworkSpec{}
-	}
+	spec := proto.CloneOf(cmp.Or(n.GetSpec(), &provisionrv1.NetworkSpec{}))
 	if spec.GetCidr() == "" {
 		spec.Cidr = found.cidrs[0].String()
 	} else if err := checkRange(spec.GetCidr(), found); err != nil {
@@ -228,12 +226,11 @@ func (n network) subnetsFor(placement *provisionrv1.Placement) []subnet {
 		all = slices.Clone(n.subnets)
 	}
 	public := hasPublicAddress(placement)
+	rank := func(s subnet) []float64 {
+		return []float64{driver.LastIf(placement.GetIpv6() && !s.ipv6), float64(s.rank(public)), driver.LastIf(!s.isDefault), -float64(s.free)}
+	}
 	slices.SortFunc(all, func(a, b subnet) int {
-		return cmp.Or(
-			cmp.Compare(a.zone, b.zone), -compareBool(placement.GetIpv6() && a.ipv6, placement.GetIpv6() && b.ipv6),
-			cmp.Compare(a.rank(public), b.rank(public)), -compareBool(a.isDefault, b.isDefault),
-			-cmp.Compare(a.free, b.free), cmp.Compare(a.id, b.id),
-		)
+		return cmp.Or(cmp.Compare(a.zone, b.zone), slices.Compare(rank(a), rank(b)), cmp.Compare(a.id, b.id))
 	})
 	return slices.CompactFunc(all, func(a, b subnet) bool { return a.zone == b.zone })
 }
@@ -248,17 +245,6 @@ func freeAddresses(subnets []subnet) (free int) {
 // hasPublicAddress reports whether machines have public addresses.
 func hasPublicAddress(placement *provisionrv1.Placement) bool {
 	return placement.GetPublicAddress() || len(placement.GetPublicAddresses()) > 0
-}
-
-// compareBool orders false before true.
-func compareBool(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
 }
 
 // unknownName returns the Invalid error for a name that does not exist, with suggestions.

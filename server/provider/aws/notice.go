@@ -24,20 +24,8 @@ const (
 	eventsTTL = 5 * time.Minute
 )
 
-// interruptionCodes returns the status codes of spot requests whose instance is being reclaimed ("Spot request status codes", EC2 User
-// Guide).
-func interruptionCodes() []string {
-	return []string{"marked-for-termination", "marked-for-stop", "marked-for-hibernation"}
-}
-
-// eventCodes returns the codes of all scheduled events (InstanceStatusEvent, EC2 API Reference).
-func eventCodes() []string {
-	var all []string
-	for _, code := range types.EventCode("").Values() {
-		all = append(all, string(code))
-	}
-	return all
-}
+// interruptionCodes are those of spot requests whose instance is being reclaimed ("Spot request status codes", EC2 User Guide).
+var interruptionCodes = []string{"marked-for-termination", "marked-for-stop", "marked-for-hibernation"}
 
 // notices caches EC2's announcements. A failed lookup keeps the previous notices and does not fail the list. The zero value is
 // ready for use.
@@ -49,7 +37,7 @@ type notices struct {
 	silent bool                            // the last look-up failed, and was logged
 }
 
-// annotate sets the notices of the listed instances, using at most two lookups. spot maps spot request ids to instance ids.
+// annotate sets the notices of the listed instances, using at most two lookups. spot maps instance ids to spot request ids.
 func (n *notices) annotate(ctx context.Context, p *connected, all []provider.Instance, spot map[string]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -77,16 +65,11 @@ func (n *notices) annotate(ctx context.Context, p *connected, all []provider.Ins
 		p.log.WarnContext(ctx, "notices of interruption or maintenance cannot be read", "error", err)
 	}
 	n.silent = err != nil
-	byInstance := map[string]*provisionrv1.Notice{}
-	for request, instance := range spot {
-		if notice := n.spots[request]; notice != nil {
-			byInstance[instance] = notice
-		}
-	}
-	for i := range all {
-		all[i].Notice = n.events[all[i].ProviderID]
-		if notice := byInstance[all[i].ProviderID]; notice != nil {
-			all[i].Notice = notice // an interruption comes before any maintenance
+	for at, i := range all {
+		// An interruption comes before any maintenance.
+		all[at].Notice = n.events[i.ProviderID]
+		if request, ok := spot[i.ProviderID]; ok && n.spots[request] != nil {
+			all[at].Notice = n.spots[request]
 		}
 	}
 }
@@ -95,7 +78,7 @@ func (n *notices) annotate(ctx context.Context, p *connected, all []provider.Ins
 func (p *connected) interruptions(ctx context.Context) (map[string]*provisionrv1.Notice, error) {
 	all := map[string]*provisionrv1.Notice{}
 	pages := ec2.NewDescribeSpotInstanceRequestsPaginator(p.ec2, &ec2.DescribeSpotInstanceRequestsInput{
-		Filters: []types.Filter{p.clusterFilter(), filter("status-code", interruptionCodes()...)}, MaxResults: awssdk.Int32(pageSize),
+		Filters: []types.Filter{p.clusterFilter(), filter("status-code", interruptionCodes...)}, MaxResults: awssdk.Int32(pageSize),
 	})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
@@ -103,7 +86,7 @@ func (p *connected) interruptions(ctx context.Context) (map[string]*provisionrv1
 			return nil, p.classify(ctx, "list spot requests", err)
 		}
 		for _, r := range page.SpotInstanceRequests {
-			if r.Status == nil || !slices.Contains(interruptionCodes(), awssdk.ToString(r.Status.Code)) {
+			if r.Status == nil || !slices.Contains(interruptionCodes, awssdk.ToString(r.Status.Code)) {
 				continue
 			}
 			notice := &provisionrv1.Notice{Kind: provider.NoticeSpot, Message: awssdk.ToString(r.Status.Code)}
@@ -120,7 +103,7 @@ func (p *connected) interruptions(ctx context.Context) (map[string]*provisionrv1
 func (p *connected) scheduledEvents(ctx context.Context) (map[string]*provisionrv1.Notice, error) {
 	all := map[string]*provisionrv1.Notice{}
 	pages := ec2.NewDescribeInstanceStatusPaginator(p.ec2, &ec2.DescribeInstanceStatusInput{
-		Filters: []types.Filter{filter("event.code", eventCodes()...)}, MaxResults: awssdk.Int32(pageSize),
+		Filters: []types.Filter{filter("event.code", texts(types.EventCode("").Values())...)}, MaxResults: awssdk.Int32(pageSize),
 	})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)

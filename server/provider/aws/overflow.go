@@ -104,7 +104,8 @@ func (p *connected) joinOverflowGroups(ctx context.Context, first types.Security
 			continue
 		}
 		_, err := p.ec2.ModifyNetworkInterfaceAttribute(ctx, &ec2.ModifyNetworkInterfaceAttributeInput{NetworkInterfaceId: n.NetworkInterfaceId, Groups: groups})
-		if err = p.classify(ctx, "add network interface "+awssdk.ToString(n.NetworkInterfaceId)+" to the additional security groups of its pool", err); err != nil && provider.KindOf(err) != provider.NotFound {
+		err = p.classify(ctx, "add network interface "+awssdk.ToString(n.NetworkInterfaceId)+" to the additional security groups of its pool", err)
+		if err != nil && provider.KindOf(err) != provider.NotFound {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package aws
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -33,11 +34,7 @@ func (r *recent) launched(i provider.Instance, now time.Time) {
 	if r.made == nil {
 		r.made = map[string]launched{}
 	}
-	for id, l := range r.made {
-		if now.Sub(l.at) > consistencyWindow {
-			delete(r.made, id)
-		}
-	}
+	maps.DeleteFunc(r.made, func(_ string, l launched) bool { return now.Sub(l.at) > consistencyWindow })
 	if before, ok := r.made[i.ProviderID]; ok {
 		i, now = before.Instance, before.at // a repeated launch keeps the original time
 	}
@@ -68,15 +65,11 @@ func (r *recent) unseen(seen map[string]bool, now time.Time) []provider.Instance
 }
 
 // of returns the remembered instances of a machine.
-func (r *recent) of(machineID string, now time.Time) []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var all []string
-	for id, l := range r.made {
-		if l.MachineID == machineID && now.Sub(l.at) <= consistencyWindow {
-			all = append(all, id)
+func (r *recent) of(machineID string, now time.Time) (ids []string) {
+	for _, i := range r.unseen(nil, now) {
+		if i.MachineID == machineID {
+			ids = append(ids, i.ProviderID)
 		}
 	}
-	slices.Sort(all)
-	return all
+	return ids
 }

@@ -1,6 +1,7 @@
 package aws
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"slices"
@@ -17,6 +18,23 @@ import (
 
 // defaultVolume is the default type of data disks, and of root disks that set IOPS or throughput.
 const defaultVolume = types.VolumeTypeGp3
+
+// optional returns a pointer to v, or nil for the zero value, which the request then leaves out.
+func optional[T comparable](v T) *T {
+	var zero T
+	if v == zero {
+		return nil
+	}
+	return &v
+}
+
+// texts converts the values of one of the SDK's enumerations.
+func texts[T ~string](values []T) (all []string) {
+	for _, v := range values {
+		all = append(all, string(v))
+	}
+	return all
+}
 
 // token is the ClientToken of a launch attempt, at most 64 characters.
 func token(r *provisionrv1.LaunchRequest) string {
@@ -54,19 +72,18 @@ func runInput(r *provisionrv1.LaunchRequest, userData []byte) (*ec2.RunInstances
 		ImageId:             awssdk.String(choice.GetImage()),
 		InstanceType:        types.InstanceType(choice.GetType()),
 		UserData:            awssdk.String(base64.StdEncoding.EncodeToString(userData)),
+		KeyName:             optional(placement.GetKeyPair()),
 		BlockDeviceMappings: devices,
 		NetworkInterfaces:   []types.InstanceNetworkInterfaceSpecification{networkInterface(r)},
 		TagSpecifications:   tagSpecifications(r, tags),
 		// With IMDSv2 and the default hop limit of 1, only the instance itself can read its metadata; forwarded requests cannot.
 		MetadataOptions: &types.InstanceMetadataOptionsRequest{
-			HttpEndpoint: types.InstanceMetadataEndpointStateEnabled, HttpTokens: types.HttpTokensStateRequired, HttpPutResponseHopLimit: awssdk.Int32(int32(max(1, placement.GetMetadataHops()))),
+			HttpEndpoint: types.InstanceMetadataEndpointStateEnabled, HttpTokens: types.HttpTokensStateRequired,
+			HttpPutResponseHopLimit: awssdk.Int32(int32(max(1, placement.GetMetadataHops()))),
 		},
 	}
 	if r.GetForImage() {
 		input.InstanceInitiatedShutdownBehavior = types.ShutdownBehaviorStop
-	}
-	if name := placement.GetKeyPair(); name != "" {
-		input.KeyName = awssdk.String(name)
 	}
 	if name := placement.GetIdentity(); strings.HasPrefix(name, "arn:") {
 		input.IamInstanceProfile = &types.IamInstanceProfileSpecification{Arn: awssdk.String(name)}
@@ -74,20 +91,12 @@ func runInput(r *provisionrv1.LaunchRequest, userData []byte) (*ec2.RunInstances
 		input.IamInstanceProfile = &types.IamInstanceProfileSpecification{Name: awssdk.String(name)}
 	}
 	if placement.GetGroup() != "" || choice.GetSubnet() == "" && choice.GetZone() != "" {
-		input.Placement = &types.Placement{}
-		if placement.GetGroup() != "" {
-			input.Placement.GroupName = awssdk.String(placement.GetGroup())
-		}
-		if choice.GetZone() != "" {
-			input.Placement.AvailabilityZone = awssdk.String(choice.GetZone())
-		}
+		input.Placement = &types.Placement{GroupName: optional(placement.GetGroup()), AvailabilityZone: optional(choice.GetZone())}
 	}
 	if choice.GetSpot() {
 		options := &types.SpotMarketOptions{
 			SpotInstanceType: types.SpotInstanceTypeOneTime, InstanceInterruptionBehavior: types.InstanceInterruptionBehaviorTerminate,
-		}
-		if choice.GetMaxPrice() != "" {
-			options.MaxPrice = awssdk.String(choice.GetMaxPrice())
+			MaxPrice: optional(choice.GetMaxPrice()),
 		}
 		input.InstanceMarketOptions = &types.InstanceMarketOptionsRequest{MarketType: types.MarketTypeSpot, SpotOptions: options}
 	}
@@ -98,15 +107,11 @@ func runInput(r *provisionrv1.LaunchRequest, userData []byte) (*ec2.RunInstances
 func networkInterface(r *provisionrv1.LaunchRequest) types.InstanceNetworkInterfaceSpecification {
 	n := types.InstanceNetworkInterfaceSpecification{
 		DeviceIndex:              awssdk.Int32(0),
+		SubnetId:                 optional(r.GetChoice().GetSubnet()),
+		PrivateIpAddress:         optional(r.GetAddress()),
 		DeleteOnTermination:      awssdk.Bool(true),
 		AssociatePublicIpAddress: awssdk.Bool(r.GetPlacement().GetPublicAddress()),
 		Groups:                   r.GetChoice().GetGroups(), // if empty, EC2 uses the default group, which admits only its members
-	}
-	if subnet := r.GetChoice().GetSubnet(); subnet != "" {
-		n.SubnetId = awssdk.String(subnet)
-	}
-	if address := r.GetAddress(); address != "" {
-		n.PrivateIpAddress = awssdk.String(address)
 	}
 	if r.GetPlacement().GetIpv6() {
 		n.Ipv6AddressCount = awssdk.Int32(1)
@@ -117,7 +122,7 @@ func networkInterface(r *provisionrv1.LaunchRequest) types.InstanceNetworkInterf
 func tagSpecifications(r *provisionrv1.LaunchRequest, tags []types.Tag) []types.TagSpecification {
 	volumes := tags
 	if keepsLaunchVolume(r) {
-		volumes = append(append([]types.Tag(nil), tags...), types.Tag{Key: awssdk.String(tagKeep), Value: awssdk.String("true")})
+		volumes = append(slices.Clone(tags), types.Tag{Key: awssdk.String(tagKeep), Value: awssdk.String("true")})
 	}
 	all := []types.TagSpecification{
 		{ResourceType: types.ResourceTypeInstance, Tags: tags},
@@ -178,30 +183,23 @@ func blockDevices(r *provisionrv1.LaunchRequest) ([]types.BlockDeviceMapping, er
 func dataVolume(d *provisionrv1.Disk) *types.EbsBlockDevice {
 	volume := ebs(d)
 	volume.VolumeSize = awssdk.Int32(int32(d.GetSizeGib()))
-	if volume.VolumeType == "" {
-		volume.VolumeType = defaultVolume
-	}
+	volume.VolumeType = cmp.Or(volume.VolumeType, defaultVolume)
 	return volume
 }
 
 // ebs is a volume without its size.
 func ebs(d *provisionrv1.Disk) *types.EbsBlockDevice {
-	volume := &types.EbsBlockDevice{DeleteOnTermination: awssdk.Bool(!d.GetKeep()), VolumeType: types.VolumeType(d.GetType())}
-	if d.GetIops() > 0 {
-		volume.Iops = awssdk.Int32(int32(d.GetIops()))
-	}
-	if d.GetThroughputMibps() > 0 {
-		volume.Throughput = awssdk.Int32(int32(d.GetThroughputMibps()))
-	}
-	if volume.VolumeType == "" && (volume.Iops != nil || volume.Throughput != nil) {
-		volume.VolumeType = defaultVolume
-	}
-	if d.GetEncrypted() || d.GetKey() != "" {
+	volume := &types.EbsBlockDevice{
+		DeleteOnTermination: awssdk.Bool(!d.GetKeep()),
+		VolumeType:          types.VolumeType(d.GetType()),
+		Iops:                optional(int32(d.GetIops())),
+		Throughput:          optional(int32(d.GetThroughputMibps())),
+		KmsKeyId:            optional(d.GetKey()),
 		// False is left out: it is refused for images whose snapshots are encrypted.
-		volume.Encrypted = awssdk.Bool(true)
+		Encrypted: optional(d.GetEncrypted() || d.GetKey() != ""),
 	}
-	if d.GetKey() != "" {
-		volume.KmsKeyId = awssdk.String(d.GetKey())
+	if volume.Iops != nil || volume.Throughput != nil {
+		volume.VolumeType = cmp.Or(volume.VolumeType, defaultVolume)
 	}
 	return volume
 }
@@ -229,11 +227,8 @@ func checkDisks(h *provisionrv1.Hardware) error {
 			return provider.Errorf(provider.Invalid, "disk %d has no size", i+1)
 		}
 	}
-	var known []string
-	for _, v := range types.VolumeType("").Values() {
-		known = append(known, string(v))
-	}
-	for _, d := range append([]*provisionrv1.Disk{h.GetRootDisk()}, h.GetDisks()...) {
+	known := texts(types.VolumeType("").Values())
+	for _, d := range provider.AllDisks(h) {
 		if t := d.GetType(); t != "" && !slices.Contains(known, t) {
 			return unknownName("volume type", t, known)
 		}

@@ -97,7 +97,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	}
 	choices := driver.Shorten(driver.Choices(wish, machineTypes, base))
 	if len(choices) == 0 {
-		return nil, p.offeredNowhere(machineTypes, places, offered)
+		return nil, offeredNowhere(machineTypes, places, offered)
 	}
 	offer := &provisionrv1.Offer{Choices: choices, Warnings: append(warnings, unchecked...)}
 	if len(hardware.GetTypes()) == 0 {
@@ -111,7 +111,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 }
 
 // offeredNowhere returns the error for types that none of the zones offers.
-func (p *Provider) offeredNowhere(all []driver.Type, places []subnet, offered map[string]map[string]bool) error {
+func offeredNowhere(all []driver.Type, places []subnet, offered map[string]map[string]bool) error {
 	var names, zones, has []string
 	for _, t := range all {
 		names = append(names, t.Name)
@@ -159,65 +159,69 @@ func (n network) places(placement *provisionrv1.Placement) ([]subnet, error) {
 
 // checkNames checks that the placement's key pair and placement group exist. A failed lookup is only a warning.
 func (p *connected) checkNames(ctx context.Context, placement *provisionrv1.Placement) (warnings []string, err error) {
-	warnUnlessInvalid := func(what string, err error) error {
-		if err == nil || provider.KindOf(err) == provider.Invalid || ctx.Err() != nil {
-			return err
+	for _, c := range []struct {
+		what, name string
+		check      func(context.Context, *provisionrv1.Placement) error
+	}{
+		{"key pair", placement.GetKeyPair(), p.checkKeyPair},
+		{"placement group", placement.GetGroup(), p.checkPlacementGroup},
+	} {
+		if c.name == "" {
+			continue
 		}
-		warnings = append(warnings, fmt.Sprintf("it is not known whether there is a %s: %s", what, err))
-		return nil
-	}
-	if name := placement.GetKeyPair(); name != "" {
-		_, err := provider.Cached(ctx, &p.cache, "key "+name, imageTTL, func() (bool, error) {
-			out, err := p.ec2.DescribeKeyPairs(ctx, &ec2.DescribeKeyPairsInput{})
-			if p.unimplemented(ctx, err, "key pairs are not checked") {
-				return true, nil
-			}
-			if err != nil {
-				return false, p.classify(ctx, "list key pairs", err)
-			}
-			var known []string
-			for _, k := range out.KeyPairs {
-				known = append(known, awssdk.ToString(k.KeyName))
-			}
-			if !slices.Contains(known, name) {
-				return false, unknownName("key pair", name, known)
-			}
-			return true, nil
-		})
-		if err := warnUnlessInvalid("key pair "+name, err); err != nil {
+		key := fmt.Sprintf("%s %s %t", c.what, c.name, placement.GetSpread())
+		switch _, err := provider.Cached(ctx, &p.cache, key, imageTTL, func() (bool, error) { return true, c.check(ctx, placement) }); {
+		case err == nil:
+		case provider.KindOf(err) == provider.Invalid, ctx.Err() != nil:
 			return nil, err
-		}
-	}
-	if name := placement.GetGroup(); name != "" {
-		_, err := provider.Cached(ctx, &p.cache, fmt.Sprintf("placement %s %t", name, placement.GetSpread()), imageTTL, func() (bool, error) {
-			out, err := p.ec2.DescribePlacementGroups(ctx, &ec2.DescribePlacementGroupsInput{})
-			if p.unimplemented(ctx, err, "placement groups are not checked") {
-				return true, nil
-			}
-			if err != nil {
-				return false, p.classify(ctx, "list placement groups", err)
-			}
-			var known []string
-			for _, g := range out.PlacementGroups {
-				if g.State != types.PlacementGroupStateAvailable {
-					continue
-				}
-				known = append(known, awssdk.ToString(g.GroupName))
-				// "Placement strategies", EC2 User Guide.
-				if awssdk.ToString(g.GroupName) == name && placement.GetSpread() && g.Strategy != types.PlacementStrategySpread && g.Strategy != types.PlacementStrategyPartition {
-					return false, provider.Errorf(provider.Invalid, "placement group %s (%s) keeps machines in one zone: remove placement.spread", name, g.Strategy)
-				}
-			}
-			if !slices.Contains(known, name) {
-				return false, unknownName("placement group", name, known)
-			}
-			return true, nil
-		})
-		if err := warnUnlessInvalid("placement group "+name, err); err != nil {
-			return nil, err
+		default:
+			warnings = append(warnings, fmt.Sprintf("it is not known whether there is a %s %s: %s", c.what, c.name, err))
 		}
 	}
 	return warnings, nil
+}
+
+func (p *connected) checkKeyPair(ctx context.Context, placement *provisionrv1.Placement) error {
+	out, err := p.ec2.DescribeKeyPairs(ctx, &ec2.DescribeKeyPairsInput{})
+	if p.unimplemented(ctx, err, "key pairs are not checked") {
+		return nil
+	}
+	if err != nil {
+		return p.classify(ctx, "list key pairs", err)
+	}
+	var known []string
+	for _, k := range out.KeyPairs {
+		known = append(known, awssdk.ToString(k.KeyName))
+	}
+	if name := placement.GetKeyPair(); !slices.Contains(known, name) {
+		return unknownName("key pair", name, known)
+	}
+	return nil
+}
+
+func (p *connected) checkPlacementGroup(ctx context.Context, placement *provisionrv1.Placement) error {
+	out, err := p.ec2.DescribePlacementGroups(ctx, &ec2.DescribePlacementGroupsInput{})
+	if p.unimplemented(ctx, err, "placement groups are not checked") {
+		return nil
+	}
+	if err != nil {
+		return p.classify(ctx, "list placement groups", err)
+	}
+	var known []string
+	for _, g := range out.PlacementGroups {
+		// "Placement strategies", EC2 User Guide.
+		spansZones := g.Strategy == types.PlacementStrategySpread || g.Strategy == types.PlacementStrategyPartition
+		switch name := awssdk.ToString(g.GroupName); {
+		case g.State != types.PlacementGroupStateAvailable:
+		case name != placement.GetGroup():
+			known = append(known, name)
+		case placement.GetSpread() && !spansZones:
+			return provider.Errorf(provider.Invalid, "placement group %s (%s) keeps machines in one zone: remove placement.spread", name, g.Strategy)
+		default:
+			return nil
+		}
+	}
+	return unknownName("placement group", placement.GetGroup(), known)
 }
 
 // checkRegion checks that the region exists and that the account may use it.

@@ -128,10 +128,8 @@ func (p *connected) newestImage(ctx context.Context, s imageSearch) (image, erro
 			filter("architecture", string(ec2Architecture(goarch))), filter("root-device-type", string(types.DeviceTypeEbs)),
 			filter("state", string(types.ImageStateAvailable)), filter("virtualization-type", string(types.VirtualizationTypeHvm)),
 		},
-		MaxResults: awssdk.Int32(pageSize),
-	}
-	if s.deprecated {
-		in.IncludeDeprecated = awssdk.Bool(true)
+		MaxResults:        awssdk.Int32(pageSize),
+		IncludeDeprecated: optional(s.deprecated),
 	}
 	if name != "" {
 		in.Filters = append(in.Filters, filter("name", strings.NewReplacer(`\`, `\\`, "?", `\?`).Replace(name)))

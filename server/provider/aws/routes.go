@@ -91,17 +91,17 @@ func exitOf(table types.RouteTable) exit {
 
 // rank orders the subnets of a zone for machines with or without public addresses; the lowest suits best.
 func (s subnet) rank(public bool) int {
-	way := s.exit
-	if way == exitUnknown {
-		way = exitTransit
+	route := s.exit
+	if route == exitUnknown {
+		route = exitTransit
 		if s.public {
-			way = exitInternet
+			route = exitInternet
 		}
 	}
 	if public {
-		return slices.Index([]exit{exitInternet, exitNAT, exitTransit, exitNone}, way)
+		return slices.Index([]exit{exitInternet, exitNAT, exitTransit, exitNone}, route)
 	}
-	return slices.Index([]exit{exitNAT, exitTransit, exitNone, exitInternet}, way)
+	return slices.Index([]exit{exitNAT, exitTransit, exitNone, exitInternet}, route)
 }
 
 // obstacle keeps the machines of a subnet from the internet, or the internet from them.

@@ -34,24 +34,22 @@ func (r rule) ranged() bool {
 
 // ruleOf translates a rule; groups has the ids of the pools' groups.
 func ruleOf(r provider.FirewallRule, groups map[string]string) (rule, error) {
-	var out rule
+	out := rule{protocol: r.Protocol, from: noPort, to: noPort}
 	switch r.Protocol {
 	case "tcp", "udp":
-		out = rule{protocol: r.Protocol, from: int32(r.First), to: int32(r.Last)}
+		out.from, out.to = int32(r.First), int32(r.Last)
 		if r.First == 0 && r.Last == 0 {
 			out.to = 65535
 		}
 	case "icmp":
-		out = rule{protocol: "icmp", from: noPort, to: noPort}
 	case "icmp6":
-		out = rule{protocol: "icmpv6", from: noPort, to: noPort}
+		out.protocol = "icmpv6"
 	case "all":
-		out = rule{protocol: "-1", from: noPort, to: noPort}
+		out.protocol = "-1"
 	default:
 		if _, err := strconv.ParseUint(r.Protocol, 10, 8); err != nil {
 			return out, provider.Errorf(provider.Invalid, "security groups do not support protocol %q", r.Protocol)
 		}
-		out = rule{protocol: r.Protocol, from: noPort, to: noPort}
 	}
 	switch {
 	case r.Pool != "":
@@ -128,11 +126,7 @@ func (r rule) permission() types.IpPermission {
 	prefix, err := netip.ParsePrefix(r.cidr)
 	switch {
 	case r.group != "":
-		pair := types.UserIdGroupPair{GroupId: awssdk.String(r.group)}
-		if r.owner != "" {
-			pair.UserId = awssdk.String(r.owner)
-		}
-		p.UserIdGroupPairs = []types.UserIdGroupPair{pair}
+		p.UserIdGroupPairs = []types.UserIdGroupPair{{GroupId: &r.group, UserId: optional(r.owner)}}
 	case r.list != "":
 		p.PrefixListIds = []types.PrefixListId{{PrefixListId: awssdk.String(r.list)}}
 	case err == nil && prefix.Addr().Is6():

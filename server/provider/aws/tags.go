@@ -105,6 +105,15 @@ func (p *Provider) clusterFilter() types.Filter {
 	return filter("tag:"+provider.TagCluster, p.config.ClusterID)
 }
 
+// ownFilters selects this cluster's resources that have a tag's value, or all of them for "".
+func (p *Provider) ownFilters(key, value string, more ...types.Filter) []types.Filter {
+	filters := append([]types.Filter{p.clusterFilter()}, more...)
+	if value != "" {
+		filters = append(filters, filter("tag:"+key, escaped(value)))
+	}
+	return filters
+}
+
 // belongs reports whether the tags match this cluster and, unless machineID is "", that machine. It repeats the filters' check, so
 // that a server that ignores filters cannot cause a wrong change or deletion.
 func (p *Provider) belongs(tags []types.Tag, machineID string) bool {

@@ -25,16 +25,14 @@ type volumeRule struct {
 	required, data bool
 }
 
-func volumeRules() map[types.VolumeType]volumeRule {
-	return map[types.VolumeType]volumeRule{
-		types.VolumeTypeGp2:      {gib: between{1, 16384}},
-		types.VolumeTypeGp3:      {gib: between{1, 65536}, iops: between{3000, 80000}, throughput: between{125, 2000}, perGiB: 500},
-		types.VolumeTypeIo1:      {gib: between{4, 16384}, iops: between{100, 64000}, perGiB: 50, required: true},
-		types.VolumeTypeIo2:      {gib: between{4, 65536}, iops: between{100, 256000}, perGiB: 1000, required: true},
-		types.VolumeTypeSt1:      {gib: between{125, 16384}, data: true},
-		types.VolumeTypeSc1:      {gib: between{125, 16384}, data: true},
-		types.VolumeTypeStandard: {gib: between{1, 1024}},
-	}
+var volumeRules = map[types.VolumeType]volumeRule{
+	types.VolumeTypeGp2:      {gib: between{1, 16384}},
+	types.VolumeTypeGp3:      {gib: between{1, 65536}, iops: between{3000, 80000}, throughput: between{125, 2000}, perGiB: 500},
+	types.VolumeTypeIo1:      {gib: between{4, 16384}, iops: between{100, 64000}, perGiB: 50, required: true},
+	types.VolumeTypeIo2:      {gib: between{4, 65536}, iops: between{100, 256000}, perGiB: 1000, required: true},
+	types.VolumeTypeSt1:      {gib: between{125, 16384}, data: true},
+	types.VolumeTypeSc1:      {gib: between{125, 16384}, data: true},
+	types.VolumeTypeStandard: {gib: between{1, 1024}},
 }
 
 // checkVolumes refuses volumes that EC2 would refuse at the launch of each machine. The root disk has rootGiB.
@@ -58,7 +56,7 @@ func checkVolume(field string, d *provisionrv1.Disk, gib uint32, root bool) erro
 		return nil // the image determines the type
 	}
 	kind = cmp.Or(kind, defaultVolume)
-	rule, known := volumeRules()[kind]
+	rule, known := volumeRules[kind]
 	refuse := func(what, format string, args ...any) error {
 		return provider.Errorf(provider.Invalid, "%s.%s: %s", field, what, fmt.Sprintf(format, args...))
 	}
