@@ -19,14 +19,11 @@ const (
 )
 
 // imageAPI implements driver.ImageAPI.
-type imageAPI struct {
-	*Provider
-	api *compute.Service
-}
+type imageAPI struct{ connected }
 
 func (p *Provider) openImages(ctx context.Context) (driver.ImageAPI, error) {
-	api, err := p.api(ctx)
-	return imageAPI{p, api}, err
+	cloud, err := p.open(ctx)
+	return imageAPI{cloud}, err
 }
 
 func (p imageAPI) imageOf(i *compute.Image) driver.Image {
@@ -53,7 +50,7 @@ func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Imag
 	if machineID != "" {
 		return p.named(ctx, provider.ImageName(machineID))
 	}
-	found, err := p.images(ctx, p.api, p.project, "labels."+clusterLabel+"="+p.cluster)
+	found, err := p.images(ctx, p.project, "labels."+clusterLabel+"="+p.cluster)
 	for _, i := range found {
 		all = append(all, p.imageOf(i))
 	}
@@ -82,13 +79,10 @@ func (p imageAPI) Delete(ctx context.Context, image driver.Image) error {
 	}
 	verb := "delete image " + image.Name
 	o, err := p.api.Images.Delete(p.project, image.Name).Context(ctx).Do()
-	switch {
-	case absent(err, image.Name):
+	if absent(err, image.Name) {
 		return nil
-	case err != nil:
-		return inconclusive(p.classify(verb, err))
 	}
-	return inconclusive(p.awaitSuccess(ctx, p.api, verb, "", o))
+	return inconclusive(p.finish(ctx, verb, "", o, err))
 }
 
 // Begin has a fixed request id. An operation that fails may leave no image, and then the next call gets that operation, with the reason.
@@ -104,15 +98,13 @@ func (p imageAPI) Begin(ctx context.Context, request provider.Capture) (none dri
 		return none, inconclusive(p.classify("look for instance "+instance, err))
 	case err != nil, i.Status != "TERMINATED":
 		return none, driver.ErrNotOff
-	case i.Labels[clusterLabel] != p.cluster || i.Labels[machineLabel] != request.MachineID || len(i.Disks) == 0:
+	case !p.owns(i, request.MachineID) || len(i.Disks) == 0:
 		return none, provider.Errorf(provider.Invalid, "gce: instance %s is not machine %s", instance, request.MachineID)
 	}
 	// Licences, architecture and guest features come from the disk. There is no family, so none can resolve to the image.
-	image := &compute.Image{Name: name, SourceDisk: i.Disks[0].Source, StorageLocations: []string{p.region}, Labels: map[string]string{}}
-	for key, value := range request.Labels {
-		image.Labels[labelKey(key)] = labelValue(value)
-	}
-	image.Labels = provider.Capture{MachineID: request.MachineID, Key: request.Key, Labels: image.Labels}.Tags(p.cluster)
+	image := &compute.Image{Name: name, SourceDisk: i.Disks[0].Source, StorageLocations: []string{p.region}}
+	request.Labels = usersLabels(request.Labels)
+	image.Labels = request.Tags(p.cluster)
 	image.Labels[regionLabel] = p.region
 	if key := i.Disks[0].DiskEncryptionKey; key != nil && key.KmsKeyName != "" {
 		unversioned, _, _ := strings.Cut(key.KmsKeyName, "/cryptoKeyVersions/")

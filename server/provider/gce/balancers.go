@@ -21,9 +21,9 @@ const removalWatch = 2 * time.Second
 
 // backend is a backend service's network endpoint group or instance group in one zone.
 type backend struct {
-	api                       *compute.Service
-	service                   *compute.BackendService
-	project, zone, name, link string
+	connected
+	service          *compute.BackendService
+	zone, name, link string
 	// port is the pool's, or 0.
 	port int64
 }
@@ -50,7 +50,7 @@ func (p *Provider) Targets(
 		if len(machines) > 0 && !slices.ContainsFunc(machines, b.inZone) {
 			continue // An outage of that zone does not concern the pool.
 		}
-		members, err := p.members(ctx, b)
+		members, err := b.members(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -92,7 +92,7 @@ func (p *Provider) ChangeTarget(
 	zone, instance, _ := splitID(machine.GetProviderId())
 	for _, b := range backends {
 		if b.zone == zone {
-			return p.setMember(ctx, b, instance, add)
+			return b.setMember(ctx, instance, add)
 		}
 	}
 	if add {
@@ -103,8 +103,8 @@ func (p *Provider) ChangeTarget(
 }
 
 // setMember puts an instance into a backend or takes it out.
-func (p *Provider) setMember(ctx context.Context, b backend, instance string, add bool) error {
-	members, err := p.members(ctx, b)
+func (b backend) setMember(ctx context.Context, instance string, add bool) error {
+	members, err := b.members(ctx)
 	if err != nil {
 		return err
 	}
@@ -124,31 +124,29 @@ func (p *Provider) setMember(ctx context.Context, b backend, instance string, ad
 	}
 	switch {
 	case hasReason(err, http.StatusBadRequest, "resourceNotReady"):
-		return provider.Errorf(provider.Held, "%w", p.classify(verb, err))
-	case err != nil:
-		return p.classify(verb, err)
-	case add:
-		return p.awaitSuccess(ctx, b.api, verb, b.zone, o)
+		return provider.Errorf(provider.Held, "%w", b.classify(verb, err))
+	case err != nil, add:
+		return b.finish(ctx, verb, b.zone, o, err)
 	}
 	watch, cancel := context.WithTimeout(ctx, removalWatch)
 	defer cancel()
-	if o, err = p.awaitOperation(watch, b.api, verb, b.zone, o); err != nil {
+	if o, err = b.awaitOperation(watch, verb, b.zone, o); err != nil {
 		return nil // It was accepted, and Targets shows whether it works.
 	}
 	return operationError(verb, o)
 }
 
 // backendService reads the global service NAME, or the regional one REGION/NAME.
-func (p *Provider) backendService(ctx context.Context, api *compute.Service, given string) (service *compute.BackendService, err error) {
+func (p connected) backendService(ctx context.Context, given string) (service *compute.BackendService, err error) {
 	forms := "write a global one as NAME, and a regional one as " + p.region + "/NAME"
 	name, regional := strings.CutPrefix(given, p.region+"/")
 	switch {
 	case !name1035.MatchString(name):
 		return nil, provider.Errorf(provider.Invalid, "gce: %q names no backend service: %s", given, forms)
 	case regional:
-		service, err = api.RegionBackendServices.Get(p.project, p.region, name).Context(ctx).Do()
+		service, err = p.api.RegionBackendServices.Get(p.project, p.region, name).Context(ctx).Do()
 	default:
-		service, err = api.BackendServices.Get(p.project, name).Context(ctx).Do()
+		service, err = p.api.BackendServices.Get(p.project, name).Context(ctx).Do()
 	}
 	if absent(err, "backendServices/"+name) {
 		return nil, provider.Errorf(provider.NotFound, "gce: project %s has no backend service %s: create it; %s", p.project, given, forms)
@@ -158,11 +156,11 @@ func (p *Provider) backendService(ctx context.Context, api *compute.Service, giv
 
 // backends returns a service's backends in the zones of the region.
 func (p *Provider) backends(ctx context.Context, group *provisionrv1.LoadBalancer) (all []backend, err error) {
-	api, err := p.api(ctx)
+	cloud, err := p.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	service, err := p.backendService(ctx, api, group.GetName())
+	service, err := cloud.backendService(ctx, group.GetName())
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +175,7 @@ func (p *Provider) backends(ctx context.Context, group *provisionrv1.LoadBalance
 				"gce: backend service %s has several backends in zone %s: keep only the one for the machines", group.GetName(), zone)
 		}
 		all = append(all, backend{
-			api: api, service: service, project: p.project, zone: zone, name: base(b.Group), link: b.Group, port: int64(group.GetPort()),
+			connected: cloud, service: service, zone: zone, name: base(b.Group), link: b.Group, port: int64(group.GetPort()),
 		})
 	}
 	if len(all) == 0 {
@@ -188,13 +186,13 @@ func (p *Provider) backends(ctx context.Context, group *provisionrv1.LoadBalance
 }
 
 // members returns a backend's instances by name.
-func (p *Provider) members(ctx context.Context, b backend) (map[string]member, error) {
+func (b backend) members(ctx context.Context) (map[string]member, error) {
 	read := b.instances
 	if b.hasEndpoints() {
 		read = b.endpoints
 	}
 	members, err := read(ctx)
-	return members, provider.Reclassify(p.classify("read "+b.String(), err), provider.Unknown, provider.NotFound)
+	return members, provider.Reclassify(b.classify("read "+b.String(), err), provider.Unknown, provider.NotFound)
 }
 
 func (b backend) String() string {

@@ -35,19 +35,19 @@ const (
 // Check implements provider.Checker.
 func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, choice *provisionrv1.Choice) []*provisionrv1.ProviderFinding {
 	var f provider.Findings
-	api, err := p.api(ctx)
+	cloud, err := p.open(ctx)
 	if err != nil {
 		f.Unknown(provider.Permission, "project "+p.project, err.Error())
 		return f
 	}
-	n, err := p.network(ctx, api, w.GetNetwork().GetSpec())
+	n, err := cloud.network(ctx, w.GetNetwork().GetSpec())
 	p.checkPermissions(ctx, &f, w, needed(w, n, choice, p.project))
-	p.checkQuotas(ctx, api, &f, w, choice)
+	cloud.checkQuotas(ctx, &f, w, choice)
 	if err != nil {
-		f.Unknown(provider.Route, wayOut, err.Error())
+		f.Unknown(provider.Route, routeOut, err.Error())
 		return f
 	}
-	return append(f, p.egress(ctx, api, w, n)...)
+	return append(f, cloud.egress(ctx, w, n)...)
 }
 
 // needed returns the features that the machines of a wish cannot do without. n and choice may be nil.
@@ -149,26 +149,26 @@ func (p *Provider) held(ctx context.Context, project string, names []string) ([]
 }
 
 // checkQuotas compares the quotas of the region and the project with what the wish's missing machines need.
-func (p *Provider) checkQuotas(ctx context.Context, api *compute.Service, f *provider.Findings, w *provisionrv1.Wish,
+func (p connected) checkQuotas(ctx context.Context, f *provider.Findings, w *provisionrv1.Wish,
 	choice *provisionrv1.Choice) {
-	region, zones, err := p.regionAndZones(ctx, api, w)
+	region, zones, err := p.regionAndZones(ctx, w)
 	if err == nil && choice == nil {
 		// The quota may be the very reason why Resolve failed.
 		var types []driver.Type
-		if types, err = p.hardware(ctx, api, w, zones); err == nil {
+		if types, err = p.hardware(ctx, w, zones); err == nil {
 			choice = &provisionrv1.Choice{Type: types[0].Name, Cpus: types[0].CPUs, Spot: w.GetSpot() != nil}
 		}
 	}
 	var existing int64
 	if err == nil {
-		existing, err = p.machinesOf(ctx, api, w.GetPool())
+		existing, err = p.machinesOf(ctx, w.GetPool())
 	}
 	if err != nil {
 		f.Unknown(provider.Quota, "region "+p.region, err.Error())
 		return
 	}
 	imageGib := int64(smallestImageGib)
-	if image, err := p.image(ctx, api, w); err == nil {
+	if image, err := p.image(ctx, w); err == nil {
 		imageGib = image.DiskSizeGb
 	}
 	room := func(quotas map[string]*compute.Quota, metric, where string, more int64) {
@@ -183,7 +183,7 @@ func (p *Provider) checkQuotas(ctx context.Context, api *compute.Service, f *pro
 	}
 	host := projectOf(p.networkLink(w.GetNetwork()))
 	for _, project := range slices.Compact([]string{p.project, host}) {
-		quotas, err := p.projectQuotas(ctx, api, project)
+		quotas, err := p.projectQuotas(ctx, project)
 		if err != nil {
 			f.Unknown(provider.Quota, "project "+project, err.Error())
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// wayOut is the subject of the findings about how machines reach the package mirrors.
-const wayOut = "way out"
+// routeOut is the subject of the findings about how machines reach the package mirrors.
+const routeOut = "way out"
 
 // public reports whether the machines of a wish get a public IPv4 address.
 func public(w *provisionrv1.Wish) bool {
@@ -28,11 +28,11 @@ func publicIPv6(w *provisionrv1.Wish, s *compute.Subnetwork) bool {
 
 // egressWarnings says where machines without a public address may find no way out. It never fails, because a role may lack the
 // permissions to look.
-func (p *Provider) egressWarnings(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, n *network) (warnings []string) {
+func (p connected) egressWarnings(ctx context.Context, w *provisionrv1.Wish, n *network) (warnings []string) {
 	if public(w) {
 		return nil
 	}
-	for _, f := range p.egress(ctx, api, w, n) {
+	for _, f := range p.egress(ctx, w, n) {
 		if f.GetOutcome() != provisionrv1.ProviderFinding_OUTCOME_OK {
 			warnings = append(warnings, strings.TrimSuffix(f.GetDetail()+": "+f.GetRemedy(), ": "))
 		}
@@ -41,44 +41,44 @@ func (p *Provider) egressWarnings(ctx context.Context, api *compute.Service, w *
 }
 
 // egress finds out how the machines of a wish reach the package mirrors (https://cloud.google.com/vpc/docs/vpc#internet_access_reqs).
-func (p *Provider) egress(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, n *network) (f provider.Findings) {
+func (p connected) egress(ctx context.Context, w *provisionrv1.Wish, n *network) (f provider.Findings) {
 	if w.GetNetwork().GetSpec().GetHttpProxy() != "" {
-		f.OK(provider.Route, wayOut, "through the Network's httpProxy")
+		f.OK(provider.Route, routeOut, "through the Network's httpProxy")
 		return f
 	}
 	subnets := slices.DeleteFunc(subnetsOf(n, w), func(s *compute.Subnetwork) bool { return publicIPv6(w, s) })
 	if len(subnets) == 0 {
-		f.OK(provider.Route, wayOut, "through the machines' public IPv6 addresses")
+		f.OK(provider.Route, routeOut, "through the machines' public IPv6 addresses")
 		return f
 	}
 	// If the routes cannot be read, the one that every new network has is assumed.
-	switch route, err := p.defaultRoute(ctx, api, w, n); {
+	switch route, err := p.defaultRoute(ctx, w, n); {
 	case err != nil, ipv6Only(subnets[0]):
 	case route == nil:
-		f.Missing(provider.Route, wayOut, "network "+n.Name+" has no static default route, so machines may not reach the package mirrors",
+		f.Missing(provider.Route, routeOut, "network "+n.Name+" has no static default route, so machines may not reach the package mirrors",
 			"unless a peer or a Cloud Router supplies one, add a route to 0.0.0.0/0, or set the Network's httpProxy")
 		return f
 	case route.NextHopGateway == "":
-		f.OK(provider.Route, wayOut, "through route "+route.Name)
+		f.OK(provider.Route, routeOut, "through route "+route.Name)
 		return f
 	}
 	if public(w) {
-		f.OK(provider.Route, wayOut, "through the machines' public addresses")
+		f.OK(provider.Route, routeOut, "through the machines' public addresses")
 		return f
 	}
-	nats, err := p.nats(ctx, api, n)
+	nats, err := p.nats(ctx, n)
 	if err != nil {
-		f.Unknown(provider.Route, wayOut, "machines without a public address or httpProxy need Cloud NAT to install packages, "+
+		f.Unknown(provider.Route, routeOut, "machines without a public address or httpProxy need Cloud NAT to install packages, "+
 			"and looking for it with compute.routers.list failed: "+err.Error())
 		return f
 	}
 	for _, s := range subnets {
 		name := cmp.Or(s.Name, n.Name)
 		if i := slices.IndexFunc(nats, func(nat *compute.RouterNat) bool { return translates(nat, s) }); i >= 0 {
-			f.OK(provider.Route, wayOut, fmt.Sprintf("subnetwork %s has Cloud NAT %s", name, nats[i].Name))
+			f.OK(provider.Route, routeOut, fmt.Sprintf("subnetwork %s has Cloud NAT %s", name, nats[i].Name))
 			continue
 		}
-		f.Missing(provider.Route, wayOut,
+		f.Missing(provider.Route, routeOut,
 			fmt.Sprintf("subnetwork %s has no Cloud NAT, so its machines cannot install packages, nor start if their image lacks cloud-init", name),
 			"set placement.publicAddress, create a Cloud NAT gateway in "+p.region+", or set the Network's httpProxy")
 	}
@@ -86,8 +86,8 @@ func (p *Provider) egress(ctx context.Context, api *compute.Service, w *provisio
 }
 
 // defaultRoute returns the preferred static IPv4 default route of a wish's machines, or nil.
-func (p *Provider) defaultRoute(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, n *network) (*compute.Route, error) {
-	call := api.Routes.List(p.projectOfNetwork(n)).Filter(`destRange="0.0.0.0/0"`).MaxResults(listPage)
+func (p connected) defaultRoute(ctx context.Context, w *provisionrv1.Wish, n *network) (*compute.Route, error) {
+	call := p.api.Routes.List(p.projectOfNetwork(n)).Filter(`destRange="0.0.0.0/0"`).MaxResults(listPage)
 	all, err := collect(ctx, call.Pages, func(page *compute.RouteList) []*compute.Route { return page.Items })
 	tags := p.tagsOf(w)
 	all = slices.DeleteFunc(all, func(r *compute.Route) bool {
@@ -101,8 +101,8 @@ func (p *Provider) defaultRoute(ctx context.Context, api *compute.Service, w *pr
 }
 
 // nats returns a network's Cloud NAT gateways in the region.
-func (p *Provider) nats(ctx context.Context, api *compute.Service, n *network) ([]*compute.RouterNat, error) {
-	call := api.Routers.List(p.projectOfNetwork(n), p.region).MaxResults(listPage)
+func (p connected) nats(ctx context.Context, n *network) ([]*compute.RouterNat, error) {
+	call := p.api.Routers.List(p.projectOfNetwork(n), p.region).MaxResults(listPage)
 	all, err := collect(ctx, call.Pages, func(page *compute.RouterList) (nats []*compute.RouterNat) {
 		for _, r := range page.Items {
 			if path(r.Network) == path(n.SelfLink) {

@@ -25,7 +25,6 @@ func (p *Provider) classify(verb string, err error) error {
 	var own *provider.Error
 	var answered *googleapi.Error
 	var token *tokenError
-	var located *url.Error
 	switch {
 	case err == nil:
 		return nil
@@ -41,7 +40,7 @@ func (p *Provider) classify(verb string, err error) error {
 		return credentialsError()
 	}
 	// Drop the URL, which is long and adds nothing to the verb.
-	if errors.As(err, &located) {
+	if located, ok := errors.AsType[*url.Error](err); ok {
 		err = located.Err
 	}
 	return provider.Errorf(provider.Unknown, "gce: cannot %s: %w", verb, err)
@@ -50,10 +49,7 @@ func (p *Provider) classify(verb string, err error) error {
 // classifyResponse classifies an error response (https://cloud.google.com/compute/docs/troubleshooting/troubleshooting-reference).
 func (p *Provider) classifyResponse(verb string, e *googleapi.Error) error {
 	reason := reasonOf(e)
-	message := redactMetadata(e.Message)
-	if message == "" {
-		message = http.StatusText(e.Code)
-	}
+	message := cmp.Or(redactMetadata(e.Message), http.StatusText(e.Code))
 	switch {
 	case e.Code == http.StatusTooManyRequests, reason == "rateLimitExceeded", reason == "userRateLimitExceeded", reason == "operationRateLimitExceeded":
 		after := cmp.Or(provider.RetryAfter(e.Header), throttledFor)
@@ -119,8 +115,11 @@ func (p *Provider) unimplemented(ctx context.Context, err error, without string)
 // absent reports whether err means that the named resource is missing. A missing zone or project has the same status but does not
 // count.
 func absent(err error, name string) bool {
-	var e *googleapi.Error
-	return hasReason(err, http.StatusNotFound, "notFound") && errors.As(err, &e) && (strings.Contains(e.Message, name) || !strings.Contains(e.Message, "projects/"))
+	e, ok := errors.AsType[*googleapi.Error](err)
+	if !ok || !hasReason(e, http.StatusNotFound, "notFound") {
+		return false
+	}
+	return strings.Contains(e.Message, name) || !strings.Contains(e.Message, "projects/")
 }
 
 // hasReason reports whether the API itself returned that status and reason. A response without an API message may come from a proxy. A
@@ -154,11 +153,8 @@ func codeKind(code string, status int64) provider.ErrorKind {
 		return provider.NoCapacity
 	case strings.Contains(code, "PERMISSION"), code == "FORBIDDEN":
 		return provider.Unauthorized
-	case strings.HasPrefix(code, "INVALID_"), strings.HasPrefix(code, "UNSUPPORTED_"), code == "RESOURCE_NOT_FOUND", code == "CONDITION_NOT_MET", code == "BAD_REQUEST",
-		code == "REQUIRED":
-		return provider.Invalid
-	}
-	if status == http.StatusBadRequest {
+	case strings.HasPrefix(code, "INVALID_"), strings.HasPrefix(code, "UNSUPPORTED_"), status == http.StatusBadRequest,
+		code == "RESOURCE_NOT_FOUND", code == "CONDITION_NOT_MET", code == "BAD_REQUEST", code == "REQUIRED":
 		return provider.Invalid
 	}
 	return provider.Unknown

@@ -19,7 +19,7 @@ type change struct{ insert, patch, remove []*compute.Firewall }
 // EnsureFirewall implements provider.FirewallGroups. A source pool that has no group yet gets its deny rules.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
 	project := projectOf(p.networkLink(f.Network))
-	api, all, err := p.firewalls(ctx, project)
+	cloud, all, err := p.firewalls(ctx, project)
 	if err != nil {
 		return err
 	}
@@ -27,13 +27,13 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	all, elsewhere := p.splitByNetwork(f, all)
 	d := p.difference(f, all)
 	d.insert = append(d.insert, p.sourceDenials(f, all)...)
-	if err := p.apply(ctx, api, project, change{patch: d.widen}); err != nil {
+	if err := cloud.apply(ctx, project, change{patch: d.widen}); err != nil {
 		return err
 	}
 	insert := func(rules []*compute.Firewall) ([]*compute.Firewall, error) {
-		return p.attempt(ctx, api, project, change{insert: rules})
+		return cloud.attempt(ctx, project, change{insert: rules})
 	}
-	remove := func(rules []*compute.Firewall) error { return p.apply(ctx, api, project, change{remove: rules}) }
+	remove := func(rules []*compute.Firewall) error { return cloud.apply(ctx, project, change{remove: rules}) }
 	c := driver.RuleChange[*compute.Firewall]{Add: d.insert, Remove: d.remove, Overlap: overlap, Batched: true}
 	refused := c.AddAll(insert, remove)
 	if refused != nil && provider.KindOf(refused) != provider.QuotaExceeded {
@@ -44,13 +44,13 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 		standsIn := func(x *compute.Firewall) bool { return c.StandsIn(d.was[x.Name]) }
 		d.patch, d.narrow, c.Remove = slices.DeleteFunc(d.patch, standsIn), slices.DeleteFunc(d.narrow, standsIn), nil
 	}
-	if err = p.apply(ctx, api, project, change{patch: d.patch}); err == nil {
-		err = p.apply(ctx, api, project, change{patch: d.narrow, remove: c.Remove})
+	if err = cloud.apply(ctx, project, change{patch: d.patch}); err == nil {
+		err = cloud.apply(ctx, project, change{patch: d.narrow, remove: c.Remove})
 	}
 	if refused == nil && err == nil && !f.OtherNetworks {
-		p.leaveNetworks(ctx, api, project, f.Pool, elsewhere)
+		cloud.leaveNetworks(ctx, project, f.Pool, elsewhere)
 	}
-	return joinErrors([]error{refused, err})
+	return joinErrors(refused, err)
 }
 
 // splitByNetwork separates the rules of a firewall's network from the others.
@@ -73,8 +73,8 @@ func (p *Provider) splitByNetwork(f provider.Firewall, all []*compute.Firewall) 
 
 // leaveNetworks deletes a pool's rules in the networks that it has left: among elsewhere, and in other projects than that of its network.
 // A failure is left to the next call.
-func (p *Provider) leaveNetworks(ctx context.Context, api *compute.Service, project, pool string, elsewhere []*compute.Firewall) {
-	p.used.Range(func(key, _ any) bool {
+func (p connected) leaveNetworks(ctx context.Context, project, pool string, elsewhere []*compute.Firewall) {
+	for key := range p.used.Range {
 		other, _ := key.(string)
 		rules, err := elsewhere, error(nil)
 		if other != project {
@@ -86,11 +86,10 @@ func (p *Provider) leaveNetworks(ctx context.Context, api *compute.Service, proj
 				c.remove = append(c.remove, x)
 			}
 		}
-		if err = cmp.Or(err, p.apply(ctx, api, other, c)); err != nil {
+		if err = cmp.Or(err, p.apply(ctx, other, c)); err != nil {
 			p.log.WarnContext(ctx, "cannot delete firewall rules in a former network", "pool", pool, "error", err)
 		}
-		return true
-	})
+	}
 }
 
 // sourceDenials returns the deny rules of the source pools that have no group yet.
@@ -106,7 +105,7 @@ func (p *Provider) sourceDenials(f provider.Firewall, all []*compute.Firewall) (
 // PlanFirewall implements provider.FirewallGroups.
 func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, err error) {
 	project := projectOf(p.networkLink(f.Network))
-	api, all, err := p.firewalls(ctx, project)
+	cloud, all, err := p.firewalls(ctx, project)
 	if err != nil {
 		return plan, err
 	}
@@ -133,7 +132,7 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan 
 			plan.Add = append(plan.Add, "firewall rule "+x.Name)
 		}
 	}
-	return plan, p.roomForRules(ctx, api, project, len(d.insert)+len(p.sourceDenials(f, all))-len(d.remove))
+	return plan, cloud.roomForRules(ctx, project, len(d.insert)+len(p.sourceDenials(f, all))-len(d.remove))
 }
 
 // Firewalls implements provider.FirewallGroups.
@@ -174,7 +173,7 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 
 // deleteIn deletes a pool's rules in one project. It checks that no instance uses them, because the API does not.
 func (p *Provider) deleteIn(ctx context.Context, project, pool string) error {
-	api, all, err := p.firewalls(ctx, project)
+	cloud, all, err := p.firewalls(ctx, project)
 	if err != nil {
 		return err
 	}
@@ -188,26 +187,26 @@ func (p *Provider) deleteIn(ctx context.Context, project, pool string) error {
 		}
 	}
 	if len(own) == 0 {
-		return p.apply(ctx, api, project, c)
+		return cloud.apply(ctx, project, c)
 	}
-	switch users, err := p.machinesOf(ctx, api, pool); {
+	switch users, err := cloud.machinesOf(ctx, pool); {
 	case err != nil:
 		return err
 	case users > 0:
 		return provider.Errorf(provider.Unknown, "gce: the firewall group of pool %s is used by %d instances", pool, users)
 	}
-	return p.apply(ctx, api, project, c)
+	return cloud.apply(ctx, project, c)
 }
 
 // firewallProjects returns the projects that may hold this provider's rules: its own, and the host project of a shared network
 // (https://cloud.google.com/vpc/docs/shared-vpc). Without permission to look it up, only host projects already used are included.
 func (p *Provider) firewallProjects(ctx context.Context) ([]string, error) {
-	api, err := p.api(ctx)
+	cloud, err := p.open(ctx)
 	if err != nil {
 		return nil, err
 	}
 	host, err := provider.Cached(ctx, &p.cache, "host project", cacheTTL, func() (string, error) {
-		found, err := api.Projects.GetXpnHost(p.project).Context(ctx).Do()
+		found, err := cloud.api.Projects.GetXpnHost(p.project).Context(ctx).Do()
 		if p.unimplemented(ctx, err, "host projects of shared networks are not asked for") {
 			return "", nil
 		}
@@ -223,34 +222,31 @@ func (p *Provider) firewallProjects(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	projects := []string{p.project}
-	add := func(project string) {
-		if project != "" && !slices.Contains(projects, project) {
+	if host != "" && host != p.project {
+		projects = append(projects, host)
+	}
+	for key := range p.used.Range {
+		if project, _ := key.(string); project != "" && !slices.Contains(projects, project) {
 			projects = append(projects, project)
 		}
 	}
-	add(host)
-	p.used.Range(func(project, _ any) bool {
-		name, _ := project.(string)
-		add(name)
-		return true
-	})
 	return projects, nil
 }
 
 // firewalls returns the client and all firewall rules of a project, which are few enough to list unfiltered.
-func (p *Provider) firewalls(ctx context.Context, project string) (*compute.Service, []*compute.Firewall, error) {
-	api, err := p.api(ctx)
+func (p *Provider) firewalls(ctx context.Context, project string) (connected, []*compute.Firewall, error) {
+	cloud, err := p.open(ctx)
 	if err != nil {
-		return nil, nil, err
+		return cloud, nil, err
 	}
 	var incomplete error
-	all, err := collect(ctx, api.Firewalls.List(project).MaxResults(listPage).Pages, func(page *compute.FirewallList) []*compute.Firewall {
+	all, err := collect(ctx, cloud.api.Firewalls.List(project).MaxResults(listPage).Pages, func(page *compute.FirewallList) []*compute.Firewall {
 		if page.Warning != nil && incomplete == nil {
 			incomplete = p.checkComplete("firewall rules", nil, page.Warning.Code)
 		}
 		return page.Items
 	})
-	return api, all, inconclusive(p.explainSharedNetwork(project, p.classify("list firewall rules", cmp.Or(err, incomplete))))
+	return cloud, all, inconclusive(p.explainSharedNetwork(project, p.classify("list firewall rules", cmp.Or(err, incomplete))))
 }
 
 // explainSharedNetwork explains the permissions that a shared network requires in its host project.
@@ -274,13 +270,13 @@ func (p *Provider) groupOf(pool string, all []*compute.Firewall) []*compute.Fire
 }
 
 // apply asks for all changes, then waits for all of them.
-func (p *Provider) apply(ctx context.Context, api *compute.Service, project string, c change) error {
-	_, err := p.attempt(ctx, api, project, c)
+func (p connected) apply(ctx context.Context, project string, c change) error {
+	_, err := p.attempt(ctx, project, c)
 	return err
 }
 
 // attempt is apply, and also returns the rules that it could not insert or patch.
-func (p *Provider) attempt(ctx context.Context, api *compute.Service, project string, c change) (rest []*compute.Firewall, _ error) {
+func (p connected) attempt(ctx context.Context, project string, c change) (rest []*compute.Firewall, _ error) {
 	type asked struct {
 		verb   string
 		o      *compute.Operation
@@ -299,62 +295,59 @@ func (p *Provider) attempt(ctx context.Context, api *compute.Service, project st
 		case err == nil:
 			at = append(at, asked{verb, o, wanted})
 		case conflict(err) && wanted != nil:
-			ended(wanted, p.takeOver(ctx, api, project, wanted))
+			ended(wanted, p.takeOver(ctx, project, wanted))
 		case absent(err, name) && wanted == nil:
 		default:
 			ended(wanted, provider.InvalidIfMissing(p.explainSharedNetwork(project, p.classify(verb, err))))
 		}
 	}
 	for _, x := range c.insert {
-		o, err := api.Firewalls.Insert(project, x).Context(ctx).Do()
+		o, err := p.api.Firewalls.Insert(project, x).Context(ctx).Do()
 		ask("insert", x.Name, x, o, err)
 	}
 	for _, x := range c.patch {
-		o, err := p.patch(ctx, api, project, x)
+		o, err := p.patch(ctx, project, x)
 		ask("patch", x.Name, x, o, err)
 	}
 	for _, x := range c.remove {
-		o, err := api.Firewalls.Delete(project, x.Name).Context(ctx).Do()
+		o, err := p.api.Firewalls.Delete(project, x.Name).Context(ctx).Do()
 		ask("delete", x.Name, nil, o, err)
 	}
 	for _, a := range at {
-		o, err := p.awaitOperation(ctx, api, a.verb, "", a.o)
+		o, err := p.awaitOperation(ctx, a.verb, "", a.o)
 		switch {
 		case err != nil:
 			ended(a.wanted, err)
 		case alreadyExists(o) && a.wanted != nil:
-			ended(a.wanted, p.takeOver(ctx, api, project, a.wanted))
+			ended(a.wanted, p.takeOver(ctx, project, a.wanted))
 		default:
 			ended(a.wanted, provider.InvalidIfMissing(operationError(a.verb, o)))
 		}
 	}
-	return rest, joinErrors(failed)
+	return rest, joinErrors(failed...)
 }
 
 // patch updates a rule, or recreates it if the server cannot patch. Empty sources are sent explicitly, because a patch keeps
 // omitted fields.
-func (p *Provider) patch(ctx context.Context, api *compute.Service, project string, wanted *compute.Firewall) (*compute.Operation, error) {
+func (p connected) patch(ctx context.Context, project string, wanted *compute.Firewall) (*compute.Operation, error) {
 	forced := *wanted
 	forced.ForceSendFields = []string{"Disabled", "SourceRanges", "SourceTags"}
-	o, err := api.Firewalls.Patch(project, wanted.Name, &forced).Context(ctx).Do()
+	o, err := p.api.Firewalls.Patch(project, wanted.Name, &forced).Context(ctx).Do()
 	if !p.unimplemented(ctx, err, "firewall rules that change are deleted and created again") {
 		return o, err
 	}
 	verb := "delete firewall rule " + wanted.Name
-	o, err = api.Firewalls.Delete(project, wanted.Name).Context(ctx).Do()
-	if err == nil {
-		err = p.awaitSuccess(ctx, api, verb, "", o)
+	o, err = p.api.Firewalls.Delete(project, wanted.Name).Context(ctx).Do()
+	if failed := p.finish(ctx, verb, "", o, err); failed != nil && !absent(err, wanted.Name) {
+		return nil, failed
 	}
-	if err != nil && !absent(err, wanted.Name) {
-		return nil, p.classify(verb, err)
-	}
-	return api.Firewalls.Insert(project, wanted).Context(ctx).Do()
+	return p.api.Firewalls.Insert(project, wanted).Context(ctx).Do()
 }
 
 // takeOver updates a rule that already exists although the list did not show it.
-func (p *Provider) takeOver(ctx context.Context, api *compute.Service, project string, wanted *compute.Firewall) error {
+func (p connected) takeOver(ctx context.Context, project string, wanted *compute.Firewall) error {
 	verb := "patch firewall rule " + wanted.Name
-	x, err := api.Firewalls.Get(project, wanted.Name).Context(ctx).Do()
+	x, err := p.api.Firewalls.Get(project, wanted.Name).Context(ctx).Do()
 	if err != nil {
 		return inconclusive(p.classify(verb, err))
 	}
@@ -364,15 +357,12 @@ func (p *Provider) takeOver(ctx context.Context, api *compute.Service, project s
 	if len(x.TargetTags) != 1 || x.TargetTags[0] != wanted.TargetTags[0] {
 		return provider.Errorf(provider.Invalid, "gce: a firewall rule %s that is not ours exists", wanted.Name)
 	}
-	o, err := p.patch(ctx, api, project, wanted)
-	if err != nil {
-		return provider.InvalidIfMissing(p.classify(verb, err))
-	}
-	return provider.InvalidIfMissing(p.awaitSuccess(ctx, api, verb, "", o))
+	o, err := p.patch(ctx, project, wanted)
+	return provider.InvalidIfMissing(p.finish(ctx, verb, "", o, err))
 }
 
 // joinErrors joins errors. The kind is Unknown if any of them is, otherwise that of the first.
-func joinErrors(all []error) error {
+func joinErrors(all ...error) error {
 	all = slices.DeleteFunc(all, func(err error) bool { return err == nil })
 	switch len(all) {
 	case 0:

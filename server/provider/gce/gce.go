@@ -44,7 +44,7 @@ type Config struct {
 	Spec *provisionrv1.GceProvider
 	// CallsPerSecond bounds all calls together. Default: 20 for each group of methods that has a quota of its own.
 	CallsPerSecond float64
-	// Limiter lets providers share an account's limits, and overrides CallsPerSecond. Default: a new limiter.
+	// Limiter overrides CallsPerSecond, for tests. Default: a new limiter.
 	Limiter *provider.Limiter
 	// HTTP reaches the API, without credentials, for tests. Default: the host's proxy and roots, or the endpoint's CA.
 	HTTP *http.Client
@@ -103,9 +103,7 @@ func New(c Config) (*Provider, error) {
 	if _, err := endpointOf(c.Spec.GetCompute()); err != nil {
 		return nil, err
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Sweep = cmp.Or(c.Sweep, sweepEvery)
 	if c.Limiter == nil {
 		c.Limiter = newLimiter(c.CallsPerSecond)
@@ -137,31 +135,22 @@ func (p *Provider) Account(context.Context) (string, error) {
 // Limiter returns the rate limiter of all API calls.
 func (p *Provider) Limiter() *provider.Limiter { return p.limiter }
 
-// api returns the client, creating it and loading the credentials on first use.
-func (p *Provider) api(ctx context.Context) (*compute.Service, error) {
-	p.connect.Lock()
-	defer p.connect.Unlock()
-	if p.service != nil {
-		return p.service, nil
-	}
-	if err := ctx.Err(); err != nil {
-		return nil, provider.Errorf(provider.Unknown, "gce: %w", err)
-	}
-	service, err := p.newService()
-	if err != nil {
-		return nil, err
-	}
-	p.service = service
-	return service, nil
-}
-
-// connected implements driver.InstanceAPI and driver.DiskAPI.
+// connected is a Provider with its client. Every method that calls Compute Engine belongs to it. It implements driver.InstanceAPI and
+// driver.DiskAPI.
 type connected struct {
 	*Provider
-	compute *compute.Service
+	api *compute.Service
 }
 
-func (p *Provider) open(ctx context.Context) (connected, error) {
-	api, err := p.api(ctx)
-	return connected{p, api}, err
+// open creates the client and loads the credentials on first use.
+func (p *Provider) open(ctx context.Context) (_ connected, err error) {
+	p.connect.Lock()
+	defer p.connect.Unlock()
+	if p.service == nil {
+		if err := ctx.Err(); err != nil {
+			return connected{}, provider.Errorf(provider.Unknown, "gce: %w", err)
+		}
+		p.service, err = p.newService()
+	}
+	return connected{p, p.service}, err
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // image finds the boot image for a wish (https://cloud.google.com/compute/docs/images, image families).
-func (p *Provider) image(ctx context.Context, api *compute.Service, w *provisionrv1.Wish) (*compute.Image, error) {
+func (p connected) image(ctx context.Context, w *provisionrv1.Wish) (*compute.Image, error) {
 	i, architecture := w.GetImage(), architectureOf(w)
 	if i.GetParameter() != "" || i.GetUrl() != "" {
 		return nil, provider.Errorf(provider.Invalid, "gce: images are chosen by id, by family or by name")
@@ -29,22 +29,22 @@ func (p *Provider) image(ctx context.Context, api *compute.Service, w *provision
 			if parts := strings.Split(path(name), "/"); len(parts) == 5 && parts[0] == "projects" {
 				project, name = parts[1], parts[4]
 			}
-			found, err := api.Images.Get(project, base(name)).Context(ctx).Do()
+			found, err := p.api.Images.Get(project, base(name)).Context(ctx).Do()
 			if err == nil && found.Status != "" && found.Status != "READY" {
 				return nil, provider.Errorf(provider.Invalid, "gce: image %s has the status %s", found.Name, found.Status)
 			}
-			return p.imageOrSuggest(ctx, api, "image", project, base(name), found, err)
+			return p.imageOrSuggest(ctx, "image", project, base(name), found, err)
 		case i.GetName() != "":
-			return p.imageNamed(ctx, api, cmp.Or(i.GetOwner(), p.project), i.GetName(), architecture)
+			return p.imageNamed(ctx, cmp.Or(i.GetOwner(), p.project), i.GetName(), architecture)
 		case i.GetFamily() != "":
 			project := cmp.Or(i.GetOwner(), p.project)
-			return p.newestOf(ctx, api, project, i.GetFamily(), architecture)
+			return p.newestOf(ctx, project, i.GetFamily(), architecture)
 		}
 		project, family, err := officialImages(w.GetOs(), architecture)
 		if err != nil {
 			return nil, err
 		}
-		found, err := p.newestOf(ctx, api, project, family, architecture)
+		found, err := p.newestOf(ctx, project, family, architecture)
 		if provider.KindOf(err) == provider.Invalid {
 			err = provider.Errorf(provider.Invalid,
 				"%w; Google withdraws a family when its release is out of support: change os.release, or set image", err)
@@ -103,10 +103,10 @@ func officialImages(os *provisionrv1.OperatingSystem, architecture string) (proj
 }
 
 // newestOf returns the newest image of a family.
-func (p *Provider) newestOf(ctx context.Context, api *compute.Service, project, family, architecture string) (*compute.Image, error) {
-	found, err := api.Images.GetFromFamily(project, family).Context(ctx).Do()
+func (p connected) newestOf(ctx context.Context, project, family, architecture string) (*compute.Image, error) {
+	found, err := p.api.Images.GetFromFamily(project, family).Context(ctx).Do()
 	if err != nil && !absent(err, family) && p.unimplemented(ctx, err, "image families are looked up in the list of images") {
-		all, listErr := p.images(ctx, api, project, "")
+		all, listErr := p.images(ctx, project, "")
 		if listErr != nil {
 			return nil, p.classify("list the images of project "+project, listErr)
 		}
@@ -115,7 +115,7 @@ func (p *Provider) newestOf(ctx context.Context, api *compute.Service, project, 
 		}
 		return nil, p.unknownName("image family", family, "project "+project, familiesOf(all), nil)
 	}
-	return p.imageOrSuggest(ctx, api, "image family", project, family, found, err)
+	return p.imageOrSuggest(ctx, "image family", project, family, found, err)
 }
 
 // familiesOf returns the families that have an image which is not deprecated.
@@ -144,11 +144,11 @@ func newest(all []*compute.Image, architecture string, matches func(*compute.Ima
 }
 
 // imageOrSuggest returns the result of an image lookup, turning "not found" into an error with suggestions.
-func (p *Provider) imageOrSuggest(ctx context.Context, api *compute.Service, what, project, name string, found *compute.Image, err error) (*compute.Image, error) {
+func (p connected) imageOrSuggest(ctx context.Context, what, project, name string, found *compute.Image, err error) (*compute.Image, error) {
 	if !absent(err, name) {
 		return found, p.classify("look for "+what+" "+name, err)
 	}
-	all, err := p.images(ctx, api, project, "")
+	all, err := p.images(ctx, project, "")
 	names := familiesOf(all)
 	if what == "image" {
 		names = namesOf(all, func(i *compute.Image) string { return i.Name })
@@ -156,25 +156,25 @@ func (p *Provider) imageOrSuggest(ctx context.Context, api *compute.Service, wha
 	return nil, p.unknownName(what, name, "project "+project, names, err)
 }
 
-func (p *Provider) images(ctx context.Context, api *compute.Service, project, filter string) ([]*compute.Image, error) {
-	return collect(ctx, api.Images.List(project).Filter(filter).MaxResults(listPage).Pages, func(page *compute.ImageList) []*compute.Image {
+func (p connected) images(ctx context.Context, project, filter string) ([]*compute.Image, error) {
+	return collect(ctx, p.api.Images.List(project).Filter(filter).MaxResults(listPage).Pages, func(page *compute.ImageList) []*compute.Image {
 		return page.Items
 	})
 }
 
 // imageNamed is the newest image whose name matches and that is not deprecated.
-func (p *Provider) imageNamed(ctx context.Context, api *compute.Service, project, pattern, architecture string) (*compute.Image, error) {
+func (p connected) imageNamed(ctx context.Context, project, pattern, architecture string) (*compute.Image, error) {
 	expression := strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*")
 	matches := provider.Glob(pattern)
 	// The filter only reduces the number of pages; names are matched again here.
-	all, err := p.images(ctx, api, project, "name eq '"+expression+"'")
+	all, err := p.images(ctx, project, "name eq '"+expression+"'")
 	if err != nil {
 		return nil, p.classify("list the images of project "+project, err)
 	}
 	if newest := newest(all, architecture, func(i *compute.Image) bool { return matches.MatchString(i.Name) }); newest != nil {
 		return newest, nil
 	}
-	if all, err = p.images(ctx, api, project, ""); err != nil {
+	if all, err = p.images(ctx, project, ""); err != nil {
 		return nil, p.classify("list the images of project "+project, err)
 	}
 	return nil, p.unknownName("image", strings.ReplaceAll(pattern, "*", ""), "project "+project, namesOf(all, func(i *compute.Image) string { return i.Name }), nil)

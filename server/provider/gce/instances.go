@@ -2,6 +2,7 @@ package gce
 
 import (
 	"context"
+	"net/http"
 	"strconv"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 )
 
 func (p connected) DeleteLeftovers(ctx context.Context, machineID string) error {
-	left, err := p.unusedDisks(ctx, p.compute, p.machineFilter(machineID))
+	left, err := p.unusedDisks(ctx, p.machineFilter(machineID))
 	if err != nil {
 		return err
 	}
@@ -34,7 +35,7 @@ func (p connected) FindInstances(ctx context.Context, machineID, providerID stri
 	if _, _, ok := splitID(providerID); ok {
 		names = []string{providerID}
 	} else {
-		zones, err := p.zones(ctx, p.compute)
+		zones, err := p.zones(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -42,7 +43,7 @@ func (p connected) FindInstances(ctx context.Context, machineID, providerID stri
 			names = append(names, zone+"/"+instanceName(machineID))
 		}
 	}
-	instances, err := p.instances(ctx, p.compute, p.machineFilter(machineID))
+	instances, err := p.instances(ctx, p.machineFilter(machineID))
 	if err != nil {
 		return nil, err
 	}
@@ -58,11 +59,11 @@ func (p connected) FindInstances(ctx context.Context, machineID, providerID stri
 			continue
 		}
 		seen[id] = true
-		i, err := p.find(ctx, p.compute, zone, name)
+		i, err := p.find(ctx, zone, name)
 		if err != nil {
 			return nil, err
 		}
-		if i != nil && i.Labels[clusterLabel] == p.cluster && i.Labels[machineLabel] == machineID {
+		if i != nil && p.owns(i, machineID) {
 			all = append(all, driver.Instance[*compute.Instance]{ID: id, Raw: i})
 		}
 	}
@@ -75,7 +76,7 @@ func (p connected) FindInstances(ctx context.Context, machineID, providerID stri
 func (p connected) DeleteInstance(ctx context.Context, i *compute.Instance, _ bool) error {
 	zone, verb := base(i.Zone), "delete instance "+i.Name
 	for _, id := range []string{requestID("delete", p.cluster, zone, i.Name, strconv.FormatUint(i.Id, 10)), ""} {
-		call := p.compute.Instances.Delete(p.project, zone, i.Name).Context(ctx)
+		call := p.api.Instances.Delete(p.project, zone, i.Name).Context(ctx)
 		if id != "" {
 			call = call.RequestId(id)
 		}
@@ -86,10 +87,10 @@ func (p connected) DeleteInstance(ctx context.Context, i *compute.Instance, _ bo
 		if err != nil {
 			return inconclusive(p.classify(verb, err))
 		}
-		if o, err = p.awaitOperation(ctx, p.compute, verb, zone, o); err != nil {
+		if o, err = p.awaitOperation(ctx, verb, zone, o); err != nil {
 			return err
 		}
-		if err = operationError(verb, o); err == nil || o.HttpErrorStatusCode == 404 {
+		if err = operationError(verb, o); err == nil || o.HttpErrorStatusCode == http.StatusNotFound {
 			return nil
 		}
 		if id == "" {
@@ -102,11 +103,8 @@ func (p connected) DeleteInstance(ctx context.Context, i *compute.Instance, _ bo
 // RestartInstance does not shut the guest down.
 func (p connected) RestartInstance(ctx context.Context, i *compute.Instance) error {
 	zone, verb := base(i.Zone), "reset instance "+i.Name
-	o, err := p.compute.Instances.Reset(p.project, zone, i.Name).Context(ctx).Do()
-	if err != nil {
-		return p.classify(verb, err)
-	}
-	return p.awaitSuccess(ctx, p.compute, verb, zone, o)
+	o, err := p.api.Instances.Reset(p.project, zone, i.Name).Context(ctx).Do()
+	return p.finish(ctx, verb, zone, o, err)
 }
 
 // ReadConsole reads the first serial port (instances.getSerialPortOutput: a negative start counts from the end).
@@ -115,7 +113,7 @@ func (p connected) ReadConsole(ctx context.Context, i *compute.Instance) (string
 	start := int64(-provider.ConsoleLimit)
 	// More may be written while it is read; a page or two is enough.
 	for range 4 {
-		out, err := p.compute.Instances.GetSerialPortOutput(p.project, base(i.Zone), i.Name).Port(1).Start(start).Context(ctx).Do()
+		out, err := p.api.Instances.GetSerialPortOutput(p.project, base(i.Zone), i.Name).Port(1).Start(start).Context(ctx).Do()
 		if err != nil {
 			return "", p.classify("read the console of "+i.Name, err)
 		}

@@ -51,7 +51,7 @@ func (p connected) ListDisks(ctx context.Context, slot string) (all []keptDisk, 
 	if slot != "" {
 		filter += " (labels." + slotLabel + "=" + labelValue(slot) + ")"
 	}
-	listed, err := p.disksOf(ctx, p.compute, filter)
+	listed, err := p.disksOf(ctx, filter)
 	for _, d := range listed {
 		k := p.diskOf(d)
 		if k.Slot == labelValue(slot) {
@@ -100,7 +100,7 @@ func (p connected) GetDisk(ctx context.Context, id string) (keptDisk, error) {
 	if !ok || !p.inRegion(zone) {
 		return keptDisk{}, provider.Errorf(provider.Invalid, "gce: %q is not a disk in region %s", id, p.region)
 	}
-	d, err := p.compute.Disks.Get(p.project, zone, name).Context(ctx).Do()
+	d, err := p.api.Disks.Get(p.project, zone, name).Context(ctx).Do()
 	switch {
 	case absent(err, name):
 		return keptDisk{}, provider.Errorf(provider.NotFound, "gce: there is no disk %s", id)
@@ -112,21 +112,15 @@ func (p connected) GetDisk(ctx context.Context, id string) (keptDisk, error) {
 
 func (p connected) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
 	verb := "grow disk " + d.Raw.Name
-	o, err := p.compute.Disks.Resize(p.project, d.Zone, d.Raw.Name, &compute.DisksResizeRequest{SizeGb: int64(gib)}).Context(ctx).Do()
-	if err != nil {
-		return p.classify(verb, err)
-	}
-	return p.awaitSuccess(ctx, p.compute, verb, d.Zone, o)
+	o, err := p.api.Disks.Resize(p.project, d.Zone, d.Raw.Name, &compute.DisksResizeRequest{SizeGb: int64(gib)}).Context(ctx).Do()
+	return p.finish(ctx, verb, d.Zone, o, err)
 }
 
 func (p connected) DeleteDisk(ctx context.Context, d keptDisk) error {
 	verb := "delete disk " + d.Raw.Name
-	o, err := p.compute.Disks.Delete(p.project, d.Zone, d.Raw.Name).Context(ctx).Do()
+	o, err := p.api.Disks.Delete(p.project, d.Zone, d.Raw.Name).Context(ctx).Do()
 	if absent(err, d.Raw.Name) {
 		return nil
 	}
-	if err != nil {
-		return inconclusive(p.classify(verb, err))
-	}
-	return inconclusive(p.awaitSuccess(ctx, p.compute, verb, d.Zone, o))
+	return inconclusive(p.finish(ctx, verb, d.Zone, o, err))
 }

@@ -29,14 +29,14 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 	if err := p.checkLaunch(request); err != nil {
 		return provider.Instance{}, err
 	}
-	api, err := p.api(ctx)
+	cloud, err := p.open(ctx)
 	if err != nil {
 		return provider.Instance{}, err
 	}
 	if r.GetAttempt() > 1 {
 		// The earlier attempt failed, but a stale leader may have repeated it since. Lists may still show the failed instance, so confirm
 		// each entry with a direct lookup.
-		instances, err := p.instances(ctx, api, p.machineFilter(r.GetMachineId()))
+		instances, err := cloud.instances(ctx, p.machineFilter(r.GetMachineId()))
 		if err != nil {
 			return provider.Instance{}, err
 		}
@@ -44,49 +44,49 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 			if listed.Labels[machineLabel] != r.GetMachineId() {
 				continue
 			}
-			i, err := p.find(ctx, api, base(listed.Zone), listed.Name)
+			i, err := cloud.find(ctx, base(listed.Zone), listed.Name)
 			if err != nil {
 				return provider.Instance{}, err
 			}
-			if i != nil && i.Labels[clusterLabel] == p.cluster && i.Labels[machineLabel] == r.GetMachineId() {
+			if i != nil && p.owns(i, r.GetMachineId()) {
 				return instanceOf(i), nil
 			}
 		}
 	}
-	sources, err := connected{p, api}.prepareKeptDisks(ctx, r)
+	sources, err := cloud.prepareKeptDisks(ctx, r)
 	if err == nil {
-		err = p.checkAddressFree(ctx, api, r)
+		err = cloud.checkAddressFree(ctx, r)
 	}
 	if err != nil {
 		return provider.Instance{}, err
 	}
 	body, attempt := instanceFor(request, sources), strconv.FormatUint(uint64(r.GetAttempt()), 10)
-	made, err := p.insert(ctx, api, r, body, requestID(p.cluster, r.GetMachineId(), attempt))
+	made, err := cloud.insert(ctx, r, body, requestID(p.cluster, r.GetMachineId(), attempt))
 	if provider.KindOf(err) == provider.Invalid && strings.Contains(err.Error(), shieldedPolicy) {
 		body.ShieldedInstanceConfig = &compute.ShieldedInstanceConfig{EnableSecureBoot: true, EnableVtpm: true, EnableIntegrityMonitoring: true}
-		return p.insert(ctx, api, r, body, requestID(p.cluster, r.GetMachineId(), attempt, shieldedPolicy))
+		return cloud.insert(ctx, r, body, requestID(p.cluster, r.GetMachineId(), attempt, shieldedPolicy))
 	}
 	return made, err
 }
 
 // insert creates the machine's instance, or finds the one that the same request created.
-func (p *Provider) insert(ctx context.Context, api *compute.Service, r *provisionrv1.LaunchRequest, body *compute.Instance,
+func (p connected) insert(ctx context.Context, r *provisionrv1.LaunchRequest, body *compute.Instance,
 	id string) (provider.Instance, error) {
 	zone, name, verb := r.GetChoice().GetZone(), body.Name, "launch machine "+r.GetMachineId()
-	o, err := api.Instances.Insert(p.project, zone, body).RequestId(id).Context(ctx).Do()
+	o, err := p.api.Instances.Insert(p.project, zone, body).RequestId(id).Context(ctx).Do()
 	if err == nil {
-		if o, err = p.awaitOperation(ctx, api, verb, zone, o); err != nil {
+		if o, err = p.awaitOperation(ctx, verb, zone, o); err != nil {
 			return provider.Instance{}, err
 		}
 		err = operationError(verb, o)
 	} else if !conflict(err) {
 		return provider.Instance{}, provider.InvalidIfMissing(p.classify(verb, err))
 	}
-	found, findErr := p.find(ctx, api, zone, name)
+	found, findErr := p.find(ctx, zone, name)
 	switch {
 	case findErr != nil:
 		return provider.Instance{}, findErr
-	case found != nil && (found.Labels[clusterLabel] != p.cluster || found.Labels[machineLabel] != r.GetMachineId()):
+	case found != nil && !p.owns(found, r.GetMachineId()):
 		return provider.Instance{}, provider.Errorf(provider.Invalid, "gce: cannot %s: an instance %s that is not ours exists in %s", verb, name, zone)
 	case found != nil && (err == nil || conflict(err) || alreadyExists(o)):
 		return instanceOf(found), nil
@@ -130,7 +130,7 @@ func instanceFor(request provider.LaunchRequest, sources map[int]string) *comput
 		MachineType: "zones/" + c.GetZone() + "/machineTypes/" + c.GetType(),
 		Labels:      labels(r), Tags: &compute.Tags{Items: c.GetGroups()},
 		Metadata: &compute.Metadata{Items: []*compute.MetadataItems{
-			metadata("startup-script", startupScript(r)), metadata("user-data", string(request.UserData)),
+			{Key: "startup-script", Value: new(startupScript(r))}, {Key: "user-data", Value: new(string(request.UserData))},
 		}},
 		NetworkInterfaces: []*compute.NetworkInterface{networkInterface(r)},
 		Disks:             disks(r, sources), Scheduling: scheduling(c),
@@ -138,17 +138,13 @@ func instanceFor(request provider.LaunchRequest, sources map[int]string) *comput
 	if hostname := strings.ToLower(r.GetFqdn()); strings.Contains(hostname, ".") && len(hostname) <= 253 {
 		i.Hostname = hostname
 	}
-	if group := r.GetPlacement().GetGroup(); group != "" {
+	if r.GetPlacement().GetGroup() != "" {
 		i.ResourcePolicies = []string{c.GetExtra()[policyExtra]}
 	}
 	if identity := r.GetPlacement().GetIdentity(); identity != "" {
 		i.ServiceAccounts = []*compute.ServiceAccount{{Email: identity, Scopes: []string{compute.CloudPlatformScope}}}
 	}
 	return i
-}
-
-func metadata(key, value string) *compute.MetadataItems {
-	return &compute.MetadataItems{Key: key, Value: &value}
 }
 
 func networkInterface(r *provisionrv1.LaunchRequest) *compute.NetworkInterface {
@@ -176,9 +172,8 @@ func scheduling(c *provisionrv1.Choice) *compute.Scheduling {
 	if !c.GetSpot() {
 		return nil
 	}
-	never := false
 	return &compute.Scheduling{
-		ProvisioningModel: "SPOT", InstanceTerminationAction: "DELETE", AutomaticRestart: &never, OnHostMaintenance: "TERMINATE",
+		ProvisioningModel: "SPOT", InstanceTerminationAction: "DELETE", AutomaticRestart: new(false), OnHostMaintenance: "TERMINATE",
 		// Without it the shutdown begins with the notice, and stops the agent before the machine has drained. Only 0 and 120 are allowed.
 		PreemptionNoticeDuration: &compute.Duration{Seconds: 120},
 	}
@@ -234,8 +229,8 @@ func deviceName(n int) string {
 }
 
 // find returns the instance of that name, or nil if there is none.
-func (p *Provider) find(ctx context.Context, api *compute.Service, zone, name string) (*compute.Instance, error) {
-	i, err := api.Instances.Get(p.project, zone, name).Fields(foundFields).Context(ctx).Do()
+func (p connected) find(ctx context.Context, zone, name string) (*compute.Instance, error) {
+	i, err := p.api.Instances.Get(p.project, zone, name).Fields(foundFields).Context(ctx).Do()
 	switch {
 	case absent(err, name):
 		return nil, nil
@@ -244,6 +239,11 @@ func (p *Provider) find(ctx context.Context, api *compute.Service, zone, name st
 	}
 	i.Zone = cmp.Or(i.Zone, zone)
 	return i, nil
+}
+
+// owns reports whether an instance is that of a machine of this cluster.
+func (p *Provider) owns(i *compute.Instance, machineID string) bool {
+	return i.Labels[clusterLabel] == p.cluster && i.Labels[machineLabel] == machineID
 }
 
 func (p *Provider) machineFilter(machineID string) string {

@@ -36,17 +36,17 @@ const diskPrefix = "disks/"
 // List implements provider.Provider.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 	return provider.ListAll(func() ([]provider.Instance, error) {
-		api, err := p.api(ctx)
+		cloud, err := p.open(ctx)
 		if err != nil {
 			return nil, err
 		}
 		// List disks before instances, so that the disk of an instance being created is not mistaken for a leftover.
-		left, err := p.leftoverDisks(ctx, api)
+		left, err := cloud.leftoverDisks(ctx)
 		if err != nil {
 			return nil, err
 		}
 		var all []provider.Instance
-		instances, err := p.instances(ctx, api, "labels."+clusterLabel+"="+p.cluster)
+		instances, err := cloud.instances(ctx, "labels."+clusterLabel+"="+p.cluster)
 		if err != nil {
 			return nil, err
 		}
@@ -58,9 +58,9 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 }
 
 // leftoverDisks returns the cluster's disks without an instance.
-func (p *Provider) leftoverDisks(ctx context.Context, api *compute.Service) ([]provider.Instance, error) {
+func (p connected) leftoverDisks(ctx context.Context) ([]provider.Instance, error) {
 	return p.leftovers.Leftovers(func() (left []provider.Instance, valid time.Duration, err error) {
-		disks, err := p.unusedDisks(ctx, api, "(labels."+clusterLabel+"="+p.cluster+") (labels."+machineLabel+":*)")
+		disks, err := p.unusedDisks(ctx, "(labels."+clusterLabel+"="+p.cluster+") (labels."+machineLabel+":*)")
 		for _, d := range disks {
 			if made, err := time.Parse(time.RFC3339, d.CreationTimestamp); err != nil || time.Since(made) >= diskGrace {
 				left = append(left, provider.Instance{MachineID: d.Labels[machineLabel], ProviderID: base(d.Zone) + "/" + diskPrefix + d.Name})
@@ -72,9 +72,9 @@ func (p *Provider) leftoverDisks(ctx context.Context, api *compute.Service) ([]p
 
 // instances returns the cluster's instances of the region that match a filter. Some servers ignore filters, so it rechecks the
 // cluster label, and the caller must recheck the rest.
-func (p *Provider) instances(ctx context.Context, api *compute.Service, filter string) (found []*compute.Instance, _ error) {
+func (p connected) instances(ctx context.Context, filter string) (found []*compute.Instance, _ error) {
 	inAll := func(token string) (page[*compute.Instance], error) {
-		out, err := api.Instances.AggregatedList(p.project).Filter(filter).MaxResults(listPage).PageToken(token).
+		out, err := p.api.Instances.AggregatedList(p.project).Filter(filter).MaxResults(listPage).PageToken(token).
 			Fields(scoped, "items/*/instances"+instanceItem).Context(ctx).Do()
 		if err != nil {
 			return page[*compute.Instance]{}, err
@@ -86,13 +86,13 @@ func (p *Provider) instances(ctx context.Context, api *compute.Service, filter s
 		return of, nil
 	}
 	inZone := func(zone, token string) (page[*compute.Instance], error) {
-		out, err := api.Instances.List(p.project, zone).Filter(filter).MaxResults(listPage).PageToken(token).Fields(zonal, "items"+instanceItem).Context(ctx).Do()
+		out, err := p.api.Instances.List(p.project, zone).Filter(filter).MaxResults(listPage).PageToken(token).Fields(zonal, "items"+instanceItem).Context(ctx).Do()
 		if err != nil {
 			return page[*compute.Instance]{}, err
 		}
 		return page[*compute.Instance]{next: out.NextPageToken, scopes: []inScope[*compute.Instance]{{zone, out.Items, val(out.Warning).Code}}}, nil
 	}
-	scopes, err := regional(ctx, p, api, "instances", inAll, inZone)
+	scopes, err := regional(ctx, p, "instances", inAll, inZone)
 	for _, s := range scopes {
 		for _, i := range s.items {
 			i.Zone = cmp.Or(i.Zone, s.zone)
@@ -106,15 +106,15 @@ func (p *Provider) instances(ctx context.Context, api *compute.Service, filter s
 
 // unusedDisks returns the cluster's disks of the region that match a filter, that end with their machine, and that no instance
 // uses.
-func (p *Provider) unusedDisks(ctx context.Context, api *compute.Service, filter string) ([]*compute.Disk, error) {
-	all, err := p.disksOf(ctx, api, filter)
+func (p connected) unusedDisks(ctx context.Context, filter string) ([]*compute.Disk, error) {
+	all, err := p.disksOf(ctx, filter)
 	return slices.DeleteFunc(all, func(d *compute.Disk) bool { return len(d.Users) > 0 || d.Labels[machineLabel] == "" }), err
 }
 
 // disksOf returns the cluster's disks of the region that match a filter.
-func (p *Provider) disksOf(ctx context.Context, api *compute.Service, filter string) ([]*compute.Disk, error) {
+func (p connected) disksOf(ctx context.Context, filter string) ([]*compute.Disk, error) {
 	inAll := func(token string) (page[*compute.Disk], error) {
-		out, err := api.Disks.AggregatedList(p.project).Filter(filter).MaxResults(listPage).PageToken(token).
+		out, err := p.api.Disks.AggregatedList(p.project).Filter(filter).MaxResults(listPage).PageToken(token).
 			Fields(scoped, "items/*/disks"+diskItem).Context(ctx).Do()
 		if err != nil {
 			return page[*compute.Disk]{}, err
@@ -126,14 +126,14 @@ func (p *Provider) disksOf(ctx context.Context, api *compute.Service, filter str
 		return of, nil
 	}
 	inZone := func(zone, token string) (page[*compute.Disk], error) {
-		out, err := api.Disks.List(p.project, zone).Filter(filter).MaxResults(listPage).PageToken(token).Fields(zonal, "items"+diskItem).Context(ctx).Do()
+		out, err := p.api.Disks.List(p.project, zone).Filter(filter).MaxResults(listPage).PageToken(token).Fields(zonal, "items"+diskItem).Context(ctx).Do()
 		if err != nil {
 			return page[*compute.Disk]{}, err
 		}
 		return page[*compute.Disk]{next: out.NextPageToken, scopes: []inScope[*compute.Disk]{{zone, out.Items, val(out.Warning).Code}}}, nil
 	}
 	var found []*compute.Disk
-	scopes, err := regional(ctx, p, api, "disks", inAll, inZone)
+	scopes, err := regional(ctx, p, "disks", inAll, inZone)
 	for _, s := range scopes {
 		for _, d := range s.items {
 			d.Zone = cmp.Or(d.Zone, s.zone)
@@ -203,10 +203,10 @@ func noticeOf(i *compute.Instance) *provisionrv1.Notice {
 	if spot(i) && (i.Status == "STOPPING" || i.Status == "PENDING_STOP" || i.Status == "STOPPED" || i.Status == "TERMINATED") {
 		return &provisionrv1.Notice{Kind: provider.NoticeSpot, Message: "the spot instance is " + strings.ToLower(i.Status)}
 	}
-	if i.ResourceStatus == nil || i.ResourceStatus.UpcomingMaintenance == nil {
+	m := val(i.ResourceStatus).UpcomingMaintenance
+	if m == nil {
 		return nil
 	}
-	m := i.ResourceStatus.UpcomingMaintenance
 	n := &provisionrv1.Notice{Kind: kindOfMaintenance(i), Message: strings.ToLower(m.Type + " maintenance is " + m.MaintenanceStatus)}
 	if at, err := time.Parse(time.RFC3339, m.WindowStartTime); err == nil {
 		n.At = timestamppb.New(at)

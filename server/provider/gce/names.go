@@ -80,12 +80,18 @@ func labelKey(s string) string {
 	return s
 }
 
-// labels returns a machine's labels. Provisionr's labels override the pool's.
-func labels(r *provisionrv1.LaunchRequest) map[string]string {
+// usersLabels converts the labels of a manifest.
+func usersLabels(given map[string]string) map[string]string {
 	all := map[string]string{}
-	for key, value := range r.GetLabels() {
+	for key, value := range given {
 		all[labelKey(key)] = labelValue(value)
 	}
+	return all
+}
+
+// labels returns a machine's labels. Provisionr's labels override the pool's.
+func labels(r *provisionrv1.LaunchRequest) map[string]string {
+	all := usersLabels(r.GetLabels())
 	all[clusterLabel], all[poolLabel] = labelValue(r.GetClusterId()), labelValue(r.GetPool())
 	all[machineLabel], all[slotLabel], all[nameLabel] = r.GetMachineId(), labelValue(r.GetSlot()), labelValue(r.GetSlot())
 	return all

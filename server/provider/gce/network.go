@@ -31,18 +31,15 @@ type network struct {
 
 // EnsureNetwork implements provider.Provider. It makes nothing.
 func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
-	api, err := p.api(ctx)
+	cloud, err := p.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	found, err := p.network(ctx, api, n.GetSpec())
+	found, err := cloud.network(ctx, n.GetSpec())
 	if err != nil {
 		return nil, err
 	}
-	spec := proto.CloneOf(n.GetSpec())
-	if spec == nil {
-		spec = &provisionrv1.NetworkSpec{}
-	}
+	spec := proto.CloneOf(cmp.Or(n.GetSpec(), &provisionrv1.NetworkSpec{}))
 	covering, err := found.covering()
 	if err != nil {
 		return nil, err
@@ -59,7 +56,7 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 }
 
 // network looks up a network and its subnetworks in the region.
-func (p *Provider) network(ctx context.Context, api *compute.Service, spec *provisionrv1.NetworkSpec) (*network, error) {
+func (p connected) network(ctx context.Context, spec *provisionrv1.NetworkSpec) (*network, error) {
 	project, name := p.project, cmp.Or(spec.GetId(), defaultNetwork)
 	if slices.ContainsFunc(append([]string{name}, spec.GetSubnets()...), func(n string) bool { return strings.HasPrefix(n, "tag:") }) {
 		return nil, provider.Errorf(provider.Invalid, "gce: networks are not found by tags: give the names of the network and its subnetworks")
@@ -68,9 +65,9 @@ func (p *Provider) network(ctx context.Context, api *compute.Service, spec *prov
 	if parts := strings.Split(path(name), "/"); len(parts) == 5 && parts[0] == "projects" {
 		project, name = parts[1], parts[4]
 	}
-	found, err := api.Networks.Get(project, name).Context(ctx).Do()
+	found, err := p.api.Networks.Get(project, name).Context(ctx).Do()
 	if absent(err, name) {
-		names, listErr := collect(ctx, api.Networks.List(project).Pages, func(page *compute.NetworkList) []string {
+		names, listErr := collect(ctx, p.api.Networks.List(project).Pages, func(page *compute.NetworkList) []string {
 			return namesOf(page.Items, func(n *compute.Network) string { return n.Name })
 		})
 		return nil, p.unknownName("network", name, "project "+project, names, listErr)
@@ -78,7 +75,7 @@ func (p *Provider) network(ctx context.Context, api *compute.Service, spec *prov
 	if err != nil {
 		return nil, p.classify("look for network "+name, err)
 	}
-	all, err := collect(ctx, api.Subnetworks.List(project, p.region).MaxResults(listPage).Pages, func(page *compute.SubnetworkList) []*compute.Subnetwork {
+	all, err := collect(ctx, p.api.Subnetworks.List(project, p.region).MaxResults(listPage).Pages, func(page *compute.SubnetworkList) []*compute.Subnetwork {
 		return page.Items
 	})
 	if err != nil {
@@ -98,8 +95,7 @@ func (p *Provider) network(ctx context.Context, api *compute.Service, spec *prov
 			}
 			n.subnets = append(n.subnets, all[i])
 		}
-	}
-	if len(spec.GetSubnets()) == 0 && slices.ContainsFunc(all, func(s *compute.Subnetwork) bool { return !ipv6Only(s) }) {
+	} else if slices.ContainsFunc(all, func(s *compute.Subnetwork) bool { return !ipv6Only(s) }) {
 		n.subnets = slices.DeleteFunc(slices.Clone(all), ipv6Only) // IPv6-only subnetworks must be selected explicitly
 	}
 	if len(n.subnets) == 0 && found.IPv4Range == "" {

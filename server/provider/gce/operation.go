@@ -19,26 +19,23 @@ const (
 
 // awaitOperation waits for a zonal operation, or a global one if zone is "", and returns its final state. Errors other than RateLimited and
 // Unauthorized are Unknown.
-func (p *Provider) awaitOperation(ctx context.Context, api *compute.Service, verb, zone string, o *compute.Operation) (*compute.Operation, error) {
-	project := p.project
-	if zone == "" {
-		project = cmp.Or(projectOf(o.SelfLink), p.project)
-	}
+func (p connected) awaitOperation(ctx context.Context, verb, zone string, o *compute.Operation) (*compute.Operation, error) {
 	if o.Status == "DONE" {
 		return o, nil
 	}
-	name := o.Name
+	// A global operation may be in the host project of a shared network.
+	name, project := o.Name, cmp.Or(projectOf(o.SelfLink), p.project)
 	err := provider.Await(ctx, firstPause, longPause, func() (done bool, err error) {
 		if zone != "" {
-			o, err = api.ZoneOperations.Wait(p.project, zone, name).Context(ctx).Do()
+			o, err = p.api.ZoneOperations.Wait(p.project, zone, name).Context(ctx).Do()
 		} else {
-			o, err = api.GlobalOperations.Wait(project, name).Context(ctx).Do()
+			o, err = p.api.GlobalOperations.Wait(project, name).Context(ctx).Do()
 		}
 		if p.unimplemented(ctx, err, "operations are polled") {
 			if zone != "" {
-				o, err = api.ZoneOperations.Get(p.project, zone, name).Context(ctx).Do()
+				o, err = p.api.ZoneOperations.Get(p.project, zone, name).Context(ctx).Do()
 			} else {
-				o, err = api.GlobalOperations.Get(project, name).Context(ctx).Do()
+				o, err = p.api.GlobalOperations.Get(project, name).Context(ctx).Do()
 			}
 		}
 		// An operation that cannot be read, or has expired, may still have taken effect.
@@ -47,10 +44,12 @@ func (p *Provider) awaitOperation(ctx context.Context, api *compute.Service, ver
 	return o, err
 }
 
-// awaitSuccess waits for an operation that must succeed.
-func (p *Provider) awaitSuccess(ctx context.Context, api *compute.Service, verb, zone string, o *compute.Operation) error {
-	o, err := p.awaitOperation(ctx, api, verb, zone, o)
+// finish waits for the operation that a call has begun, which must succeed. err is that of the call.
+func (p connected) finish(ctx context.Context, verb, zone string, o *compute.Operation, err error) error {
 	if err != nil {
+		return p.classify(verb, err)
+	}
+	if o, err = p.awaitOperation(ctx, verb, zone, o); err != nil {
 		return err
 	}
 	return operationError(verb, o)

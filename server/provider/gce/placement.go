@@ -14,8 +14,8 @@ import (
 
 // reserved returns the region's public addresses that the project has reserved
 // (https://cloud.google.com/compute/docs/ip-addresses/configure-static-external-ip-address).
-func (p *Provider) reserved(ctx context.Context, api *compute.Service) ([]*compute.Address, error) {
-	all, err := collect(ctx, api.Addresses.List(p.project, p.region).MaxResults(listPage).Pages, func(page *compute.AddressList) []*compute.Address {
+func (p connected) reserved(ctx context.Context) ([]*compute.Address, error) {
+	all, err := collect(ctx, p.api.Addresses.List(p.project, p.region).MaxResults(listPage).Pages, func(page *compute.AddressList) []*compute.Address {
 		return page.Items
 	})
 	return slices.DeleteFunc(all, func(a *compute.Address) bool { return a.AddressType == "INTERNAL" }), p.classify("list addresses", err)
@@ -40,7 +40,7 @@ func (p *Provider) checkKey(key string) error {
 }
 
 // checkPlacement validates the network tags and reserved addresses of a placement.
-func (p *Provider) checkPlacement(ctx context.Context, api *compute.Service, placement *provisionrv1.Placement) error {
+func (p connected) checkPlacement(ctx context.Context, placement *provisionrv1.Placement) error {
 	for _, group := range placement.GetFirewallGroups() {
 		if !name1035.MatchString(group) {
 			return provider.Errorf(provider.Invalid, "gce: %q in placement.firewallGroups is not a valid network tag, such as web-servers", group)
@@ -50,7 +50,7 @@ func (p *Provider) checkPlacement(ctx context.Context, api *compute.Service, pla
 	if len(wanted) == 0 {
 		return nil
 	}
-	all, err := p.reserved(ctx, api)
+	all, err := p.reserved(ctx)
 	if err != nil {
 		return err
 	}
@@ -64,11 +64,11 @@ func (p *Provider) checkPlacement(ctx context.Context, api *compute.Service, pla
 }
 
 // checkAddressFree returns Held while another instance uses the machine's reserved address. An insert would fail permanently in that case.
-func (p *Provider) checkAddressFree(ctx context.Context, api *compute.Service, r *provisionrv1.LaunchRequest) error {
+func (p connected) checkAddressFree(ctx context.Context, r *provisionrv1.LaunchRequest) error {
 	if r.GetPublicAddress() == "" {
 		return nil
 	}
-	all, err := p.reserved(ctx, api)
+	all, err := p.reserved(ctx)
 	if err != nil {
 		return inconclusive(err)
 	}

@@ -24,7 +24,7 @@ const (
 
 // withinQuota returns the choices for which the region's quota allows the pool's missing machines
 // (https://cloud.google.com/compute/resource-usage). If there are none the error names the limit.
-func (p *Provider) withinQuota(ctx context.Context, api *compute.Service, region *compute.Region, w *provisionrv1.Wish,
+func (p connected) withinQuota(ctx context.Context, region *compute.Region, w *provisionrv1.Wish,
 	image *compute.Image, all []*provisionrv1.Choice) ([]*provisionrv1.Choice, error) {
 	count := int64(max(1, w.GetCount()))
 	limits := byMetric(region.Quotas)
@@ -41,7 +41,7 @@ func (p *Provider) withinQuota(ctx context.Context, api *compute.Service, region
 	choices, short := driver.WithinQuota(all, count, quotas)
 	if len(choices) == 0 && count > 1 {
 		// The count includes existing machines, which are already part of the usage.
-		existing, err := p.machinesOf(ctx, api, w.GetPool())
+		existing, err := p.machinesOf(ctx, w.GetPool())
 		if err != nil {
 			return nil, err
 		}
@@ -97,8 +97,8 @@ func byMetric(all []*compute.Quota) map[string]*compute.Quota {
 }
 
 // machinesOf counts the instances of a pool.
-func (p *Provider) machinesOf(ctx context.Context, api *compute.Service, pool string) (n int64, err error) {
-	instances, err := p.instances(ctx, api, "(labels."+clusterLabel+"="+p.cluster+") (labels."+poolLabel+"="+labelValue(pool)+")")
+func (p connected) machinesOf(ctx context.Context, pool string) (n int64, err error) {
+	instances, err := p.instances(ctx, "(labels."+clusterLabel+"="+p.cluster+") (labels."+poolLabel+"="+labelValue(pool)+")")
 	if err != nil {
 		return 0, err
 	}
@@ -111,8 +111,8 @@ func (p *Provider) machinesOf(ctx context.Context, api *compute.Service, pool st
 }
 
 // projectQuotas returns the quotas that apply to all regions together.
-func (p *Provider) projectQuotas(ctx context.Context, api *compute.Service, project string) (map[string]*compute.Quota, error) {
-	found, err := api.Projects.Get(project).Fields("quotas").Context(ctx).Do()
+func (p connected) projectQuotas(ctx context.Context, project string) (map[string]*compute.Quota, error) {
+	found, err := p.api.Projects.Get(project).Fields("quotas").Context(ctx).Do()
 	if err != nil {
 		return nil, p.classify("read the quotas of project "+project, err)
 	}
@@ -120,11 +120,11 @@ func (p *Provider) projectQuotas(ctx context.Context, api *compute.Service, proj
 }
 
 // roomForRules returns QuotaExceeded if a project is known to have no room for so many more firewall rules.
-func (p *Provider) roomForRules(ctx context.Context, api *compute.Service, project string, more int) error {
+func (p connected) roomForRules(ctx context.Context, project string, more int) error {
 	if more <= 0 {
 		return nil
 	}
-	quotas, _ := p.projectQuotas(ctx, api, project) // the API has the last word anyway
+	quotas, _ := p.projectQuotas(ctx, project) // the API has the last word anyway
 	if q := quotas[firewallQuota]; q != nil && q.Limit >= 0 && q.Usage+float64(more) > q.Limit {
 		return provider.Errorf(provider.QuotaExceeded,
 			"gce: the quota %s of project %s is limited to %g, of which %g are used and %d more are needed: "+

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/api/compute/v1"
-
 	"github.com/provisionr/provisionr/server/provider"
 )
 
@@ -27,14 +25,14 @@ type inScope[T any] struct {
 }
 
 // regional returns the items in the region's zones, using an aggregated list or, if the server has none, one list per zone.
-func regional[T any](ctx context.Context, p *Provider, api *compute.Service, what string,
+func regional[T any](ctx context.Context, p connected, what string,
 	inAll func(token string) (page[T], error), inZone func(zone, token string) (page[T], error),
 ) ([]inScope[T], error) {
 	all, err := scopesOf(p, what, inAll)
 	if !p.unimplemented(ctx, err, what+" are listed zone by zone") {
 		return all, inconclusive(p.classify("list "+what, err))
 	}
-	zones, err := p.zones(ctx, api)
+	zones, err := p.zones(ctx)
 	if err == nil && len(zones) == 0 {
 		err = provider.Errorf(provider.Unknown, "gce: cannot list %s: region %s has no zones", what, p.region)
 	}
@@ -49,7 +47,7 @@ func regional[T any](ctx context.Context, p *Provider, api *compute.Service, wha
 }
 
 // scopesOf reads all pages of a list, or fails.
-func scopesOf[T any](p *Provider, what string, next func(token string) (page[T], error)) (all []inScope[T], _ error) {
+func scopesOf[T any](p connected, what string, next func(token string) (page[T], error)) (all []inScope[T], _ error) {
 	for token := ""; ; {
 		of, err := next(token)
 		err = cmp.Or(err, p.checkComplete(what, of.unreachables, of.warning))

@@ -30,33 +30,33 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if w.GetPlacement().GetKeyPair() != "" {
 		return nil, provider.Errorf(provider.Invalid, "gce: there are no key pairs here: give ssh keys in the pool's users")
 	}
-	api, err := p.api(ctx)
+	cloud, err := p.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	region, zones, err := p.regionAndZones(ctx, api, w)
+	region, zones, err := cloud.regionAndZones(ctx, w)
 	if err != nil {
 		return nil, err
 	}
-	network, err := p.network(ctx, api, w.GetNetwork().GetSpec())
+	network, err := cloud.network(ctx, w.GetNetwork().GetSpec())
 	if err != nil {
 		return nil, err
 	}
-	image, err := p.image(ctx, api, w)
+	image, err := cloud.image(ctx, w)
 	if err != nil {
 		return nil, err
 	}
-	if err := p.checkDisks(ctx, api, w, image, zones[0]); err != nil {
+	if err := cloud.checkDisks(ctx, w, image, zones[0]); err != nil {
 		return nil, err
 	}
-	if err := p.checkPlacement(ctx, api, w.GetPlacement()); err != nil {
+	if err := cloud.checkPlacement(ctx, w.GetPlacement()); err != nil {
 		return nil, err
 	}
-	policy, err := p.policy(ctx, api, w.GetPlacement().GetGroup())
+	policy, err := cloud.policy(ctx, w.GetPlacement().GetGroup())
 	if err != nil {
 		return nil, err
 	}
-	types, err := p.hardware(ctx, api, w, zones)
+	types, err := cloud.hardware(ctx, w, zones)
 	if err != nil {
 		return nil, err
 	}
@@ -81,13 +81,13 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if len(all) == 0 {
 		return nil, provider.Errorf(provider.Invalid, "gce: no subnetwork of network %s in %s has what placement asks for: IPv6, or IPv4 for a public address", network.Name, p.region)
 	}
-	if offer.Choices, err = p.withinQuota(ctx, api, region, w, image, all); err != nil {
+	if offer.Choices, err = cloud.withinQuota(ctx, region, w, image, all); err != nil {
 		return nil, err
 	}
 	if left := len(all) - len(offer.Choices); left > 0 {
 		offer.Warnings = append(offer.Warnings, fmt.Sprintf("the quota of %s does not allow %d of %d choices", p.region, left, len(all)))
 	}
-	offer.Warnings = append(offer.Warnings, p.egressWarnings(ctx, api, w, network)...)
+	offer.Warnings = append(offer.Warnings, cloud.egressWarnings(ctx, w, network)...)
 	offer.Choices = driver.Shorten(offer.Choices)
 	offer.Misfits = misfits(offer.Choices)
 	return offer, nil
@@ -128,12 +128,12 @@ func extraOf(w *provisionrv1.Wish, subnet *compute.Subnetwork, policy string) ma
 }
 
 // regionAndZones returns the region with its current quotas, and the zones to use in order.
-func (p *Provider) regionAndZones(ctx context.Context, api *compute.Service, w *provisionrv1.Wish) (*compute.Region, []string, error) {
-	region, err := p.regionOf(ctx, api)
+func (p connected) regionAndZones(ctx context.Context, w *provisionrv1.Wish) (*compute.Region, []string, error) {
+	region, err := p.regionOf(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	known, err := p.zonesOf(ctx, api, region)
+	known, err := p.zonesOf(ctx, region)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -144,10 +144,10 @@ func (p *Provider) regionAndZones(ctx context.Context, api *compute.Service, w *
 	return region, zones, err
 }
 
-func (p *Provider) regionOf(ctx context.Context, api *compute.Service) (*compute.Region, error) {
-	region, err := api.Regions.Get(p.project, p.region).Context(ctx).Do()
+func (p connected) regionOf(ctx context.Context) (*compute.Region, error) {
+	region, err := p.api.Regions.Get(p.project, p.region).Context(ctx).Do()
 	if absent(err, p.region) {
-		names, listErr := collect(ctx, api.Regions.List(p.project).Pages, func(page *compute.RegionList) []string {
+		names, listErr := collect(ctx, p.api.Regions.List(p.project).Pages, func(page *compute.RegionList) []string {
 			return namesOf(page.Items, func(r *compute.Region) string { return r.Name })
 		})
 		return nil, p.unknownName("region", p.region, "project "+p.project, names, listErr)
@@ -159,22 +159,22 @@ func (p *Provider) regionOf(ctx context.Context, api *compute.Service) (*compute
 }
 
 // zones of the region.
-func (p *Provider) zones(ctx context.Context, api *compute.Service) ([]string, error) {
+func (p connected) zones(ctx context.Context) ([]string, error) {
 	return provider.Cached(ctx, &p.cache, "zones", cacheTTL, func() ([]string, error) {
-		region, err := p.regionOf(ctx, api)
+		region, err := p.regionOf(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return p.zonesOf(ctx, api, region)
+		return p.zonesOf(ctx, region)
 	})
 }
 
 // zonesOf returns a region's zones. If the server omits them, it lists all zones and selects them by name.
-func (p *Provider) zonesOf(ctx context.Context, api *compute.Service, region *compute.Region) ([]string, error) {
+func (p connected) zonesOf(ctx context.Context, region *compute.Region) ([]string, error) {
 	if len(region.Zones) > 0 {
 		return namesOf(region.Zones, base), nil
 	}
-	zones, err := collect(ctx, api.Zones.List(p.project).MaxResults(listPage).Pages, func(page *compute.ZoneList) []*compute.Zone {
+	zones, err := collect(ctx, p.api.Zones.List(p.project).MaxResults(listPage).Pages, func(page *compute.ZoneList) []*compute.Zone {
 		return page.Items
 	})
 	names := slices.DeleteFunc(namesOf(zones, func(z *compute.Zone) string { return z.Name }), func(name string) bool { return !p.inRegion(name) })
@@ -183,7 +183,7 @@ func (p *Provider) zonesOf(ctx context.Context, api *compute.Service, region *co
 }
 
 // checkDisks checks the disks' types and keys, and that the image fits on the root disk.
-func (p *Provider) checkDisks(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, image *compute.Image, zone string) error {
+func (p connected) checkDisks(ctx context.Context, w *provisionrv1.Wish, image *compute.Image, zone string) error {
 	if size := int64(w.GetHardware().GetDiskGib()); size > 0 && size < image.DiskSizeGb {
 		return provider.Errorf(provider.Invalid, "gce: a root disk of %d GiB has no room for image %s, which needs %d: raise hardware.diskGib",
 			size, image.Name, image.DiskSizeGb)
@@ -196,7 +196,7 @@ func (p *Provider) checkDisks(ctx context.Context, api *compute.Service, w *prov
 			continue
 		}
 		known, err := provider.Cached(ctx, &p.cache, "disk types "+zone, cacheTTL, func() ([]string, error) {
-			names, err := collect(ctx, api.DiskTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.DiskTypeList) []string {
+			names, err := collect(ctx, p.api.DiskTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.DiskTypeList) []string {
 				return namesOf(page.Items, func(t *compute.DiskType) string { return t.Name })
 			})
 			if p.unimplemented(ctx, err, "disk types are not checked") {
@@ -215,14 +215,14 @@ func (p *Provider) checkDisks(ctx context.Context, api *compute.Service, w *prov
 }
 
 // policy finds the resource policy that is a placement group, by name or URL.
-func (p *Provider) policy(ctx context.Context, api *compute.Service, group string) (string, error) {
+func (p connected) policy(ctx context.Context, group string) (string, error) {
 	if group == "" {
 		return "", nil
 	}
 	name := base(strings.TrimSuffix(group, "/"))
-	found, err := api.ResourcePolicies.Get(p.project, p.region, name).Context(ctx).Do()
+	found, err := p.api.ResourcePolicies.Get(p.project, p.region, name).Context(ctx).Do()
 	if absent(err, name) {
-		names, listErr := collect(ctx, api.ResourcePolicies.List(p.project, p.region).Pages, func(page *compute.ResourcePolicyList) []string {
+		names, listErr := collect(ctx, p.api.ResourcePolicies.List(p.project, p.region).Pages, func(page *compute.ResourcePolicyList) []string {
 			return namesOf(page.Items, func(r *compute.ResourcePolicy) string { return r.Name })
 		})
 		return "", p.unknownName("resource policy", name, "region "+p.region, names, listErr)

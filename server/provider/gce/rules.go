@@ -227,10 +227,12 @@ func protocolOf(r provider.FirewallRule) string {
 
 // same reports whether an API rule equals the wanted one, ignoring order.
 func same(x, wanted *compute.Firewall) bool {
-	return !x.Disabled && x.Priority == wanted.Priority && x.Description == wanted.Description && path(x.Network) == path(wanted.Network) &&
-		sameElements(x.SourceRanges, wanted.SourceRanges) && sameElements(x.SourceTags, wanted.SourceTags) && sameElements(x.TargetTags, wanted.TargetTags) &&
-		len(x.SourceServiceAccounts) == 0 && len(x.TargetServiceAccounts) == 0 && len(x.DestinationRanges) == 0 &&
-		sameElements(allowed(x), allowed(wanted)) && len(x.Denied) == len(wanted.Denied)
+	identity := x.Priority == wanted.Priority && x.Description == wanted.Description && path(x.Network) == path(wanted.Network)
+	sources := sameElements(x.SourceRanges, wanted.SourceRanges) && sameElements(x.SourceTags, wanted.SourceTags)
+	targets := sameElements(x.TargetTags, wanted.TargetTags)
+	traffic := sameElements(allowed(x), allowed(wanted)) && len(x.Denied) == len(wanted.Denied)
+	editedByHand := x.Disabled || len(x.SourceServiceAccounts)+len(x.TargetServiceAccounts)+len(x.DestinationRanges) > 0
+	return identity && sources && targets && traffic && !editedByHand
 }
 
 func allowed(x *compute.Firewall) []string {

@@ -29,9 +29,9 @@ var plain = regexp.MustCompile(`^([a-z0-9]+)-(micro|small|medium|(standard|highm
 type typesByName = map[string]*compute.MachineType
 
 // types of a zone.
-func (p *Provider) types(ctx context.Context, api *compute.Service, zone string) (typesByName, error) {
+func (p connected) types(ctx context.Context, zone string) (typesByName, error) {
 	return provider.Cached(ctx, &p.cache, "types "+zone, cacheTTL, func() (typesByName, error) {
-		all, err := collect(ctx, api.MachineTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.MachineTypeList) []*compute.MachineType {
+		all, err := collect(ctx, p.api.MachineTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.MachineTypeList) []*compute.MachineType {
 			return page.Items
 		})
 		if err != nil {
@@ -50,10 +50,7 @@ func (p *Provider) types(ctx context.Context, api *compute.Service, zone string)
 // cannotMigrate reports whether a type lacks live migration, so that host maintenance restarts its machines
 // (https://cloud.google.com/compute/docs/instances/live-migration-process, limitations).
 func cannotMigrate(t *compute.MachineType) bool {
-	disks := int64(0)
-	if t.BundledLocalSsds != nil {
-		disks = t.BundledLocalSsds.PartitionCount
-	}
+	disks := val(t.BundledLocalSsds).PartitionCount
 	return len(t.Accelerators) > 0 || strings.HasSuffix(t.Name, "-metal") || strings.HasPrefix(t.Name, "h4d-") ||
 		strings.HasPrefix(t.Name, "z3-") && disks > 6 || strings.HasPrefix(t.Name, "z4") && disks > 14 // of 3,000 GiB each
 }
@@ -109,10 +106,10 @@ func misfits(choices []*provisionrv1.Choice) (all []*provisionrv1.Misfit) {
 }
 
 // hardware returns the types for a wish, in order of preference.
-func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, zones []string) ([]driver.Type, error) {
+func (p connected) hardware(ctx context.Context, w *provisionrv1.Wish, zones []string) ([]driver.Type, error) {
 	all, sites := typesByName{}, map[string][]string{}
 	for _, zone := range zones {
-		types, err := p.typesWith(ctx, api, zone, w.GetHardware().GetTypes())
+		types, err := p.typesWith(ctx, zone, w.GetHardware().GetTypes())
 		if err != nil {
 			return nil, err
 		}
@@ -139,8 +136,8 @@ func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provis
 }
 
 // typesWith returns the types of a zone with the custom ones among names, which are not listed.
-func (p *Provider) typesWith(ctx context.Context, api *compute.Service, zone string, names []string) (typesByName, error) {
-	listed, err := p.types(ctx, api, zone)
+func (p connected) typesWith(ctx context.Context, zone string, names []string) (typesByName, error) {
+	listed, err := p.types(ctx, zone)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +147,7 @@ func (p *Provider) typesWith(ctx context.Context, api *compute.Service, zone str
 			continue
 		}
 		t, err := provider.Cached(ctx, &p.cache, "type "+zone+" "+name, cacheTTL, func() (*compute.MachineType, error) {
-			t, err := api.MachineTypes.Get(p.project, zone, name).Context(ctx).Do()
+			t, err := p.api.MachineTypes.Get(p.project, zone, name).Context(ctx).Do()
 			if absent(err, name) {
 				return nil, nil
 			}
