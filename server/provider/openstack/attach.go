@@ -38,10 +38,10 @@ func disksAtBoot(r *provisionrv1.LaunchRequest) int {
 }
 
 // attachDisks attaches the disks that were not created with the server. It resumes the work of an interrupted call.
-func (p *Provider) attachDisks(ctx, whole context.Context, s *session, r *provisionrv1.LaunchRequest, id string) error {
+func (s *session) attachDisks(ctx, whole context.Context, r *provisionrv1.LaunchRequest, id string) error {
 	var server *servers.Server
 	// A volume cannot be attached during the build (API reference, "Attach a volume to an instance": 409).
-	err := p.await(ctx, buildTime, func() (pending string, err error) {
+	err := s.await(ctx, buildTime, func() (pending string, err error) {
 		if server, err = servers.Get(ctx, s.compute, id).Extract(); err == nil && server.Status == "BUILD" {
 			return "building server " + id, nil
 		}
@@ -51,19 +51,19 @@ func (p *Provider) attachDisks(ctx, whole context.Context, s *session, r *provis
 		return provider.Uncertain(err)
 	}
 	if server.Status == "ERROR" && server.LaunchedAt.IsZero() {
-		return p.removeFailed(whole, s, r.GetMachineId(), server)
+		return s.removeFailed(whole, r.GetMachineId(), server)
 	}
-	all, err := p.marked(ctx, s, map[string]string{keySlot: r.GetSlot()})
+	all, err := s.marked(ctx, map[string]string{keySlot: r.GetSlot()})
 	if err != nil {
 		return provider.Uncertain(err)
 	}
 	for n := disksAtBoot(r) + 1; n <= len(r.GetHardware().GetDisks()); n++ {
-		v := winner(all, p.diskMark(r, n))
+		v := winner(all, s.diskMark(r, n))
 		if v == nil {
-			v, err = p.makeDisk(whole, s, r, n, server)
+			v, err = s.makeDisk(whole, r, n, server)
 		}
 		if err == nil {
-			err = connected{p, s}.attach(ctx, r, v.ID, server)
+			err = s.attach(ctx, r, v.ID, server)
 		}
 		if err != nil {
 			return provider.Uncertain(err)
@@ -75,13 +75,13 @@ func (p *Provider) attachDisks(ctx, whole context.Context, s *session, r *provis
 // makeDisk creates a missing disk. Cinder has no idempotency token, and a deposed leader may create the same disk concurrently.
 // Each caller therefore lists the volumes afterwards, picks the same winner, and deletes its own volume if that lost. Cinder
 // refuses to delete a volume in use.
-func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, n int, server *servers.Server) (*volumes.Volume, error) {
+func (s *session) makeDisk(ctx context.Context, r *provisionrv1.LaunchRequest, n int, server *servers.Server) (*volumes.Volume, error) {
 	disk := r.GetHardware().GetDisks()[n-1]
-	metadata := p.diskMetadata(r, n)
+	metadata := s.diskMetadata(r, n)
 	opts := volumes.CreateOpts{
 		Name: r.GetSlot() + "-disk-" + metadata[keyDisk], Size: int(disk.GetSizeGib()), VolumeType: disk.GetType(), Metadata: metadata,
 	}
-	bound, err := p.volumesAreZonal(ctx, s)
+	bound, err := s.volumesAreZonal(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.Lau
 	if err != nil {
 		return nil, fail(err, doing)
 	}
-	err = p.await(ctx, diskTime, func() (string, error) {
+	err = s.await(ctx, diskTime, func() (string, error) {
 		if v, err := volumes.Get(ctx, s.volume, made.ID).Extract(); err != nil || v.Status == "creating" {
 			return doing, fail(err, doing)
 		}
@@ -102,7 +102,7 @@ func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.Lau
 	if err != nil {
 		return nil, err
 	}
-	all, err := p.marked(ctx, s, p.diskMark(r, n))
+	all, err := s.marked(ctx, s.diskMark(r, n))
 	first := cmp.Or(winner(all, metadata), made)
 	if first.ID != made.ID {
 		err = ignoreMissing(volumes.Delete(ctx, s.volume, made.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+made.ID)
@@ -133,24 +133,24 @@ func used(v volumes.Volume) int {
 
 // attach grows a volume if needed, attaches it and waits for the result. The states are those of Cinder's API reference, "Volumes";
 // Nova reserves the volume before it answers, so the attach is not requested twice.
-func (p connected) attach(ctx context.Context, r *provisionrv1.LaunchRequest, id string, server *servers.Server) error {
+func (s *session) attach(ctx context.Context, r *provisionrv1.LaunchRequest, id string, server *servers.Server) error {
 	doing := "attaching volume " + id
-	return p.await(ctx, diskTime, func() (string, error) {
-		v, err := volumes.Get(ctx, p.s.volume, id).Extract()
+	return s.await(ctx, diskTime, func() (string, error) {
+		v, err := volumes.Get(ctx, s.volume, id).Extract()
 		if err != nil {
 			return "", fail(err, doing)
 		}
-		switch d, err := p.diskOf(ctx, v, []servers.Server{*server}); {
+		switch d, err := s.diskOf(ctx, v, []servers.Server{*server}); {
 		case err != nil, d.Holder == server.ID && v.Status == "in-use":
 			return "", err
 		case d.Holder == server.ID:
 		case len(v.Attachments) > 0:
 			return doing, d.CheckFree() // nil while the volume detaches from a deleted server
 		case v.Status == "available":
-			if err := driver.FitDisk(ctx, p, r, d); err != nil {
+			if err := driver.FitDisk(ctx, s, r, d); err != nil {
 				return "", err
 			}
-			_, err = volumeattach.Create(ctx, p.s.compute, server.ID, volumeattach.CreateOpts{VolumeID: id}).Extract()
+			_, err = volumeattach.Create(ctx, s.compute, server.ID, volumeattach.CreateOpts{VolumeID: id}).Extract()
 			return doing, fail(err, doing)
 		case strings.HasPrefix(v.Status, "error"):
 			return "", provider.Errorf(provider.Unknown, "openstack: disk %d of %s (volume %s) has the status %s: "+

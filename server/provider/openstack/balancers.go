@@ -96,7 +96,7 @@ func (p *Provider) balancerPool(ctx context.Context, group *provisionrv1.LoadBal
 	}
 	s, err := p.open(ctx)
 	if err == nil {
-		b.api, err = p.octavia(ctx, s)
+		b.api, err = s.octavia(ctx)
 	}
 	if err != nil {
 		return b, provider.Reclassify(err, provider.Unknown, provider.NotFound)
@@ -128,8 +128,8 @@ func (p *Provider) balancerPool(ctx context.Context, group *provisionrv1.LoadBal
 }
 
 // octavia finds the API. That takes a call, which is no part of the login so that its failure stops no launch.
-func (p *Provider) octavia(ctx context.Context, s *session) (*gophercloud.ServiceClient, error) {
-	return provider.Cached(ctx, &p.cache, "octavia", cacheTTL, func() (*gophercloud.ServiceClient, error) {
+func (s *session) octavia(ctx context.Context) (*gophercloud.ServiceClient, error) {
+	return provider.Cached(ctx, &s.cache, "octavia", cacheTTL, func() (*gophercloud.ServiceClient, error) {
 		api, err := openstack.NewLoadBalancerV2(s.compute.ProviderClient, s.endpoint)
 		if err != nil {
 			return nil, noEndpoint(s.compute.ProviderClient, "load-balancer", s.endpoint, err)

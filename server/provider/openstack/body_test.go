@@ -75,7 +75,7 @@ func TestServerBody(t *testing.T) {
 	r := testRequest()
 	r.Placement = &provisionrv1.Placement{KeyPair: "key"}
 	r.Choice.Extra[extraGroup] = "grp"
-	opts, hints := p.serverBody(provider.LaunchRequest{Request: r, UserData: []byte("IyE=")}, "port1", &session{tags: true})
+	opts, hints := (&session{Provider: p, tags: true}).serverBody(provider.LaunchRequest{Request: r, UserData: []byte("IyE=")}, "port1")
 	body, err := opts.ToServerCreateMap()
 	if err != nil {
 		t.Fatal(err)

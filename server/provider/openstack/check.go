@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// wayOut is the subject of the findings about how machines reach the package mirrors.
-	wayOut = "way out"
+	// routeOut is the subject of the findings about how machines reach the package mirrors.
+	routeOut = "way out"
 	// newPoolRules is about how many rules the security group of a small pool has.
 	newPoolRules = 10
 )
@@ -41,16 +41,16 @@ func (p *Provider) Check(ctx context.Context, wish *provisionrv1.Wish, choice *p
 			f.Unknown(provider.Permission, name, err.Error())
 		}
 	}
-	all, err := p.servers(ctx, s, "")
+	all, err := s.servers(ctx, "")
 	service("compute (nova)", err)
-	_, err = p.groups(ctx, s)
+	_, err = s.groups(ctx)
 	service("network (neutron)", err)
-	_, err = p.listImages(ctx, s, "")
+	_, err = s.listImages(ctx, "")
 	service("image (glance)", err)
 	const storage, without = "block storage (cinder)", "the catalogue has none, so machines can have no volumes"
 	switch h := wish.GetHardware(); {
 	case s.volume != nil:
-		_, err = p.marked(ctx, s, nil)
+		_, err = s.marked(ctx, nil)
 		service(storage, err)
 	case rootVolume(h, choice) || len(h.GetDisks()) > 0:
 		f.Missing(provider.Permission, storage, without, "remove hardware.disks, and use a flavor that has a root disk")
@@ -58,12 +58,12 @@ func (p *Provider) Check(ctx context.Context, wish *provisionrv1.Wish, choice *p
 		f.Warn(provider.Permission, storage, without, "ask the cloud's operator before you use hardware.disks")
 	}
 	existing := len(slices.DeleteFunc(all, func(x servers.Server) bool { return x.Metadata[keyPool] != wish.GetPool() }))
-	p.checkQuotas(ctx, s, &f, wish, choice, existing)
-	return append(f, p.egress(ctx, s, wish)...)
+	s.checkQuotas(ctx, &f, wish, choice, existing)
+	return append(f, s.egress(ctx, wish)...)
 }
 
 // checkQuotas compares the quotas of Nova, Neutron and Cinder with what the wish needs beyond its existing machines.
-func (p *Provider) checkQuotas(ctx context.Context, s *session, f *provider.Findings, wish *provisionrv1.Wish,
+func (s *session) checkQuotas(ctx context.Context, f *provider.Findings, wish *provisionrv1.Wish,
 	choice *provisionrv1.Choice, existing int) {
 	count, groups, h := max(0, int(max(1, wish.GetCount()))-existing), 1-min(1, existing), wish.GetHardware()
 	room := func(name string, used, limit, more int) {
@@ -112,43 +112,43 @@ func (p *Provider) checkQuotas(ctx context.Context, s *session, f *provider.Find
 }
 
 // egress finds out how the machines of a wish reach the package mirrors.
-func (p *Provider) egress(ctx context.Context, s *session, wish *provisionrv1.Wish) (f provider.Findings) {
+func (s *session) egress(ctx context.Context, wish *provisionrv1.Wish) (f provider.Findings) {
 	if wish.GetNetwork().GetSpec().GetHttpProxy() != "" {
-		f.OK(provider.Route, wayOut, "through the Network's httpProxy")
+		f.OK(provider.Route, routeOut, "through the Network's httpProxy")
 		return f
 	}
-	net, err := p.network(ctx, s, wish.GetNetwork().GetSpec())
+	net, err := s.findNetwork(ctx, wish.GetNetwork().GetSpec())
 	var router *routers.Router
 	var other bool
 	if err == nil {
-		router, other, err = p.gateway(ctx, s, net)
+		router, other, err = s.gateway(ctx, net)
 	}
 	const orProxy = ", or set the Network's httpProxy"
 	public := wish.GetPlacement().GetPublicAddress() || len(wish.GetPlacement().GetPublicAddresses()) > 0
 	switch {
 	case err != nil:
-		f.Unknown(provider.Route, wayOut, err.Error())
+		f.Unknown(provider.Route, routeOut, err.Error())
 	case net.external:
-		f.OK(provider.Route, wayOut, "network "+net.name+" is external")
+		f.OK(provider.Route, routeOut, "network "+net.name+" is external")
 	case router == nil && (other || net.owner != s.project):
-		f.Unknown(provider.Route, wayOut, "the gateway of network "+net.name+" is no router that this project can see")
+		f.Unknown(provider.Route, routeOut, "the gateway of network "+net.name+" is no router that this project can see")
 	case router == nil:
-		f.Missing(provider.Route, wayOut, "network "+net.name+" has no router, so its machines may be unable to install packages",
+		f.Missing(provider.Route, routeOut, "network "+net.name+" has no router, so its machines may be unable to install packages",
 			"unless its gateway is outside of OpenStack, add its subnet to a router that has an external gateway"+orProxy)
 	case router.GatewayInfo.NetworkID == "":
-		f.Missing(provider.Route, wayOut, "router "+router.Name+" has no external gateway, so machines cannot install packages",
+		f.Missing(provider.Route, routeOut, "router "+router.Name+" has no external gateway, so machines cannot install packages",
 			"give it one with `openstack router set --external-gateway`"+orProxy)
 	case router.GatewayInfo.EnableSNAT != nil && !*router.GatewayInfo.EnableSNAT && !public:
-		f.Unknown(provider.Route, wayOut,
+		f.Unknown(provider.Route, routeOut,
 			"router "+router.Name+" translates no addresses, so the external network must route those of the machines")
 	default:
-		f.OK(provider.Route, wayOut, "through router "+router.Name)
+		f.OK(provider.Route, routeOut, "through router "+router.Name)
 	}
 	return f
 }
 
 // gateway returns the router that has the gateway address of a network's subnet. other says that something else has it.
-func (p *Provider) gateway(ctx context.Context, s *session, net attached) (router *routers.Router, other bool, err error) {
+func (s *session) gateway(ctx context.Context, net attached) (router *routers.Router, other bool, err error) {
 	address := net.primary().GatewayIP
 	if address == "" {
 		return nil, false, nil

@@ -66,17 +66,17 @@ func hardwareAddress(cluster, machineID string) string {
 }
 
 // claim creates or takes over the machine's port, which entitles the caller to create the server. found holds the existing ports.
-func (p *Provider) claim(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, found []ports.Port) (*ports.Port, error) {
+func (s *session) claim(ctx context.Context, r *provisionrv1.LaunchRequest, found []ports.Port) (*ports.Port, error) {
 	if len(found) > 0 {
-		return p.takeOver(ctx, s, r, &found[0])
+		return s.takeOver(ctx, r, &found[0])
 	}
-	port, err := ports.Create(ctx, s.network, p.portBody(r)).Extract()
+	port, err := ports.Create(ctx, s.network, s.portBody(r)).Extract()
 	if neutronType(err) == refusedByPolicy && r.GetAddress() == "" {
-		return p.claimShared(ctx, s, r)
+		return s.claimShared(ctx, r)
 	}
 	switch neutronType(err) {
 	case "IpAddressAlreadyAllocated", "IpAddressInUse", "MacAddressInUse":
-		return nil, p.addressInUse(ctx, s, r)
+		return nil, s.addressInUse(ctx, r)
 	case refusedByPolicy:
 		return nil, provider.Errorf(provider.Unauthorized, "openstack: the cloud's policy lets only the owner of a network choose addresses in it: "+
 			"remove managed from the Network, or use a network of the project: %w", fail(err, "creating a port"))
@@ -91,8 +91,8 @@ func (p *Provider) claim(ctx context.Context, s *session, r *provisionrv1.Launch
 const refusedByPolicy = "PolicyNotAuthorized"
 
 // claimShared creates a port with addresses chosen by Neutron, in the choice's subnets if the policy allows that.
-func (p *Provider) claimShared(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) (*ports.Port, error) {
-	body := p.portBody(r)
+func (s *session) claimShared(ctx context.Context, r *provisionrv1.LaunchRequest) (*ports.Port, error) {
+	body := s.portBody(r)
 	body.MACAddress = ""
 	port, err := ports.Create(ctx, s.network, body).Extract()
 	if neutronType(err) == refusedByPolicy {
@@ -102,23 +102,22 @@ func (p *Provider) claimShared(ctx context.Context, s *session, r *provisionrv1.
 	if err != nil {
 		return nil, provider.InvalidIfMissing(fail(err, "creating a port"))
 	}
-	all, err := p.ports(ctx, s, r.GetMachineId())
+	all, err := s.ports(ctx, r.GetMachineId())
 	if err != nil {
 		return nil, provider.Uncertain(err)
 	}
-	older := func(a, b ports.Port) int { return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID)) }
-	if len(all) == 0 || slices.MinFunc(all, older).ID == port.ID {
+	if len(all) == 0 || slices.MinFunc(all, oldestFirst).ID == port.ID {
 		return port, nil
 	}
-	if err := ignoreMissing(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID); err != nil {
+	if err := s.deletePort(ctx, port.ID); err != nil {
 		return nil, provider.Uncertain(err)
 	}
 	return nil, busy(0, "another launch of machine %s is under way", r.GetMachineId())
 }
 
 // tagPort tags a port, which is not possible at creation. The tags are informational; name and description identify the port.
-func (p *Provider) tagPort(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
-	tags := append(p.tags(r), labelTags(r.GetLabels())...)
+func (s *session) tagPort(ctx context.Context, r *provisionrv1.LaunchRequest, port *ports.Port) error {
+	tags := append(s.machineTags(r), labelTags(r.GetLabels())...)
 	if containsAll(port.Tags, tags) {
 		return nil
 	}
@@ -137,14 +136,14 @@ func busy(after time.Duration, format string, args ...any) error {
 }
 
 // addressInUse returns an error that names the holder of the machine's address. A port of the same machine indicates a concurrent launch.
-func (p *Provider) addressInUse(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) error {
+func (s *session) addressInUse(ctx context.Context, r *provisionrv1.LaunchRequest) error {
 	opts := ports.ListOpts{NetworkID: r.GetChoice().GetNetwork()}
-	what := "hardware address " + hardwareAddress(p.cluster, r.GetMachineId())
+	what := "hardware address " + hardwareAddress(s.cluster, r.GetMachineId())
 	if r.GetAddress() != "" {
 		what = "address " + r.GetAddress()
 		opts.FixedIPs = []ports.FixedIPOpts{{IPAddress: r.GetAddress()}}
 	} else {
-		opts.MACAddress = hardwareAddress(p.cluster, r.GetMachineId())
+		opts.MACAddress = hardwareAddress(s.cluster, r.GetMachineId())
 	}
 	holders, err := pages(ctx, ports.List(s.network, opts), ports.ExtractPorts)
 	if err != nil {
@@ -154,7 +153,7 @@ func (p *Provider) addressInUse(ctx context.Context, s *session, r *provisionrv1
 		return provider.Errorf(provider.Invalid, "openstack: %s is taken by a port that this project cannot see", what)
 	}
 	holder := holders[0]
-	if machine, ok := p.machineOfPort(&holder); ok {
+	if machine, ok := s.machineOfPort(&holder); ok {
 		if machine == r.GetMachineId() {
 			return busy(0, "another launch of machine %s is under way", machine)
 		}
@@ -165,7 +164,7 @@ func (p *Provider) addressInUse(ctx context.Context, s *session, r *provisionrv1
 }
 
 // takeOver takes over the expired claim of an earlier launch.
-func (p *Provider) takeOver(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, found *ports.Port) (*ports.Port, error) {
+func (s *session) takeOver(ctx context.Context, r *provisionrv1.LaunchRequest, found *ports.Port) (*ports.Port, error) {
 	if a := r.GetAddress(); a != "" && !slices.ContainsFunc(found.FixedIPs, func(ip ports.IP) bool { return ip.IPAddress == a }) {
 		return nil, provider.Errorf(provider.Unknown, "openstack: port %s of the machine does not have address %s", found.ID, a)
 	}
@@ -205,13 +204,12 @@ func claimTimeLeft(port *ports.Port, h http.Header) time.Duration {
 }
 
 // releaseClaim gives up a claim, so that the next launch need not wait. Failure is harmless, because claims expire.
-func (p *Provider) releaseClaim(ctx context.Context, s *session, found *ports.Port) {
+func (s *session) releaseClaim(ctx context.Context, found *ports.Port) {
 	port, err := ports.Get(ctx, s.network, found.ID).Extract()
 	if err == nil && port.DeviceID == "" && strings.HasPrefix(port.DeviceOwner, claimPrefix) {
-		none := ""
-		_, err = ports.Update(ctx, s.network, port.ID, ports.UpdateOpts{DeviceOwner: &none, RevisionNumber: &port.RevisionNumber}).Extract()
+		_, err = ports.Update(ctx, s.network, port.ID, ports.UpdateOpts{DeviceOwner: new(""), RevisionNumber: &port.RevisionNumber}).Extract()
 	}
 	if err != nil {
-		p.log.Debug("cannot release claim", "port", found.ID, "err", fail(err, "releasing a port"))
+		s.log.Debug("cannot release claim", "port", found.ID, "err", fail(err, "releasing a port"))
 	}
 }

@@ -13,11 +13,11 @@ import (
 const consoleLines = 1000
 
 // ReadConsole returns the tail of the server's console log, or Nova's fault message for a failed server.
-func (p connected) ReadConsole(ctx context.Context, server *servers.Server) (string, error) {
+func (s *session) ReadConsole(ctx context.Context, server *servers.Server) (string, error) {
 	if why := strings.Join(strings.Fields(server.Fault.Message), " "); server.Status == "ERROR" && why != "" {
 		return "server " + server.ID + " is in error: " + why + "\n", nil
 	}
-	text, err := servers.ShowConsoleOutput(ctx, p.s.compute, server.ID, servers.ShowConsoleOutputOpts{Length: consoleLines}).Extract()
+	text, err := servers.ShowConsoleOutput(ctx, s.compute, server.ID, servers.ShowConsoleOutputOpts{Length: consoleLines}).Extract()
 	switch code(err) {
 	case http.StatusNotFound: // the server was just deleted, or never had a console
 		return "", provider.Errorf(provider.NotFound, "openstack: server %s has no console output", server.ID)

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/gophercloud/gophercloud/v2"
@@ -45,10 +44,7 @@ func (p *Provider) credentials() (access, error) {
 	}
 	a.auth.IdentityEndpoint = cmp.Or(p.spec.GetIdentity().GetUrl(), a.auth.IdentityEndpoint)
 	a.endpoint.Region = cmp.Or(p.spec.GetRegion(), a.endpoint.Region)
-	if i := p.spec.GetInterface(); i != "" {
-		a.endpoint.Availability = gophercloud.Availability(i)
-	}
-	a.endpoint.Availability = cmp.Or(a.endpoint.Availability, gophercloud.AvailabilityPublic)
+	a.endpoint.Availability = cmp.Or(gophercloud.Availability(p.spec.GetInterface()), a.endpoint.Availability, gophercloud.AvailabilityPublic)
 	if ca := p.spec.GetIdentity().GetCa(); ca != "" {
 		if err := a.trust([]byte(ca), "the provider's identity.ca"); err != nil {
 			return a, err
@@ -100,13 +96,7 @@ func (a *access) complete() error {
 // fromEnvironment reads the variables that python-openstackclient documents; gophercloud's own reader lacks the domains of
 // user and project.
 func (a *access) fromEnvironment(getenv func(string) string) error {
-	first := func(names ...string) string {
-		i := slices.IndexFunc(names, func(n string) bool { return getenv(n) != "" })
-		if i < 0 {
-			return ""
-		}
-		return getenv(names[i])
-	}
+	first := func(name, other string) string { return cmp.Or(getenv(name), getenv(other)) }
 	a.auth = gophercloud.AuthOptions{
 		IdentityEndpoint: getenv("OS_AUTH_URL"), UserID: first("OS_USER_ID", "OS_USERID"), Username: getenv("OS_USERNAME"),
 		Password: getenv("OS_PASSWORD"), Passcode: getenv("OS_PASSCODE"), TokenID: first("OS_TOKEN", "OS_AUTH_TOKEN"),
@@ -124,17 +114,14 @@ func (a *access) fromEnvironment(getenv func(string) string) error {
 		a.auth.TenantName = ""
 		a.auth.Scope = &gophercloud.AuthScope{ProjectID: a.auth.TenantID}
 	case a.auth.TenantName != "":
-		a.auth.Scope = &gophercloud.AuthScope{
-			ProjectName: a.auth.TenantName,
-			DomainID:    cmp.Or(first("OS_PROJECT_DOMAIN_ID"), a.auth.DomainID), DomainName: first("OS_PROJECT_DOMAIN_NAME"),
-		}
-		switch {
-		case first("OS_PROJECT_DOMAIN_ID") != "":
-			a.auth.Scope.DomainName = ""
-		case a.auth.Scope.DomainName != "":
-			a.auth.Scope.DomainID = ""
-		case a.auth.Scope.DomainID == "":
-			a.auth.Scope.DomainName = a.auth.DomainName
+		a.auth.Scope = &gophercloud.AuthScope{ProjectName: a.auth.TenantName}
+		switch id, name := getenv("OS_PROJECT_DOMAIN_ID"), getenv("OS_PROJECT_DOMAIN_NAME"); {
+		case id != "":
+			a.auth.Scope.DomainID = id
+		case name != "":
+			a.auth.Scope.DomainName = name
+		default:
+			a.auth.Scope.DomainID, a.auth.Scope.DomainName = a.auth.DomainID, a.auth.DomainName
 		}
 	}
 	a.endpoint.Region = getenv("OS_REGION_NAME")

@@ -1,11 +1,12 @@
 package openstack
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
-	"strconv"
 	"strings"
 
 	"github.com/gophercloud/gophercloud/v2"
@@ -22,12 +23,10 @@ func fail(err error, doing string) error {
 	if err == nil {
 		return nil
 	}
-	var own *provider.Error
-	if errors.As(err, &own) {
+	if _, ok := errors.AsType[*provider.Error](err); ok {
 		return err
 	}
-	var reauth *gophercloud.ErrUnableToReauthenticate
-	if errors.As(err, &reauth) {
+	if reauth, ok := errors.AsType[*gophercloud.ErrUnableToReauthenticate](err); ok {
 		if f := fail(reauth.ErrReauth, doing); provider.KindOf(f) != provider.Unauthorized {
 			return f
 		}
@@ -52,8 +51,7 @@ func answer(err error) (gophercloud.ErrUnexpectedResponseCode, bool) {
 	if errors.As(err, &response) {
 		return response, true
 	}
-	var again *gophercloud.ErrErrorAfterReauthentication
-	if errors.As(err, &again) && errors.As(again.ErrOriginal, &response) {
+	if again, ok := errors.AsType[*gophercloud.ErrErrorAfterReauthentication](err); ok && errors.As(again.ErrOriginal, &response) {
 		return response, true
 	}
 	return response, false
@@ -75,10 +73,7 @@ func neutronType(err error) string {
 // kindOf classifies a response according to the "Faults" and "Response codes" sections of the compute and network API references.
 func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.ErrorKind, string) {
 	kind, message := parse(r.Body)
-	if message == "" {
-		message = strings.ToLower(http.StatusText(r.Actual))
-	}
-	message += " (" + strconv.Itoa(r.Actual) + ")"
+	message = fmt.Sprintf("%s (%d)", cmp.Or(message, strings.ToLower(http.StatusText(r.Actual))), r.Actual)
 	quota := strings.Contains(strings.ToLower(message), "quota")
 	switch r.Actual {
 	case http.StatusTooManyRequests, 498:
@@ -86,10 +81,10 @@ func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.ErrorKind, string
 	case http.StatusRequestEntityTooLarge:
 		// Nova used 413 for quota errors until 2014 and for rate limits until 2016; proxies still do.
 		switch {
-		case quota && r.ResponseHeader.Get("Retry-After") == "":
-			return provider.QuotaExceeded, message
 		case r.ResponseHeader.Get("Retry-After") != "":
 			return provider.RateLimited, message
+		case quota:
+			return provider.QuotaExceeded, message
 		}
 		return provider.Invalid, message
 	case http.StatusUnauthorized:

@@ -3,6 +3,7 @@ package openstack
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
@@ -26,10 +27,10 @@ func pages[T any](ctx context.Context, pager pagination.Pager, extract func(pagi
 
 // servers lists the cluster's servers, or those of one machine. It filters by tag if supported, but always checks the metadata,
 // because Nova ignores unknown filters.
-func (p *Provider) servers(ctx context.Context, s *session, machineID string) ([]servers.Server, error) {
+func (s *session) servers(ctx context.Context, machineID string) ([]servers.Server, error) {
 	opts := servers.ListOpts{Limit: listPage}
 	if s.tags {
-		opts.Tags = tag(keyCluster, p.cluster)
+		opts.Tags = tag(keyCluster, s.cluster)
 		if machineID != "" {
 			opts.Tags += "," + tag(keyMachine, machineID)
 		}
@@ -38,12 +39,12 @@ func (p *Provider) servers(ctx context.Context, s *session, machineID string) ([
 	if err != nil {
 		return nil, fail(err, "listing servers")
 	}
-	return slices.DeleteFunc(all, func(server servers.Server) bool { return !p.owns(&server, machineID) }), nil
+	return slices.DeleteFunc(all, func(server servers.Server) bool { return !s.owns(&server, machineID) }), nil
 }
 
 // ports lists the cluster's ports, or those of one machine.
-func (p *Provider) ports(ctx context.Context, s *session, machineID string) ([]ports.Port, error) {
-	opts := ports.ListOpts{Description: p.clusterDescription(), Limit: listPage}
+func (s *session) ports(ctx context.Context, machineID string) ([]ports.Port, error) {
+	opts := ports.ListOpts{Description: s.clusterDescription(), Limit: listPage}
 	if machineID != "" {
 		opts.Name = portPrefix + machineID
 	}
@@ -52,7 +53,7 @@ func (p *Provider) ports(ctx context.Context, s *session, machineID string) ([]p
 		return nil, fail(err, "listing ports")
 	}
 	return slices.DeleteFunc(all, func(port ports.Port) bool {
-		id, ok := p.machineOfPort(&port)
+		id, ok := s.machineOfPort(&port)
 		return !ok || machineID != "" && id != machineID
 	}), nil
 }
@@ -64,38 +65,42 @@ type machineResources struct {
 }
 
 // find returns a machine's ports, and the servers that have its tag or are attached to those ports.
-func (p *Provider) find(ctx context.Context, s *session, machineID string) (machineResources, error) {
+func (s *session) find(ctx context.Context, machineID string) (machineResources, error) {
 	var t machineResources
 	var err error
 	// List ports first. A port is created before its server, so a concurrent new server is found by its port or its tag.
-	if t.ports, err = p.ports(ctx, s, machineID); err != nil {
+	if t.ports, err = s.ports(ctx, machineID); err != nil {
 		return t, err
 	}
-	if t.servers, err = p.servers(ctx, s, machineID); err != nil {
+	if t.servers, err = s.servers(ctx, machineID); err != nil {
 		return t, err
 	}
 	for _, port := range t.ports {
 		if slices.ContainsFunc(t.servers, func(server servers.Server) bool { return server.ID == port.DeviceID }) {
 			continue
 		}
-		server, err := p.serverOfPort(ctx, s, &port)
+		server, err := s.serverOfPort(ctx, &port)
 		if err != nil {
 			return t, err
 		}
-		if server != nil && p.owns(server, machineID) {
+		if server != nil && s.owns(server, machineID) {
 			t.servers = append(t.servers, *server)
 		}
 	}
 	slices.SortFunc(t.servers, func(a, b servers.Server) int {
 		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
 	})
-	slices.SortFunc(t.ports, func(a, b ports.Port) int { return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(t.ports, oldestFirst)
 	return t, nil
+}
+
+func oldestFirst(a, b ports.Port) int {
+	return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
 }
 
 // serverOfPort returns the server that the port belongs to, or nil. Lists omit the servers of an unreachable cell, whereas this lookup
 // fails for them.
-func (p *Provider) serverOfPort(ctx context.Context, s *session, port *ports.Port) (*servers.Server, error) {
+func (s *session) serverOfPort(ctx context.Context, port *ports.Port) (*servers.Server, error) {
 	if port.DeviceID == "" {
 		return nil, nil
 	}
@@ -141,5 +146,5 @@ func ignoreMissing(err error, doing string) error {
 // working.
 func finished(err error) bool {
 	response, ok := answer(err)
-	return ok && response.Actual != 502 && response.Actual != 504
+	return ok && response.Actual != http.StatusBadGateway && response.Actual != http.StatusGatewayTimeout
 }

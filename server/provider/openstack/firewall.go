@@ -20,8 +20,8 @@ import (
 func (p *Provider) groupName(pool string) string { return "provisionr-" + p.cluster + "-" + pool }
 
 // groups lists the cluster's groups by pool, oldest first. Concurrent creation can leave a pool with several.
-func (p *Provider) groups(ctx context.Context, s *session) (map[string][]groups.SecGroup, error) {
-	all, err := pages(ctx, groups.List(s.network, groups.ListOpts{Description: p.clusterDescription(), Limit: listPage}), groups.ExtractGroups)
+func (s *session) groups(ctx context.Context) (map[string][]groups.SecGroup, error) {
+	all, err := pages(ctx, groups.List(s.network, groups.ListOpts{Description: s.clusterDescription(), Limit: listPage}), groups.ExtractGroups)
 	if err != nil {
 		return nil, fail(err, "listing security groups")
 	}
@@ -30,7 +30,7 @@ func (p *Provider) groups(ctx context.Context, s *session) (map[string][]groups.
 	})
 	found := map[string][]groups.SecGroup{}
 	for _, group := range all {
-		if pool, ok := strings.CutPrefix(group.Name, p.groupName("")); ok && group.Description == p.clusterDescription() {
+		if pool, ok := strings.CutPrefix(group.Name, s.groupName("")); ok && group.Description == s.clusterDescription() {
 			found[pool] = append(found[pool], group)
 		}
 	}
@@ -38,7 +38,7 @@ func (p *Provider) groups(ctx context.Context, s *session) (map[string][]groups.
 }
 
 // extraGroups finds the project's additional security groups for machines, by id, name or tag.
-func (p *Provider) extraGroups(ctx context.Context, s *session, names []string) ([]string, error) {
+func (s *session) extraGroups(ctx context.Context, names []string) ([]string, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
@@ -65,21 +65,20 @@ type groupRule = driver.GroupRule[rule]
 
 // groupAPI implements driver.GroupAPI. A rule's handle is its ID.
 type groupAPI struct {
-	p *Provider
-	s *session
-	// tags are those of the groups that were listed or created, by ID.
-	tags map[string][]string
+	*session
+	// groupTags are those of the groups that were listed or created, by ID.
+	groupTags map[string][]string
 }
 
 func (p *Provider) openGroups(ctx context.Context) (driver.GroupAPI[rule], error) {
 	s, err := p.open(ctx)
-	return groupAPI{p, s, map[string][]string{}}, err
+	return groupAPI{s, map[string][]string{}}, err
 }
 
 func (groupAPI) Network(context.Context, provider.Firewall) (string, error) { return "", nil }
 
 func (a groupAPI) groupOf(pool string, g groups.SecGroup) driver.Group[rule] {
-	a.tags[g.ID] = g.Tags
+	a.groupTags[g.ID] = g.Tags
 	group := driver.Group[rule]{ID: g.ID, Pool: pool}
 	for _, r := range g.Rules {
 		group.Rules = append(group.Rules, groupRule{Rule: ruleOf(r), Handle: r.ID})
@@ -88,7 +87,7 @@ func (a groupAPI) groupOf(pool string, g groups.SecGroup) driver.Group[rule] {
 }
 
 func (a groupAPI) List(ctx context.Context) (all []driver.Group[rule], _ error) {
-	found, err := a.p.groups(ctx, a.s)
+	found, err := a.groups(ctx)
 	for pool, some := range found {
 		for _, g := range some {
 			all = append(all, a.groupOf(pool, g))
@@ -98,7 +97,7 @@ func (a groupAPI) List(ctx context.Context) (all []driver.Group[rule], _ error) 
 }
 
 func (a groupAPI) Create(ctx context.Context, pool string, _ map[string]string) (driver.Group[rule], error) {
-	g, err := a.p.makeGroup(ctx, a.s, pool)
+	g, err := a.makeGroup(ctx, pool)
 	return a.groupOf(pool, g), err
 }
 
@@ -107,17 +106,17 @@ func (groupAPI) Pack(rules []provider.FirewallRule, ids map[string]string) ([]ru
 }
 
 func (a groupAPI) Write(ctx context.Context, f provider.Firewall, id string, c *driver.RuleChange[groupRule]) error {
-	tags := append([]string{tag(keyCluster, a.p.cluster), tag(keyPool, f.Pool)}, labelTags(f.Labels)...)
-	if !containsAll(a.tags[id], tags) {
-		tags = append(tags, a.tags[id]...)
+	tags := append([]string{tag(keyCluster, a.cluster), tag(keyPool, f.Pool)}, labelTags(f.Labels)...)
+	if !containsAll(a.groupTags[id], tags) {
+		tags = append(tags, a.groupTags[id]...)
 		slices.Sort(tags)
-		a.p.setTags(ctx, a.s, "security-groups", id, slices.Compact(tags))
+		a.setTags(ctx, "security-groups", id, slices.Compact(tags))
 	}
 	add := func(missing []groupRule) ([]groupRule, error) {
 		for i, r := range missing {
-			_, err := rules.Create(ctx, a.s.network, r.Rule.body(id)).Extract()
+			_, err := rules.Create(ctx, a.network, r.Rule.body(id)).Extract()
 			if err != nil && neutronType(err) != "SecurityGroupRuleExists" {
-				return missing[i:], provider.InvalidIfMissing(fail(err, "adding a rule to group "+a.p.groupName(f.Pool)))
+				return missing[i:], provider.InvalidIfMissing(fail(err, "adding a rule to group "+a.groupName(f.Pool)))
 			}
 		}
 		return nil, nil
@@ -131,7 +130,7 @@ func (a groupAPI) Write(ctx context.Context, f provider.Firewall, id string, c *
 
 func (a groupAPI) Remove(ctx context.Context, extra []groupRule) error {
 	for _, r := range extra {
-		if err := ignoreMissing(rules.Delete(ctx, a.s.network, r.Handle).ExtractErr(), "deleting firewall rule "+r.Handle); err != nil {
+		if err := ignoreMissing(rules.Delete(ctx, a.network, r.Handle).ExtractErr(), "deleting firewall rule "+r.Handle); err != nil {
 			return err
 		}
 	}
@@ -139,12 +138,12 @@ func (a groupAPI) Remove(ctx context.Context, extra []groupRule) error {
 }
 
 func (a groupAPI) Users(ctx context.Context, id string) (int, error) {
-	used, err := pages(ctx, ports.List(a.s.network, ports.ListOpts{SecurityGroups: []string{id}}), ports.ExtractPorts)
+	used, err := pages(ctx, ports.List(a.network, ports.ListOpts{SecurityGroups: []string{id}}), ports.ExtractPorts)
 	return len(used), fail(err, "listing the ports of group "+id)
 }
 
 func (a groupAPI) Delete(ctx context.Context, id string) error {
-	err := groups.Delete(ctx, a.s.network, id).ExtractErr()
+	err := groups.Delete(ctx, a.network, id).ExtractErr()
 	if code(err) == http.StatusConflict {
 		return provider.Errorf(provider.Unknown, "openstack: security group %s is still used by a port", id)
 	}
@@ -152,12 +151,12 @@ func (a groupAPI) Delete(ctx context.Context, id string) error {
 }
 
 // makeGroup creates the pool's group. Neutron allows duplicate names, so if an older group turns up it deletes the new one.
-func (p *Provider) makeGroup(ctx context.Context, s *session, pool string) (groups.SecGroup, error) {
-	made, err := groups.Create(ctx, s.network, groups.CreateOpts{Name: p.groupName(pool), Description: p.clusterDescription()}).Extract()
+func (s *session) makeGroup(ctx context.Context, pool string) (groups.SecGroup, error) {
+	made, err := groups.Create(ctx, s.network, groups.CreateOpts{Name: s.groupName(pool), Description: s.clusterDescription()}).Extract()
 	if err != nil {
-		return groups.SecGroup{}, fail(err, "creating security group "+p.groupName(pool))
+		return groups.SecGroup{}, fail(err, "creating security group "+s.groupName(pool))
 	}
-	all, err := p.groups(ctx, s)
+	all, err := s.groups(ctx)
 	if err != nil {
 		return groups.SecGroup{}, err
 	}
@@ -172,9 +171,9 @@ func (p *Provider) makeGroup(ctx context.Context, s *session, pool string) (grou
 }
 
 // setTags sets informational tags on a Neutron resource. It ignores failures, because a cloud may not support tags.
-func (p *Provider) setTags(ctx context.Context, s *session, kind, id string, tags []string) {
+func (s *session) setTags(ctx context.Context, kind, id string, tags []string) {
 	_, err := attributestags.ReplaceAll(ctx, s.network, kind, id, attributestags.ReplaceAllOpts{Tags: tags}).Extract()
 	if err != nil {
-		p.log.DebugContext(ctx, "cannot set tags", "kind", kind, "id", id, "err", fail(err, "setting tags"))
+		s.log.DebugContext(ctx, "cannot set tags", "kind", kind, "id", id, "err", fail(err, "setting tags"))
 	}
 }

@@ -13,10 +13,10 @@ import (
 )
 
 // floating lists the cluster's floating IPs, or those of one machine. A cloud without routers has none.
-func (p *Provider) floating(ctx context.Context, s *session, machineID string) ([]floatingips.FloatingIP, error) {
+func (s *session) floating(ctx context.Context, machineID string) ([]floatingips.FloatingIP, error) {
 	opts := floatingips.ListOpts{Limit: listPage}
 	if machineID != "" {
-		opts.Description = p.machineDescription(machineID)
+		opts.Description = s.machineDescription(machineID)
 	}
 	all, err := pages(ctx, floatingips.List(s.network, opts), floatingips.ExtractFloatingIPs)
 	if missing(err) {
@@ -26,26 +26,26 @@ func (p *Provider) floating(ctx context.Context, s *session, machineID string) (
 		return nil, fail(err, "listing floating IPs")
 	}
 	return slices.DeleteFunc(all, func(ip floatingips.FloatingIP) bool {
-		id, ok := p.machineOf(ip.Description)
+		id, ok := s.machineOf(ip.Description)
 		return !ok || machineID != "" && id != machineID
 	}), nil
 }
 
 // ensureFloatingIP gives the machine's port a floating IP if the request asks for one.
-func (p *Provider) ensureFloatingIP(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
+func (s *session) ensureFloatingIP(ctx context.Context, r *provisionrv1.LaunchRequest, port *ports.Port) error {
 	if r.GetPublicAddress() != "" && port != nil {
-		return p.associateReserved(ctx, s, r, port)
+		return s.associateReserved(ctx, r, port)
 	}
 	network := r.GetChoice().GetExtra()[extraPublic]
 	if network == "" || port == nil {
 		return nil
 	}
-	there, err := p.floating(ctx, s, r.GetMachineId())
+	there, err := s.floating(ctx, r.GetMachineId())
 	if err != nil || len(there) > 0 {
 		return err
 	}
 	made, err := floatingips.Create(ctx, s.network, floatingips.CreateOpts{
-		Description: p.machineDescription(r.GetMachineId()), FloatingNetworkID: network, PortID: port.ID, FixedIP: r.GetAddress(),
+		Description: s.machineDescription(r.GetMachineId()), FloatingNetworkID: network, PortID: port.ID, FixedIP: r.GetAddress(),
 	}).Extract()
 	if err = fail(err, "creating a floating IP"); provider.KindOf(err) == provider.QuotaExceeded {
 		return provider.Errorf(provider.QuotaExceeded, "%w; to reuse the project's unused floating IPs, list them in placement.publicAddresses", err)
@@ -53,12 +53,12 @@ func (p *Provider) ensureFloatingIP(ctx context.Context, s *session, r *provisio
 	if err != nil {
 		return err
 	}
-	p.setTags(ctx, s, "floatingips", made.ID, append(p.tags(r), labelTags(r.GetLabels())...))
+	s.setTags(ctx, "floatingips", made.ID, append(s.machineTags(r), labelTags(r.GetLabels())...))
 	return nil
 }
 
 // reserved returns the project's own floating IP with an address, or nil.
-func (p *Provider) reserved(ctx context.Context, s *session, address string) (*floatingips.FloatingIP, error) {
+func (s *session) reserved(ctx context.Context, address string) (*floatingips.FloatingIP, error) {
 	all, err := pages(ctx, floatingips.List(s.network, floatingips.ListOpts{FloatingIP: address, Limit: listPage}), floatingips.ExtractFloatingIPs)
 	if err != nil {
 		return nil, fail(err, "looking for floating IP "+address)
@@ -70,9 +70,9 @@ func (p *Provider) reserved(ctx context.Context, s *session, address string) (*f
 }
 
 // checkAddresses rejects floating IPs that the project does not own.
-func (p *Provider) checkAddresses(ctx context.Context, s *session, wanted []string) error {
+func (s *session) checkAddresses(ctx context.Context, wanted []string) error {
 	for _, address := range wanted {
-		ip, err := p.reserved(ctx, s, address)
+		ip, err := s.reserved(ctx, address)
 		if err != nil {
 			return err
 		}
@@ -84,8 +84,8 @@ func (p *Provider) checkAddresses(ctx context.Context, s *session, wanted []stri
 }
 
 // associateReserved associates the machine's reserved floating IP with its port. Neutron disassociates it when the port is deleted.
-func (p *Provider) associateReserved(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
-	ip, err := p.reserved(ctx, s, r.GetPublicAddress())
+func (s *session) associateReserved(ctx context.Context, r *provisionrv1.LaunchRequest, port *ports.Port) error {
+	ip, err := s.reserved(ctx, r.GetPublicAddress())
 	switch {
 	case err != nil:
 		return err
@@ -100,8 +100,8 @@ func (p *Provider) associateReserved(ctx context.Context, s *session, r *provisi
 	return fail(err, "giving floating IP "+ip.FloatingIP+" to a port")
 }
 
-func (p *Provider) releaseAddresses(ctx context.Context, s *session, machineID string) error {
-	there, err := p.floating(ctx, s, machineID)
+func (s *session) releaseAddresses(ctx context.Context, machineID string) error {
+	there, err := s.floating(ctx, machineID)
 	if err != nil {
 		return err
 	}

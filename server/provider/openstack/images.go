@@ -29,19 +29,16 @@ func capturable(all []driver.Type) ([]driver.Type, error) {
 }
 
 // imageAPI implements driver.ImageAPI.
-type imageAPI struct {
-	p *Provider
-	s *session
-}
+type imageAPI struct{ *session }
 
 func (p *Provider) openImages(ctx context.Context) (driver.ImageAPI, error) {
 	s, err := p.open(ctx)
-	return imageAPI{p, s}, provider.Uncertain(err)
+	return imageAPI{s}, provider.Uncertain(err)
 }
 
 func (a imageAPI) imageOf(i images.Image) driver.Image {
 	image := driver.Image{
-		ID: i.ID, Name: i.Name, Tags: map[string]string{}, Elsewhere: a.s.project != "" && i.Owner != a.s.project,
+		ID: i.ID, Name: i.Name, Tags: map[string]string{}, Elsewhere: a.project != "" && i.Owner != a.project,
 		Created: i.CreatedAt, Bytes: i.SizeBytes, Ready: i.Status == images.ImageStatusActive, Status: string(i.Status),
 	}
 	image.Busy = !image.Ready && i.Status != images.ImageStatusKilled && i.Status != images.ImageStatusDeactivated
@@ -59,7 +56,7 @@ func (c ofCluster) ToImageListQuery() (string, error) {
 }
 
 func (a imageAPI) List(ctx context.Context, _ string) (all []driver.Image, _ error) {
-	found, err := pages(ctx, images.List(a.s.image, ofCluster(a.p.cluster)), images.ExtractImages)
+	found, err := pages(ctx, images.List(a.image, ofCluster(a.cluster)), images.ExtractImages)
 	for _, i := range found {
 		// Another project could share one with the same name and properties.
 		if image := a.imageOf(i); !image.Elsewhere {
@@ -72,7 +69,7 @@ func (a imageAPI) List(ctx context.Context, _ string) (all []driver.Image, _ err
 // Begin has no token, but Nova creates the image's record before it answers, and refuses a second request while it works. It deletes an
 // image that has failed, so that one is begun again.
 func (a imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
-	there, err := a.p.find(ctx, a.s, request.MachineID)
+	there, err := a.find(ctx, request.MachineID)
 	if err != nil {
 		return none, provider.Uncertain(err)
 	}
@@ -86,7 +83,7 @@ func (a imageAPI) Begin(ctx context.Context, request provider.Capture) (none dri
 	// Labels are left out: Glance gives properties such as owner and visibility a meaning.
 	request.Labels = nil
 	name := provider.ImageName(request.MachineID)
-	err = servers.CreateImage(ctx, a.s.compute, server.ID, servers.CreateImageOpts{Name: name, Metadata: request.Tags(a.p.cluster)}).Err
+	err = servers.CreateImage(ctx, a.compute, server.ID, servers.CreateImageOpts{Name: name, Metadata: request.Tags(a.cluster)}).Err
 	if code(err) == http.StatusConflict {
 		return none, nil
 	}
@@ -94,7 +91,7 @@ func (a imageAPI) Begin(ctx context.Context, request provider.Capture) (none dri
 }
 
 func (a imageAPI) Get(ctx context.Context, id string) (driver.Image, error) {
-	found, err := images.Get(ctx, a.s.image, url.PathEscape(id)).Extract()
+	found, err := images.Get(ctx, a.image, url.PathEscape(id)).Extract()
 	if err != nil {
 		return driver.Image{}, fail(err, "looking at image "+id)
 	}
@@ -102,7 +99,7 @@ func (a imageAPI) Get(ctx context.Context, id string) (driver.Image, error) {
 }
 
 func (a imageAPI) Delete(ctx context.Context, image driver.Image) error {
-	err := images.Delete(ctx, a.s.image, image.ID).ExtractErr()
+	err := images.Delete(ctx, a.image, image.ID).ExtractErr()
 	if code(err) == http.StatusConflict { // On Ceph, servers' disks are clones of their image.
 		return provider.Unfinished(time.Minute, "openstack: servers still use image %s", image.ID)
 	}

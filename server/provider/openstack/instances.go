@@ -40,8 +40,8 @@ func (p *Provider) lockMachine(ctx context.Context, machineID string) (s *sessio
 	return s, unlock, nil
 }
 
-func (p connected) FindInstances(ctx context.Context, machineID, _ string) (all []driver.Instance[*servers.Server], err error) {
-	there, err := p.find(ctx, p.s, machineID)
+func (s *session) FindInstances(ctx context.Context, machineID, _ string) (all []driver.Instance[*servers.Server], err error) {
+	there, err := s.find(ctx, machineID)
 	main, _ := there.main()
 	for n, server := range there.servers {
 		all = append(all, driver.Instance[*servers.Server]{ID: server.ID, Ending: server.TaskState == "deleting", Raw: &server})
@@ -52,11 +52,11 @@ func (p connected) FindInstances(ctx context.Context, machineID, _ string) (all 
 	return all, err
 }
 
-func (p connected) DeleteInstance(ctx context.Context, server *servers.Server, duplicate bool) error {
-	if err := p.releaseVolumes(ctx, server, duplicate); err != nil {
+func (s *session) DeleteInstance(ctx context.Context, server *servers.Server, duplicate bool) error {
+	if err := s.releaseVolumes(ctx, server, duplicate); err != nil {
 		return err
 	}
-	err := servers.Delete(ctx, p.s.compute, server.ID).ExtractErr()
+	err := servers.Delete(ctx, s.compute, server.ID).ExtractErr()
 	if code(err) == http.StatusConflict { // it is being deleted or changed; the caller retries
 		return provider.Errorf(provider.Unknown, "openstack: server %s is busy: %w", server.ID, fail(err, "deleting it"))
 	}
@@ -65,13 +65,13 @@ func (p connected) DeleteInstance(ctx context.Context, server *servers.Server, d
 
 // releaseVolumes prepares a server's volumes for its deletion. Nova gives a guest time when it stops a server, but not when it deletes one
 // (nova.conf, shutdown_timeout).
-func (p connected) releaseVolumes(ctx context.Context, server *servers.Server, duplicate bool) error {
-	if p.s.volume == nil || len(server.AttachedVolumes) == 0 {
+func (s *session) releaseVolumes(ctx context.Context, server *servers.Server, duplicate bool) error {
+	if s.volume == nil || len(server.AttachedVolumes) == 0 {
 		return nil
 	}
-	ends, err := p.deleteOnTermination(ctx, p.s, server.ID)
+	ends, err := s.deleteOnTermination(ctx, server.ID)
 	if err == nil {
-		err = p.markVolumes(ctx, p.s, server, ends, duplicate)
+		err = s.markVolumes(ctx, server, ends, duplicate)
 	}
 	keeps := slices.ContainsFunc(server.AttachedVolumes, func(v servers.AttachedVolume) bool { return !ends[v.ID] })
 	if err != nil || !keeps || stateOf(server) != provider.Running {
@@ -79,54 +79,58 @@ func (p connected) releaseVolumes(ctx context.Context, server *servers.Server, d
 	}
 	doing := "stopping server " + server.ID
 	return driver.Guest{
-		Machine: server.Metadata[keyMachine], Poll: 4 * p.poll, Log: p.log,
-		Ask: func() error { return fail(servers.Stop(ctx, p.s.compute, server.ID).ExtractErr(), doing) },
+		Machine: server.Metadata[keyMachine], Poll: 4 * s.poll, Log: s.log,
+		Ask: func() error { return fail(servers.Stop(ctx, s.compute, server.ID).ExtractErr(), doing) },
 		Off: func() (bool, error) {
-			now, err := servers.Get(ctx, p.s.compute, server.ID).Extract()
+			now, err := servers.Get(ctx, s.compute, server.ID).Extract()
 			return missing(err) || err == nil && stateOf(now) != provider.Running, ignoreMissing(err, doing)
 		},
 	}.ShutDown(ctx)
 }
 
-func (p connected) DeleteLeftovers(ctx context.Context, machineID string) error {
-	if err := p.releaseAddresses(ctx, p.s, machineID); err != nil {
+func (s *session) DeleteLeftovers(ctx context.Context, machineID string) error {
+	if err := s.releaseAddresses(ctx, machineID); err != nil {
 		return err
 	}
-	all, err := p.ports(ctx, p.s, machineID)
+	all, err := s.ports(ctx, machineID)
 	for _, port := range all {
-		err = cmp.Or(err, ignoreMissing(ports.Delete(ctx, p.s.network, port.ID).ExtractErr(), "deleting port "+port.ID))
+		err = cmp.Or(err, s.deletePort(ctx, port.ID))
 	}
 	if err != nil {
 		return err
 	}
-	return p.removeVolumes(ctx, p.s, machineID)
+	return s.removeVolumes(ctx, machineID)
 }
 
 // RestartInstance is a hard reboot: a soft one depends on the guest, and on the hypervisor to give up on it.
-func (p connected) RestartInstance(ctx context.Context, server *servers.Server) error {
-	err := servers.Reboot(ctx, p.s.compute, server.ID, servers.RebootOpts{Type: servers.HardReboot}).ExtractErr()
+func (s *session) RestartInstance(ctx context.Context, server *servers.Server) error {
+	err := servers.Reboot(ctx, s.compute, server.ID, servers.RebootOpts{Type: servers.HardReboot}).ExtractErr()
 	return fail(err, "rebooting server "+server.ID)
 }
 
 // remove terminates a machine that failed to launch, and waits until its servers are gone. The caller holds its lock.
-func (p *Provider) remove(ctx context.Context, s *session, machineID string) error {
-	if err := p.Instances.Terminate(ctx, machineID, ""); err != nil {
+func (s *session) remove(ctx context.Context, machineID string) error {
+	if err := s.Instances.Terminate(ctx, machineID, ""); err != nil {
 		return err
 	}
-	return p.await(ctx, goneTime, func() (string, error) {
-		if left, err := p.servers(ctx, s, machineID); err != nil || len(left) > 0 {
+	return s.await(ctx, goneTime, func() (string, error) {
+		if left, err := s.servers(ctx, machineID); err != nil || len(left) > 0 {
 			return "deleting the server of machine " + machineID, err
 		}
-		return "", p.removeVolumes(ctx, s, machineID)
+		return "", s.removeVolumes(ctx, machineID)
 	})
 }
 
 // removePort deletes the machine's floating IPs and then the port.
-func (p *Provider) removePort(ctx context.Context, s *session, machineID string, port *ports.Port) error {
-	if err := p.releaseAddresses(ctx, s, machineID); err != nil {
+func (s *session) removePort(ctx context.Context, machineID string, port *ports.Port) error {
+	if err := s.releaseAddresses(ctx, machineID); err != nil {
 		return err
 	}
-	return ignoreMissing(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID)
+	return s.deletePort(ctx, port.ID)
+}
+
+func (s *session) deletePort(ctx context.Context, id string) error {
+	return ignoreMissing(ports.Delete(ctx, s.network, id).ExtractErr(), "deleting port "+id)
 }
 
 // Prune implements provider.Provider. It also deletes the ports of launches that lost the claim.
@@ -139,11 +143,11 @@ func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 	if err := p.Instances.Prune(ctx, machineID, keep); err != nil {
 		return err
 	}
-	all, err := p.ports(ctx, s, machineID)
+	all, err := s.ports(ctx, machineID)
 	for _, port := range all {
 		// Among several ports, an unattached one has lost the claim.
 		if len(all) > 1 && port.DeviceID == "" {
-			err = cmp.Or(err, ignoreMissing(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID))
+			err = cmp.Or(err, s.deletePort(ctx, port.ID))
 		}
 	}
 	return err

@@ -41,11 +41,11 @@ func (p *Provider) diskMark(r *provisionrv1.LaunchRequest, n int) map[string]str
 }
 
 // marked lists the cluster's volumes whose metadata has all of want.
-func (p *Provider) marked(ctx context.Context, s *session, want map[string]string) ([]volumes.Volume, error) {
+func (s *session) marked(ctx context.Context, want map[string]string) ([]volumes.Volume, error) {
 	if s.volume == nil {
 		return nil, nil
 	}
-	filter := map[string]string{keyCluster: p.cluster}
+	filter := map[string]string{keyCluster: s.cluster}
 	maps.Copy(filter, want)
 	all, err := pages(ctx, volumes.List(s.volume, volumes.ListOpts{Metadata: filter, Limit: listPage}), volumes.ExtractVolumes)
 	if err != nil {
@@ -65,9 +65,9 @@ func (p *Provider) marked(ctx context.Context, s *session, want map[string]strin
 type keptDisk = driver.Disk[string]
 
 // diskOf converts a volume, without its zone. A deleted server does not hold it. Servers in known are not looked up again.
-func (p connected) diskOf(ctx context.Context, v *volumes.Volume, known []servers.Server) (d keptDisk, err error) {
+func (s *session) diskOf(ctx context.Context, v *volumes.Volume, known []servers.Server) (d keptDisk, err error) {
 	d = keptDisk{ID: v.ID, Slot: v.Metadata[keySlot], GiB: uint32(v.Size), Raw: v.Status}
-	d.Kept = v.Metadata[keyCluster] == p.cluster && kept(v)
+	d.Kept = v.Metadata[keyCluster] == s.cluster && kept(v)
 	d.Number, d.Set = provider.ParseDiskName(v.Metadata[keyDisk])
 	for _, a := range v.Attachments {
 		if a.ServerID == "" {
@@ -76,7 +76,7 @@ func (p connected) diskOf(ctx context.Context, v *volumes.Volume, known []server
 		var server *servers.Server
 		if n := slices.IndexFunc(known, func(server servers.Server) bool { return server.ID == a.ServerID }); n >= 0 {
 			server = &known[n]
-		} else if server, err = servers.Get(ctx, p.s.compute, a.ServerID).Extract(); missing(err) {
+		} else if server, err = servers.Get(ctx, s.compute, a.ServerID).Extract(); missing(err) {
 			continue
 		} else if err != nil {
 			return d, fail(err, "looking at the server that has volume "+v.ID)
@@ -91,7 +91,7 @@ func (p connected) diskOf(ctx context.Context, v *volumes.Volume, known []server
 func kept(v *volumes.Volume) bool { return v.Metadata[keyDisk] != "" && v.Metadata[keyMachine] == "" }
 
 // placeNearDisks sets the request's zone to that of the slot's kept disks. It returns Held if another machine has one of them.
-func (p *Provider) placeNearDisks(ctx context.Context, s *session, request provider.LaunchRequest) (provider.LaunchRequest, error) {
+func (s *session) placeNearDisks(ctx context.Context, request provider.LaunchRequest) (provider.LaunchRequest, error) {
 	r := request.Request
 	if len(r.GetKeptDisks()) == 0 {
 		return request, nil
@@ -99,7 +99,7 @@ func (p *Provider) placeNearDisks(ctx context.Context, s *session, request provi
 	if s.volume == nil {
 		return request, provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder) for the disks of %s", r.GetSlot())
 	}
-	all, err := connected{p, s}.ListDisks(ctx, r.GetSlot())
+	all, err := s.ListDisks(ctx, r.GetSlot())
 	if err != nil {
 		return request, provider.Uncertain(err)
 	}
@@ -110,12 +110,12 @@ func (p *Provider) placeNearDisks(ctx context.Context, s *session, request provi
 
 // volumesAreZonal reports whether servers must be in their volumes' zone, which is assumed if Cinder has all of Nova's zones. Otherwise the
 // two sets of zones are unrelated, and Nova attaches across them (nova.conf, cross_az_attach).
-func (p *Provider) volumesAreZonal(ctx context.Context, s *session) (bool, error) {
-	own, err := p.serverZones(ctx, s)
+func (s *session) volumesAreZonal(ctx context.Context) (bool, error) {
+	own, err := s.serverZones(ctx)
 	if err != nil {
 		return false, err
 	}
-	there, err := provider.Cached(ctx, &p.cache, "volume zones", cacheTTL, func() ([]string, error) {
+	there, err := provider.Cached(ctx, &s.cache, "volume zones", cacheTTL, func() ([]string, error) {
 		page, err := availabilityzones.List(s.volume).AllPages(ctx)
 		if err != nil {
 			return nil, fail(err, "listing the zones of volumes")
@@ -132,36 +132,36 @@ func (p *Provider) volumesAreZonal(ctx context.Context, s *session) (bool, error
 
 // zoneOf returns the zone that a server needs to attach the volume, or "" for any. A cloud's only zone is never requested: Nova's
 // administration guide, "Availability Zones", warns of requests that name the default one.
-func (p *Provider) zoneOf(ctx context.Context, s *session, v *volumes.Volume) (string, error) {
-	bound, err := p.volumesAreZonal(ctx, s)
+func (s *session) zoneOf(ctx context.Context, v *volumes.Volume) (string, error) {
+	bound, err := s.volumesAreZonal(ctx)
 	if err != nil || !bound {
 		return "", err
 	}
-	own, err := p.serverZones(ctx, s)
+	own, err := s.serverZones(ctx)
 	if err != nil || len(own) < 2 {
 		return "", err
 	}
 	return v.AvailabilityZone, nil
 }
 
-func (p connected) ListDisks(ctx context.Context, slot string) (all []keptDisk, err error) {
+func (s *session) ListDisks(ctx context.Context, slot string) (all []keptDisk, err error) {
 	want := map[string]string{}
 	var known []servers.Server
 	if slot != "" {
 		want[keySlot] = slot
-	} else if known, err = p.servers(ctx, p.s, ""); err != nil {
+	} else if known, err = s.servers(ctx, ""); err != nil {
 		return nil, err
 	}
-	found, err := p.marked(ctx, p.s, want)
+	found, err := s.marked(ctx, want)
 	for _, v := range found {
 		if !kept(&v) {
 			continue
 		}
-		d, err := p.diskOf(ctx, &v, known)
+		d, err := s.diskOf(ctx, &v, known)
 		if err != nil {
 			return nil, err
 		}
-		if d.Zone, err = p.zoneOf(ctx, p.s, &v); err != nil {
+		if d.Zone, err = s.zoneOf(ctx, &v); err != nil {
 			return nil, err
 		}
 		all = append(all, d)
@@ -169,25 +169,25 @@ func (p connected) ListDisks(ctx context.Context, slot string) (all []keptDisk, 
 	return all, err
 }
 
-func (p connected) GetDisk(ctx context.Context, id string) (keptDisk, error) {
-	if p.s.volume == nil {
+func (s *session) GetDisk(ctx context.Context, id string) (keptDisk, error) {
+	if s.volume == nil {
 		return keptDisk{}, provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder)")
 	}
-	v, err := volumes.Get(ctx, p.s.volume, id).Extract()
+	v, err := volumes.Get(ctx, s.volume, id).Extract()
 	if err != nil {
 		return keptDisk{}, fail(err, "looking at volume "+id)
 	}
-	return p.diskOf(ctx, v, nil)
+	return s.diskOf(ctx, v, nil)
 }
 
 // extendsInUse is the microversion from which Cinder extends an attached volume (API reference, "Extend a volume size").
 const extendsInUse = "3.42"
 
 // GrowDisk first waits for any extension under way. Nova tells the machine some time afterwards.
-func (p connected) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
+func (s *session) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
 	asked, doing := false, "growing volume "+d.ID
-	return p.await(ctx, diskTime, func() (string, error) {
-		switch v, err := volumes.Get(ctx, p.s.volume, d.ID).Extract(); {
+	return s.await(ctx, diskTime, func() (string, error) {
+		switch v, err := volumes.Get(ctx, s.volume, d.ID).Extract(); {
 		case err != nil || v.Status == "extending":
 			return doing, fail(err, doing)
 		case strings.HasPrefix(v.Status, "error"):
@@ -200,7 +200,7 @@ func (p connected) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
 				"openstack: Cinder has left volume %s at %d GiB: see `openstack volume message list`", d.ID, v.Size)
 		}
 		asked = true
-		cinder := *p.s.volume
+		cinder := *s.volume
 		if d.Holder != "" {
 			cinder.Microversion = extendsInUse
 		}
@@ -208,12 +208,12 @@ func (p connected) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
 	})
 }
 
-func (p connected) DeleteDisk(ctx context.Context, d keptDisk) error {
+func (s *session) DeleteDisk(ctx context.Context, d keptDisk) error {
 	switch d.Raw {
 	case "deleting":
 		return nil
 	case "in-use", "reserved", "attaching", "detaching":
 		return provider.Errorf(provider.Held, "openstack: volume %s is %s", d.ID, d.Raw)
 	}
-	return fail(volumes.Delete(ctx, p.s.volume, d.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+d.ID)
+	return fail(volumes.Delete(ctx, s.volume, d.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+d.ID)
 }

@@ -134,7 +134,7 @@ func TestDisksOfNoNumber(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	body, hints := p.serverBody(request, c.servers[first.ProviderID].port, s)
+	body, hints := s.serverBody(request, c.servers[first.ProviderID].port)
 	if _, err := servers.Create(t.Context(), s.compute, body, hints).Extract(); err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package openstack
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -49,7 +50,7 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 	var i provider.Instance
 	// The last attempt's error says when to try again, which a timeout does not.
 	_ = driver.Await(ctx, minPoll, maxPoll, busyTimeout, func() (string, error) {
-		if i, err = p.attempt(ctx, s, request); errors.Is(err, errBusy) {
+		if i, err = s.attempt(ctx, request); errors.Is(err, errBusy) {
 			return "busy", nil
 		}
 		return "", nil
@@ -58,19 +59,19 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 }
 
 // attempt adopts the machine's server or creates it. The error is errBusy while another launch may create it.
-func (p *Provider) attempt(ctx context.Context, s *session, request provider.LaunchRequest) (provider.Instance, error) {
+func (s *session) attempt(ctx context.Context, request provider.LaunchRequest) (provider.Instance, error) {
 	r := request.Request
-	there, err := p.find(ctx, s, r.GetMachineId())
+	there, err := s.find(ctx, r.GetMachineId())
 	if err != nil {
 		return provider.Instance{}, provider.Uncertain(err)
 	}
 	server, port := there.main()
 	if server == nil {
-		if err := p.checkNotTerminated(ctx, s, r); err != nil {
+		if err := s.checkNotTerminated(ctx, r); err != nil {
 			return provider.Instance{}, provider.Uncertain(err)
 		}
 	}
-	request, err = p.placeNearDisks(ctx, s, request)
+	request, err = s.placeNearDisks(ctx, request)
 	if err != nil && (server != nil || port != nil) {
 		err = provider.Uncertain(err)
 	}
@@ -83,17 +84,17 @@ func (p *Provider) attempt(ctx context.Context, s *session, request provider.Lau
 	whole, cancel := lingering(ctx, lingerTime)
 	defer cancel()
 	if server == nil {
-		if server, port, err = p.create(whole, s, request, there.ports); err != nil {
+		if server, port, err = s.create(whole, request, there.ports); err != nil {
 			return provider.Instance{}, err
 		}
-	} else if err := p.ensureFloatingIP(whole, s, r, port); err != nil {
+	} else if err := s.ensureFloatingIP(whole, r, port); err != nil {
 		return provider.Instance{}, provider.Uncertain(err)
 	}
-	i, err := p.awaitScheduling(ctx, whole, s, r.GetMachineId(), server, port)
+	i, err := s.awaitScheduling(ctx, whole, r.GetMachineId(), server, port)
 	if err != nil || len(r.GetKeptDisks()) == 0 {
 		return i, err
 	}
-	if err := p.attachDisks(ctx, whole, s, r, i.ProviderID); err != nil {
+	if err := s.attachDisks(ctx, whole, r, i.ProviderID); err != nil {
 		return provider.Instance{}, err
 	}
 	return i, nil
@@ -101,10 +102,10 @@ func (p *Provider) attempt(ctx context.Context, s *session, request provider.Lau
 
 // checkNotTerminated rejects a launch whose server was deleted. Nova lists recently deleted servers on request (API reference, "List servers",
 // changes-since). This keeps a deposed leader from recreating a terminated machine.
-func (p *Provider) checkNotTerminated(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) error {
+func (s *session) checkNotTerminated(ctx context.Context, r *provisionrv1.LaunchRequest) error {
 	name := serverName(r)
 	all, err := pages(ctx, servers.List(s.compute, servers.ListOpts{
-		Name: "^" + name + "$", ChangesSince: time.Now().Add(-endedTime).UTC().Format("2006-01-02T15:04:05Z"), Limit: listPage,
+		Name: "^" + name + "$", ChangesSince: time.Now().Add(-endedTime).UTC().Format(time.RFC3339), Limit: listPage,
 	}), servers.ExtractServers)
 	if err != nil {
 		return fail(err, "listing deleted servers")
@@ -137,39 +138,39 @@ func lingering(ctx context.Context, d time.Duration) (context.Context, context.C
 }
 
 // create creates the port and the server. It returns NoCapacity, QuotaExceeded or Invalid only if no resources remain.
-func (p *Provider) create(ctx context.Context, s *session, request provider.LaunchRequest, found []ports.Port) (*servers.Server, *ports.Port, error) {
+func (s *session) create(ctx context.Context, request provider.LaunchRequest, found []ports.Port) (*servers.Server, *ports.Port, error) {
 	r := request.Request
-	port, err := p.claim(ctx, s, r, found)
+	port, err := s.claim(ctx, r, found)
 	if err != nil {
 		return nil, nil, err
 	}
 	// Get the floating IP first, so that a refusal leaves no running server.
-	if err := p.ensureFloatingIP(ctx, s, r, port); err != nil {
-		return nil, nil, p.abortLaunch(ctx, s, r.GetMachineId(), port, err)
+	if err := s.ensureFloatingIP(ctx, r, port); err != nil {
+		return nil, nil, s.abortLaunch(ctx, r.GetMachineId(), port, err)
 	}
-	if err := p.tagPort(ctx, s, r, port); err != nil {
-		return nil, nil, p.abortLaunch(ctx, s, r.GetMachineId(), port, err)
+	if err := s.tagPort(ctx, r, port); err != nil {
+		return nil, nil, s.abortLaunch(ctx, r.GetMachineId(), port, err)
 	}
-	body, hints := p.serverBody(request, port.ID, s)
+	body, hints := s.serverBody(request, port.ID)
 	server, err := servers.Create(ctx, s.compute, body, hints).Extract()
 	if err != nil {
-		return nil, nil, p.abortLaunch(ctx, s, r.GetMachineId(), port, fail(err, "creating a server"))
+		return nil, nil, s.abortLaunch(ctx, r.GetMachineId(), port, fail(err, "creating a server"))
 	}
 	if server.ID == "" {
 		return nil, nil, provider.Errorf(provider.Unknown, "openstack: creating a server: the answer has no id")
 	}
 	// The response contains little more than the id.
-	server.Status, server.Metadata = "BUILD", p.metadata(r)
+	server.Status, server.Metadata = "BUILD", s.metadata(r)
 	return server, port, nil
 }
 
 // abortLaunch cleans up after a launch that has a port but no server. It deletes the port after a definite refusal, and keeps it if the
 // server may still appear.
-func (p *Provider) abortLaunch(ctx context.Context, s *session, machineID string, port *ports.Port, err error) error {
+func (s *session) abortLaunch(ctx context.Context, machineID string, port *ports.Port, err error) error {
 	err = provider.InvalidIfMissing(err)
 	switch provider.KindOf(err) {
 	case provider.QuotaExceeded, provider.NoCapacity, provider.Invalid, provider.Unauthorized, provider.RateLimited, provider.Held:
-		if left := p.removePort(ctx, s, machineID, port); left != nil {
+		if left := s.removePort(ctx, machineID, port); left != nil {
 			return provider.Errorf(provider.Unknown, "%v; its port could not be deleted: %w", err, left)
 		}
 		return err
@@ -178,24 +179,23 @@ func (p *Provider) abortLaunch(ctx context.Context, s *session, machineID string
 	case code(err) == http.StatusConflict:
 		return provider.Errorf(provider.Unknown, "openstack: another server may have the port: %w", err)
 	case finished(err):
-		p.releaseClaim(ctx, s, port)
+		s.releaseClaim(ctx, port)
 	}
 	return err
 }
 
 // serverBody returns the create request, which depends only on the committed request and the port.
-func (p *Provider) serverBody(request provider.LaunchRequest, portID string, s *session) (servers.CreateOptsBuilder, servers.SchedulerHintOptsBuilder) {
+func (s *session) serverBody(request provider.LaunchRequest, portID string) (servers.CreateOptsBuilder, servers.SchedulerHintOptsBuilder) {
 	r := request.Request
 	choice := r.GetChoice()
-	drive := true
 	opts := servers.CreateOpts{
 		Name: serverName(r), ImageRef: choice.GetImage(), FlavorRef: choice.GetType(), AvailabilityZone: choice.GetZone(),
-		Networks: []servers.Network{{Port: portID}}, Metadata: p.metadata(r), ConfigDrive: &drive,
+		Networks: []servers.Network{{Port: portID}}, Metadata: s.metadata(r), ConfigDrive: new(true),
 		// Encode here, because gophercloud skips data that happens to look like base64.
 		UserData: []byte(base64.StdEncoding.EncodeToString(request.UserData)),
 	}
 	if s.tags {
-		opts.Tags = p.tags(r)
+		opts.Tags = s.machineTags(r)
 	}
 	opts.BlockDevice = devices(r.GetHardware(), disksAtBoot(r), choice, s.volumeTypes)
 	if rootVolume(r.GetHardware(), choice) {
@@ -212,9 +212,9 @@ func (p *Provider) serverBody(request provider.LaunchRequest, portID string, s *
 }
 
 // awaitScheduling waits until Nova has scheduled a new server or failed to. A failed server that never ran is deleted.
-func (p *Provider) awaitScheduling(ctx, whole context.Context, s *session, machineID string, server *servers.Server, port *ports.Port) (provider.Instance, error) {
+func (s *session) awaitScheduling(ctx, whole context.Context, machineID string, server *servers.Server, port *ports.Port) (provider.Instance, error) {
 	// Other errors do not matter: the server exists, and List will show its state.
-	err := p.await(ctx, scheduleTimeout, func() (string, error) {
+	err := s.await(ctx, scheduleTimeout, func() (string, error) {
 		fresh, err := servers.Get(ctx, s.compute, server.ID).Extract()
 		if err != nil {
 			return "", err
@@ -230,7 +230,7 @@ func (p *Provider) awaitScheduling(ctx, whole context.Context, s *session, machi
 	case server.TaskState == "deleting":
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s of the machine was terminated", server.ID)
 	case server.Status == "ERROR" && server.LaunchedAt.IsZero():
-		return provider.Instance{}, p.removeFailed(whole, s, machineID, server)
+		return provider.Instance{}, s.removeFailed(whole, machineID, server)
 	}
 	return instance(machineID, server, port), nil
 }
@@ -241,17 +241,14 @@ func scheduling(s *servers.Server) bool {
 }
 
 // removeFailed deletes a server that failed to start, with its resources, and returns the reason as an error.
-func (p *Provider) removeFailed(ctx context.Context, s *session, machineID string, server *servers.Server) error {
+func (s *session) removeFailed(ctx context.Context, machineID string, server *servers.Server) error {
 	if server.Fault.Message == "" { // lists leave it out in some versions
 		if whole, err := servers.Get(ctx, s.compute, server.ID).Extract(); err == nil {
 			server = whole
 		}
 	}
-	why := strings.Join(strings.Fields(server.Fault.Message), " ")
-	if why == "" {
-		why = "no reason given"
-	}
-	if err := p.remove(ctx, s, machineID); err != nil {
+	why := cmp.Or(strings.Join(strings.Fields(server.Fault.Message), " "), "no reason given")
+	if err := s.remove(ctx, machineID); err != nil {
 		return provider.Errorf(provider.Unknown, "openstack: server %s could not be started (%s) or removed: %w", server.ID, why, err)
 	}
 	if strings.Contains(why, "Quota") {

@@ -25,11 +25,11 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 		return nil, err
 	}
 	// List ports first, so that a concurrent new server appears in the server list.
-	claims, err := p.ports(ctx, s, "")
+	claims, err := s.ports(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	made, err := p.servers(ctx, s, "")
+	made, err := s.servers(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 	for n := range claims {
 		port := &claims[n]
 		if port.DeviceID != "" && !listed[port.DeviceID] {
-			server, err := p.serverOfPort(ctx, s, port)
+			server, err := s.serverOfPort(ctx, port)
 			if err != nil {
 				return nil, err
 			}
@@ -62,7 +62,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 		machine, _ := p.machineOfPort(port)
 		left = append(left, instance(machine, &servers.Server{ID: "port/" + port.ID}, port))
 	}
-	floating, err := p.floating(ctx, s, "")
+	floating, err := s.floating(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 		machine, _ := p.machineOf(ip.Description)
 		left = append(left, provider.Instance{MachineID: machine, ProviderID: "floatingip/" + ip.ID})
 	}
-	disks, err := p.volumes(ctx, s, "")
+	disks, err := s.volumes(ctx, "")
 	if err != nil {
 		return nil, err
 	}

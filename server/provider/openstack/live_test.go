@@ -99,7 +99,7 @@ func TestAttachments(t *testing.T) {
 		t.Errorf("key %q, groups %v, config drive %t", server.KeyName, server.ServerGroups, server.ConfigDrive)
 	}
 	session := must[*session](t)(s.open(t.Context()))
-	floating, err := s.floating(t.Context(), session, made.MachineID)
+	floating, err := session.floating(t.Context(), made.MachineID)
 	if err != nil || len(floating) != 1 || floating[0].FixedIP != "10.55.8.10" || !strings.HasPrefix(floating[0].FloatingIP, "198.51.100.") {
 		t.Fatalf("floating IPs: %+v, %v", floating, err)
 	}
@@ -117,7 +117,7 @@ func TestAttachments(t *testing.T) {
 	if err := s.Terminate(t.Context(), made.MachineID, ""); err != nil {
 		t.Fatal(err)
 	}
-	if floating, err = s.floating(t.Context(), session, ""); err != nil || len(floating) != 0 {
+	if floating, err = session.floating(t.Context(), ""); err != nil || len(floating) != 0 {
 		t.Errorf("floating IPs are left: %+v, %v", floating, err)
 	}
 }

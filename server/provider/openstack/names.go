@@ -72,7 +72,7 @@ func (p *Provider) metadata(r *provisionrv1.LaunchRequest) map[string]string {
 	return m
 }
 
-func (p *Provider) tags(r *provisionrv1.LaunchRequest) []string {
+func (p *Provider) machineTags(r *provisionrv1.LaunchRequest) []string {
 	return []string{tag(keyCluster, p.cluster), tag(keyMachine, r.GetMachineId()), tag(keyPool, r.GetPool()), tag(keySlot, r.GetSlot())}
 }
 

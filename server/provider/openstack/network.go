@@ -23,11 +23,12 @@ func (p *Provider) EnsureNetwork(ctx context.Context, network *provisionrv1.Netw
 	if err != nil {
 		return nil, err
 	}
-	found, err := p.network(ctx, s, network.GetSpec())
+	found, err := s.findNetwork(ctx, network.GetSpec())
 	if err != nil {
 		return nil, err
 	}
-	if network.GetSpec().GetManaged() && found.owner != "" && s.project != "" && found.owner != s.project && !s.admin {
+	foreign := found.owner != "" && s.project != "" && found.owner != s.project
+	if network.GetSpec().GetManaged() && foreign && !s.admin {
 		return nil, provider.Errorf(provider.Invalid, "openstack: network %s belongs to another project, which alone chooses addresses in it: "+
 			"remove managed from Network %s, or use a network of this project", found.name, network.GetMetadata().GetName())
 	}
@@ -61,7 +62,7 @@ type anyNetwork struct {
 	external.NetworkExternalExt
 }
 
-func (p *Provider) networks(ctx context.Context, s *session) ([]anyNetwork, error) {
+func (s *session) networks(ctx context.Context) ([]anyNetwork, error) {
 	page, err := networks.List(s.network, networks.ListOpts{}).AllPages(ctx)
 	if err != nil {
 		return nil, fail(err, "listing networks")
@@ -71,9 +72,9 @@ func (p *Provider) networks(ctx context.Context, s *session) ([]anyNetwork, erro
 	return all, fail(err, "listing networks")
 }
 
-// network looks up the network and subnets of a specification.
-func (p *Provider) network(ctx context.Context, s *session, spec *provisionrv1.NetworkSpec) (attached, error) {
-	all, err := p.networks(ctx, s)
+// findNetwork looks up the network and subnets of a specification.
+func (s *session) findNetwork(ctx context.Context, spec *provisionrv1.NetworkSpec) (attached, error) {
+	all, err := s.networks(ctx)
 	if err != nil {
 		return attached{}, err
 	}
@@ -178,9 +179,7 @@ func complete(given *provisionrv1.NetworkSpec, found attached) (*provisionrv1.Ne
 	if err != nil {
 		return nil, provider.Errorf(provider.Unknown, "openstack: subnet %s has the range %q", subnet.ID, subnet.CIDR)
 	}
-	if spec.GetCidr() == "" {
-		spec.Cidr = whole.String()
-	}
+	spec.Cidr = cmp.Or(spec.GetCidr(), whole.String())
 	own, err := netip.ParsePrefix(spec.GetCidr())
 	if err != nil || !whole.Contains(own.Addr()) || own.Bits() < whole.Bits() {
 		return nil, provider.Errorf(provider.Invalid, "openstack: the network's cidr %s is not within that of subnet %s, %s",
@@ -190,9 +189,7 @@ func complete(given *provisionrv1.NetworkSpec, found attached) (*provisionrv1.Ne
 	for _, s := range found.subnets {
 		spec.Subnets = append(spec.Subnets, s.ID)
 	}
-	if spec.GetGateway() == "" {
-		spec.Gateway = subnet.GatewayIP
-	}
+	spec.Gateway = cmp.Or(spec.GetGateway(), subnet.GatewayIP)
 	if len(spec.GetDnsServers()) == 0 {
 		spec.DnsServers = subnet.DNSNameservers
 	}

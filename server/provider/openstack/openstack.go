@@ -2,7 +2,6 @@ package openstack
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
 	"net/http"
 	"os"
@@ -32,7 +31,7 @@ const (
 type Config struct {
 	// ClusterID marks this cluster's resources. Required: lower-case letters, digits and hyphens.
 	ClusterID string
-	// Spec selects the cloud. Required.
+	// Spec selects the cloud. Default: the one that the environment names.
 	Spec *provisionrv1.OpenstackProvider
 	// CallsPerSecond bounds all calls together. Default: 20.
 	CallsPerSecond float64
@@ -91,30 +90,15 @@ func New(config Config) (*Provider, error) {
 	if config.ClusterID == "" {
 		return nil, provider.Errorf(provider.Invalid, "openstack: the cluster has no id")
 	}
-	spec := config.Spec
-	if spec == nil {
-		spec = &provisionrv1.OpenstackProvider{}
-	}
 	rate := cmp.Or(config.CallsPerSecond, defaultCallsPerSecond)
 	p := &Provider{
-		cluster: config.ClusterID, spec: spec, http: config.HTTP, log: cmp.Or(config.Logger, slog.Default()), getenv: os.Getenv, poll: minPoll,
-		limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
+		cluster: config.ClusterID, spec: config.Spec, http: config.HTTP, log: cmp.Or(config.Logger, slog.Default()),
+		getenv: os.Getenv, poll: minPoll, limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
 	}
 	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
 	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Initial: outbound}
-	p.Instances, p.DiskKeeper = driver.NewInstances(p.connected), driver.Disks(p.connected)
+	p.Instances, p.DiskKeeper = driver.NewInstances(p.open), driver.Disks(p.open)
 	return p, nil
-}
-
-// connected implements driver.InstanceAPI and driver.DiskAPI.
-type connected struct {
-	*Provider
-	s *session
-}
-
-func (p *Provider) connected(ctx context.Context) (connected, error) {
-	s, err := p.open(ctx)
-	return connected{p, s}, err
 }
 
 // Capabilities are constant.

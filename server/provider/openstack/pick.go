@@ -35,7 +35,9 @@ func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 		if want.GetName() != "" {
 			return name.MatchString(i.Name) && (want.GetOwner() == "" || i.Owner == want.GetOwner()) && matchesArchitecture(i, wish)
 		}
-		return matchesOS(i, wish.GetOs()) && matchesArchitecture(i, wish) && (wantsDefaultArchitecture(wish) || hasArchitecture(i))
+		// An image that names no architecture is taken for amd64.
+		known := hasArchitecture(i) || provider.Architecture(wish.GetHardware()) == "amd64"
+		return matchesOS(i, wish.GetOs()) && matchesArchitecture(i, wish) && known
 	}
 	oldToNew := func(a, b images.Image) int { return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID)) }
 	if want.GetId() != "" {
@@ -103,12 +105,6 @@ func matchesArchitecture(i images.Image, wish *provisionrv1.Wish) bool {
 		}
 	}
 	return true
-}
-
-// wantsDefaultArchitecture reports whether the wish is for amd64, which is assumed for images without an architecture.
-func wantsDefaultArchitecture(wish *provisionrv1.Wish) bool {
-	a := wish.GetHardware().GetArchitecture()
-	return a == "" || a == "amd64"
 }
 
 // hasArchitecture reports whether the image specifies its architecture.

@@ -129,9 +129,8 @@ func TestUnsupported(t *testing.T) {
 	if err := unsupported(&provisionrv1.Wish{Spot: &provisionrv1.Spot{Fallback: true}}); err != nil {
 		t.Error(err)
 	}
-	p := testProvider(t)
 	needs := &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Keep: true}}
-	if err := p.checkBlockStorage(&session{}, needs, &provisionrv1.Choice{}); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "cinder") {
+	if err := new(session).checkBlockStorage(needs, &provisionrv1.Choice{}); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "cinder") {
 		t.Errorf("volumes without cinder: %v", err)
 	}
 }

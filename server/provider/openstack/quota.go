@@ -13,8 +13,8 @@ import (
 )
 
 // withinQuota returns the choices for which the project's instance, core and memory quotas allow the pool's missing machines.
-func (p *Provider) withinQuota(
-	ctx context.Context, s *session, wish *provisionrv1.Wish, choices []*provisionrv1.Choice,
+func (s *session) withinQuota(
+	ctx context.Context, wish *provisionrv1.Wish, choices []*provisionrv1.Choice,
 ) ([]*provisionrv1.Choice, []string, error) {
 	if wish.GetCount() == 0 {
 		return choices, nil, nil
@@ -29,7 +29,7 @@ func (p *Provider) withinQuota(
 	count := int(wish.GetCount())
 	fit, _, _ := allowed(answer.Absolute, count, choices)
 	if len(fit) < len(choices) {
-		all, err := p.servers(ctx, s, "")
+		all, err := s.servers(ctx, "")
 		if err != nil {
 			return nil, nil, err
 		}

@@ -2,7 +2,6 @@ package openstack
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -40,22 +39,22 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if wish.Spot != nil {
 		offer.Warnings = append(offer.Warnings, "openstack has no spot capacity: the machines are on-demand")
 	}
-	image, err := p.resolveImage(ctx, s, wish)
+	image, err := s.resolveImage(ctx, wish)
 	if err != nil {
 		return nil, err
 	}
-	types, err := p.resolveFlavors(ctx, s, wish, image)
+	types, err := s.resolveFlavors(ctx, wish, image)
 	if err == nil && wish.GetBakes() {
 		types, err = capturable(types)
 	}
 	if err != nil {
 		return nil, err
 	}
-	zones, err := p.resolveZones(ctx, s, wish.GetPlacement().GetZones())
+	zones, err := s.resolveZones(ctx, wish.GetPlacement().GetZones())
 	if err != nil {
 		return nil, err
 	}
-	base, err := p.resolvePlacement(ctx, s, wish)
+	base, err := s.resolvePlacement(ctx, wish)
 	if err != nil {
 		return nil, err
 	}
@@ -63,12 +62,12 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	for i := range types {
 		types[i].Places = driver.Places(zones)
 	}
-	choices, warnings, err := p.withinQuota(ctx, s, wish, driver.Choices(wish, types, base))
+	choices, warnings, err := s.withinQuota(ctx, wish, driver.Choices(wish, types, base))
 	if err != nil {
 		return nil, err
 	}
 	offer.Choices, offer.Warnings = choices, append(offer.Warnings, warnings...)
-	for _, f := range p.egress(ctx, s, wish) {
+	for _, f := range s.egress(ctx, wish) {
 		if f.GetOutcome() == provisionrv1.ProviderFinding_OUTCOME_MISSING {
 			offer.Warnings = append(offer.Warnings, f.GetDetail()+": "+f.GetRemedy())
 		}
@@ -78,7 +77,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 			"that fits, since hardware.types is empty (OpenStack has no prices)"}
 	}
 	for _, choice := range choices {
-		if err := p.checkBlockStorage(s, wish.GetHardware(), choice); err != nil {
+		if err := s.checkBlockStorage(wish.GetHardware(), choice); err != nil {
 			return nil, err
 		}
 	}
@@ -116,7 +115,7 @@ func unsupported(wish *provisionrv1.Wish) error {
 }
 
 // checkBlockStorage checks that the cloud has block storage if the choice needs volumes.
-func (p *Provider) checkBlockStorage(s *session, h *provisionrv1.Hardware, choice *provisionrv1.Choice) error {
+func (s *session) checkBlockStorage(h *provisionrv1.Hardware, choice *provisionrv1.Choice) error {
 	if s.volume == nil && (rootVolume(h, choice) || len(h.GetDisks()) > 0) {
 		return provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder): "+
 			"hardware.disks, hardware.root_disk.type and keep, and flavor %s, need volumes", choice.GetTypeName())
@@ -125,11 +124,11 @@ func (p *Provider) checkBlockStorage(s *session, h *provisionrv1.Hardware, choic
 }
 
 // resolveZones returns the zones to use in order; an empty one leaves the choice to Nova.
-func (p *Provider) resolveZones(ctx context.Context, s *session, want []string) ([]string, error) {
+func (s *session) resolveZones(ctx context.Context, want []string) ([]string, error) {
 	if len(want) == 0 {
 		return []string{""}, nil
 	}
-	there, err := p.serverZones(ctx, s, want...)
+	there, err := s.serverZones(ctx, want...)
 	if err != nil {
 		return nil, err
 	}
@@ -137,9 +136,9 @@ func (p *Provider) resolveZones(ctx context.Context, s *session, want []string) 
 }
 
 // serverZones returns the zones that servers can be in. It reloads them if a wanted zone is not in the cache.
-func (p *Provider) serverZones(ctx context.Context, s *session, want ...string) ([]string, error) {
+func (s *session) serverZones(ctx context.Context, want ...string) ([]string, error) {
 	usable := func(all []string) bool { return containsAll(all, want) }
-	return provider.CachedIf(ctx, &p.cache, "zones", cacheTTL, usable, func() ([]string, error) {
+	return provider.CachedIf(ctx, &s.cache, "zones", cacheTTL, usable, func() ([]string, error) {
 		page, err := availabilityzones.List(s.compute).AllPages(ctx)
 		if err != nil {
 			return nil, fail(err, "listing availability zones")
@@ -156,8 +155,8 @@ func (p *Provider) serverZones(ctx context.Context, s *session, want ...string) 
 }
 
 // resolvePlacement finds network, public network, groups and key, which all choices have in common.
-func (p *Provider) resolvePlacement(ctx context.Context, s *session, wish *provisionrv1.Wish) (*provisionrv1.Choice, error) {
-	net, err := p.network(ctx, s, wish.GetNetwork().GetSpec())
+func (s *session) resolvePlacement(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Choice, error) {
+	net, err := s.findNetwork(ctx, wish.GetNetwork().GetSpec())
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +172,7 @@ func (p *Provider) resolvePlacement(ctx context.Context, s *session, wish *provi
 		}
 	}
 	if placement.GetPublicAddress() {
-		all, err := p.networks(ctx, s)
+		all, err := s.networks(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -197,30 +196,30 @@ func (p *Provider) resolvePlacement(ctx context.Context, s *session, wish *provi
 		}
 		base.Extra[extraGroup] = group.ID
 	}
-	if err := p.checkKey(ctx, s, placement.GetKeyPair()); err != nil {
+	if err := s.checkKey(ctx, placement.GetKeyPair()); err != nil {
 		return nil, err
 	}
-	groups, err := p.groups(ctx, s)
+	groups, err := s.groups(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if own := groups[wish.GetPool()]; len(own) > 0 {
 		base.Groups = []string{own[0].ID}
 	}
-	further, err := p.extraGroups(ctx, s, placement.GetFirewallGroups())
+	further, err := s.extraGroups(ctx, placement.GetFirewallGroups())
 	if err != nil {
 		return nil, err
 	}
 	base.Groups = append(base.Groups, further...)
-	return base, p.checkAddresses(ctx, s, placement.GetPublicAddresses())
+	return base, s.checkAddresses(ctx, placement.GetPublicAddresses())
 }
 
-func (p *Provider) checkKey(ctx context.Context, s *session, name string) error {
+func (s *session) checkKey(ctx context.Context, name string) error {
 	if name == "" {
 		return nil
 	}
 	_, err := keypairs.Get(ctx, s.compute, name, nil).Extract()
-	if code(err) != http.StatusNotFound {
+	if !missing(err) {
 		return fail(err, "looking at key pair "+name)
 	}
 	all, err := pages(ctx, keypairs.List(s.compute, nil), keypairs.ExtractKeyPairs)
@@ -235,10 +234,10 @@ func (p *Provider) checkKey(ctx context.Context, s *session, name string) error 
 }
 
 // resolveImage finds the image by id, by name with wildcards, or by its operating system.
-func (p *Provider) resolveImage(ctx context.Context, s *session, wish *provisionrv1.Wish) (*images.Image, error) {
+func (s *session) resolveImage(ctx context.Context, wish *provisionrv1.Wish) (*images.Image, error) {
 	usable := func(all []images.Image) bool { return pickImage(all, wish) != nil }
-	all, err := provider.CachedIf(ctx, &p.cache, "images", cacheTTL, usable, func() ([]images.Image, error) {
-		return p.listImages(ctx, s, "")
+	all, err := provider.CachedIf(ctx, &s.cache, "images", cacheTTL, usable, func() ([]images.Image, error) {
+		return s.listImages(ctx, "")
 	})
 	if err != nil {
 		return nil, err
@@ -249,12 +248,12 @@ func (p *Provider) resolveImage(ctx context.Context, s *session, wish *provision
 		hidden, err := images.Get(ctx, s.image, url.PathEscape(id)).Extract()
 		if err == nil {
 			found = pickImage([]images.Image{*hidden}, wish)
-		} else if code(err) != http.StatusNotFound {
+		} else if !missing(err) {
 			return nil, fail(err, "looking at image "+id)
 		}
 	}
 	if found == nil && wish.GetImage().GetName() != "" {
-		if found, err = p.communityImage(ctx, s, wish); err != nil {
+		if found, err = s.communityImage(ctx, wish); err != nil {
 			return nil, err
 		}
 	}
@@ -282,7 +281,7 @@ func (p *Provider) resolveImage(ctx context.Context, s *session, wish *provision
 }
 
 // listImages returns the active images of a visibility, or for "" those of the default list.
-func (p *Provider) listImages(ctx context.Context, s *session, visibility images.ImageVisibility) ([]images.Image, error) {
+func (s *session) listImages(ctx context.Context, visibility images.ImageVisibility) ([]images.Image, error) {
 	opts := images.ListOpts{Status: images.ImageStatusActive, Visibility: visibility, Limit: listPage}
 	all, err := pages(ctx, images.List(s.image, opts), images.ExtractImages)
 	return all, fail(err, "listing images")
@@ -290,8 +289,8 @@ func (p *Provider) listImages(ctx context.Context, s *session, visibility images
 
 // communityImage looks for a named image among those that the default list omits (Image API, "Sharing"). Any project can publish one
 // under any name, so the wish must name its owner.
-func (p *Provider) communityImage(ctx context.Context, s *session, wish *provisionrv1.Wish) (*images.Image, error) {
-	all, err := p.listImages(ctx, s, images.ImageVisibilityCommunity)
+func (s *session) communityImage(ctx context.Context, wish *provisionrv1.Wish) (*images.Image, error) {
+	all, err := s.listImages(ctx, images.ImageVisibilityCommunity)
 	if provider.KindOf(err) == provider.Invalid {
 		return nil, nil // Glance before 2017
 	}
@@ -305,10 +304,10 @@ func (p *Provider) communityImage(ctx context.Context, s *session, wish *provisi
 }
 
 // resolveFlavors returns the flavors to use, in order.
-func (p *Provider) resolveFlavors(ctx context.Context, s *session, wish *provisionrv1.Wish, image *images.Image) ([]driver.Type, error) {
+func (s *session) resolveFlavors(ctx context.Context, wish *provisionrv1.Wish, image *images.Image) ([]driver.Type, error) {
 	h := wish.GetHardware()
 	usable := func(all []flavors.Flavor) bool { _, err := pickFlavors(all, h, image); return err == nil }
-	all, err := provider.CachedIf(ctx, &p.cache, "flavors", cacheTTL, usable, func() ([]flavors.Flavor, error) {
+	all, err := provider.CachedIf(ctx, &s.cache, "flavors", cacheTTL, usable, func() ([]flavors.Flavor, error) {
 		all, err := pages(ctx, flavors.ListDetail(s.compute, flavors.ListOpts{Limit: listPage, AccessType: flavors.AllAccess}), flavors.ExtractFlavors)
 		return all, fail(err, "listing flavors")
 	})

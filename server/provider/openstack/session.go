@@ -31,7 +31,9 @@ const callTimeout = 60 * time.Second
 const refusalTime = 10 * time.Second
 
 // session is a login with the endpoints of the services. It lives as long as the provider; gophercloud renews its token.
+// Every method that calls a service belongs to it. It implements driver.InstanceAPI and driver.DiskAPI.
 type session struct {
+	*Provider
 	compute, network, image *gophercloud.ServiceClient
 	// volume is nil where the cloud has no block storage.
 	volume *gophercloud.ServiceClient
@@ -100,7 +102,7 @@ func (p *Provider) login(ctx context.Context) (*session, error) {
 		}
 		return nil, fail(err, "logging in at "+a.auth.IdentityEndpoint)
 	}
-	s := &session{endpoint: a.endpoint}
+	s := &session{Provider: p, endpoint: a.endpoint}
 	for _, service := range []struct {
 		name string
 		to   **gophercloud.ServiceClient
@@ -127,7 +129,7 @@ func (p *Provider) login(ctx context.Context) (*session, error) {
 		roles, err := result.ExtractRoles()
 		s.admin = err == nil && slices.ContainsFunc(roles, func(r tokens.Role) bool { return r.Name == "admin" })
 	}
-	return s, p.negotiate(ctx, s)
+	return s, s.negotiate(ctx)
 }
 
 func (p *Provider) httpClient(a access) http.Client {
@@ -147,7 +149,7 @@ func (p *Provider) httpClient(a access) http.Client {
 }
 
 // negotiate chooses the compute API's microversion.
-func (p *Provider) negotiate(ctx context.Context, s *session) error {
+func (s *session) negotiate(ctx context.Context) error {
 	supported, err := utils.GetSupportedMicroversions(ctx, s.compute)
 	if err != nil {
 		if kind := provider.KindOf(fail(err, "")); kind == provider.NotFound || kind == provider.Invalid {

@@ -26,7 +26,7 @@ func TestNetworkOfAnotherProject(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.ports["port-0000"] = claim
-		if _, err := p.claimShared(t.Context(), s, keeping("m-2").Request); provider.KindOf(err) != provider.Unknown || len(c.ports) != 1 {
+		if _, err := s.claimShared(t.Context(), keeping("m-2").Request); provider.KindOf(err) != provider.Unknown || len(c.ports) != 1 {
 			t.Errorf("%d ports: %v", len(c.ports), err)
 		}
 		managed := &provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "lan"}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.88.0.0/24", Managed: true}}

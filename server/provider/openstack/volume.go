@@ -53,18 +53,18 @@ func devices(h *provisionrv1.Hardware, disks int, choice *provisionrv1.Choice, t
 }
 
 // volumes lists the volumes marked for deletion with their machine, either at creation or by markVolumes.
-func (p *Provider) volumes(ctx context.Context, s *session, machineID string) ([]volumes.Volume, error) {
+func (s *session) volumes(ctx context.Context, machineID string) ([]volumes.Volume, error) {
 	want := map[string]string{}
 	if machineID != "" {
 		want[keyMachine] = machineID
 	}
-	all, err := p.marked(ctx, s, want)
+	all, err := s.marked(ctx, want)
 	return slices.DeleteFunc(all, func(v volumes.Volume) bool { return v.Metadata[keyMachine] == "" }), err
 }
 
 // markVolumes records the owner of the volumes that Nova created with a server, which have no metadata. It must run before the
 // server is deleted, or kept volumes and those that Cinder fails to delete could no longer be identified.
-func (p *Provider) markVolumes(ctx context.Context, s *session, server *servers.Server, ends map[string]bool, duplicate bool) error {
+func (s *session) markVolumes(ctx context.Context, server *servers.Server, ends map[string]bool, duplicate bool) error {
 	machineID := server.Metadata[keyMachine]
 	var there []*volumes.Volume
 	for _, attached := range server.AttachedVolumes {
@@ -80,14 +80,14 @@ func (p *Provider) markVolumes(ctx context.Context, s *session, server *servers.
 	for _, volume := range there {
 		end := ends[volume.ID]
 		number, made := numbers[volume.ID]
-		if volume.Metadata[keyDisk] != "" || end && volume.Metadata[keyMachine] == machineID || !end && !made {
+		marked := volume.Metadata[keyDisk] != "" || end && volume.Metadata[keyMachine] == machineID
+		attachedByHand := !end && !made
+		if marked || attachedByHand {
 			continue
 		}
-		metadata := maps.Clone(volume.Metadata)
-		if metadata == nil {
-			metadata = map[string]string{}
-		}
-		metadata[keyCluster] = p.cluster
+		metadata := map[string]string{}
+		maps.Copy(metadata, volume.Metadata)
+		metadata[keyCluster] = s.cluster
 		if end {
 			metadata[keyMachine] = machineID
 		} else {
@@ -115,8 +115,7 @@ func diskNumbers(server *servers.Server, all []*volumes.Volume) map[string]int {
 		}
 		return ""
 	}
-	sorted := slices.Clone(all)
-	slices.SortFunc(sorted, func(a, b *volumes.Volume) int {
+	sorted := slices.SortedFunc(slices.Values(all), func(a, b *volumes.Volume) int {
 		return cmp.Or(cmp.Compare(len(device(a)), len(device(b))), cmp.Compare(device(a), device(b)))
 	})
 	found, next := map[string]int{}, 1
@@ -134,7 +133,7 @@ func diskNumbers(server *servers.Server, all []*volumes.Volume) map[string]int {
 
 // deleteOnTermination returns, by volume id, whether Nova deletes the volume with the server. Before microversion 2.3 the flag is missing, so
 // all volumes are marked as kept, which does not stop Nova from deleting them.
-func (p *Provider) deleteOnTermination(ctx context.Context, s *session, serverID string) (map[string]bool, error) {
+func (s *session) deleteOnTermination(ctx context.Context, serverID string) (map[string]bool, error) {
 	var answer struct {
 		Volumes []struct {
 			ID   string `json:"id"`
@@ -154,8 +153,8 @@ func (p *Provider) deleteOnTermination(ctx context.Context, s *session, serverID
 
 // removeVolumes deletes the machine's detached volumes that Nova left behind. Attached ones are left to Nova; any that remain are
 // listed as leftovers and deleted by a later call.
-func (p *Provider) removeVolumes(ctx context.Context, s *session, machineID string) error {
-	all, err := p.volumes(ctx, s, machineID)
+func (s *session) removeVolumes(ctx context.Context, machineID string) error {
+	all, err := s.volumes(ctx, machineID)
 	if err != nil {
 		return err
 	}
