@@ -178,7 +178,7 @@ func TestRequest(t *testing.T) {
 		l.wish.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 10, Keep: true}, {SizeGib: 11}}
 		l.wish.Placement.Group, l.wish.Placement.Identity = "near", "app"
 		l.unresolved(provider.Invalid, "placement.group near")
-		group, identity := l.Add(nearnessType+"/near", struct{}{}), l.Add(identityType+"/app", struct{}{})
+		group, identity := l.Add(proximityType+"/near", struct{}{}), l.Add(identityType+"/app", struct{}{})
 		l.must(l.launch(machine, 1, 1))
 		vm := l.VMs()["pv-one"]
 		p, luns := vm.Properties, map[int32]string{}

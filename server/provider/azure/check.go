@@ -27,13 +27,13 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, choice *prov
 	}
 	used, limit := subnet.room()
 	f.Room("addresses of subnet "+subnet.name, used, limit, count, "add a subnet to the virtual network")
-	switch how, ok, err := p.wayOut(ctx, w, subnet); {
+	switch how, ok, err := p.routeOut(ctx, w, subnet); {
 	case err != nil:
 		f.Unknown(provider.Route, "packages", err.Error())
 	case ok:
 		f.OK(provider.Route, "packages", how)
 	default:
-		f.Missing(provider.Route, "packages", how, noWayOut)
+		f.Missing(provider.Route, "packages", how, routeRemedy)
 	}
 	if id := val(val(subnet.NetworkSecurityGroup).ID); id != "" {
 		f.Warn(provider.Route, "subnet "+subnet.name, "its own network security group "+base(id)+" filters before the pools' groups",
@@ -59,7 +59,7 @@ func (p *Provider) scopes(row permissions.Row, w *provisionrv1.Wish, subnetID st
 	case row.Scope == permissions.Subnet:
 		return []string{subnetID}
 	case row.Feature == permissions.PlacementGroup:
-		return []string{p.idOf(nearnessType, w.GetPlacement().GetGroup())}
+		return []string{p.idOf(proximityType, w.GetPlacement().GetGroup())}
 	case row.Feature == permissions.Identity:
 		return []string{p.idOf(identityType, w.GetPlacement().GetIdentity())}
 	case row.Feature == permissions.LoadBalancers:

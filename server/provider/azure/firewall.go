@@ -68,7 +68,8 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	tags := p.groupTags(f.Pool, f.Labels)
 	err = p.editFilter(ctx, f.Pool, func(old *armnetwork.SecurityGroup) *armnetwork.SecurityGroup {
 		ready := val(val(val(old).Properties).ProvisioningState) == armnetwork.ProvisioningStateSucceeded
-		if ready && tagged(old.Tags, tags) && !p.difference(rulesOf(old), rules).Differs() && maps.Equal(sourcesOf(rulesOf(old)), sourcesOf(rules)) {
+		sameRules := !p.difference(rulesOf(old), rules).Differs() && maps.Equal(sourcesOf(rulesOf(old)), sourcesOf(rules))
+		if ready && sameRules && tagged(old.Tags, tags) {
 			return nil
 		}
 		return &armnetwork.SecurityGroup{Tags: tags, Properties: &armnetwork.SecurityGroupPropertiesFormat{SecurityRules: rules}}

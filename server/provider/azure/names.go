@@ -15,11 +15,11 @@ const tagAttempt = "provisionr-attempt"
 
 // The types of resources, as their IDs have them.
 const (
-	networkType  = "Microsoft.Network/virtualNetworks"
-	filterType   = "Microsoft.Network/networkSecurityGroups"
-	sourceType   = "Microsoft.Network/applicationSecurityGroups"
-	nearnessType = "Microsoft.Compute/proximityPlacementGroups"
-	identityType = "Microsoft.ManagedIdentity/userAssignedIdentities"
+	networkType   = "Microsoft.Network/virtualNetworks"
+	filterType    = "Microsoft.Network/networkSecurityGroups"
+	sourceType    = "Microsoft.Network/applicationSecurityGroups"
+	proximityType = "Microsoft.Compute/proximityPlacementGroups"
+	identityType  = "Microsoft.ManagedIdentity/userAssignedIdentities"
 )
 
 // nameOf returns the name of a machine's VM, interface and public address. It is also the machine's provider ID.

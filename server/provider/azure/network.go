@@ -173,11 +173,11 @@ func (p *Provider) subnetFor(ctx context.Context, w *provisionrv1.Wish) (subnet,
 	return slices.MaxFunc(all, func(a, b subnet) int { return cmp.Compare(served(a), served(b)) }), nil
 }
 
-// noWayOut is the remedy for machines that cannot reach packages.
-const noWayOut = "give the subnet a NAT gateway or a default route, or set placement.publicAddress, or the Network's httpProxy"
+// routeRemedy is the remedy for machines that cannot reach packages.
+const routeRemedy = "give the subnet a NAT gateway or a default route, or set placement.publicAddress, or the Network's httpProxy"
 
-// wayOut says how the machines of a wish reach their packages, or why they cannot.
-func (p *Provider) wayOut(ctx context.Context, w *provisionrv1.Wish, s subnet) (how string, ok bool, err error) {
+// routeOut says how the machines of a wish reach their packages, or why they cannot.
+func (p *Provider) routeOut(ctx context.Context, w *provisionrv1.Wish, s subnet) (how string, ok bool, err error) {
 	if spec := w.GetNetwork().GetSpec(); spec.GetHttpProxy() != "" || len(spec.GetPackageMirrors()) > 0 {
 		return "the Network names a proxy or mirrors", true, nil
 	}

@@ -66,7 +66,7 @@ func (p *Provider) vmRequest(launch provider.LaunchRequest, interfaceID string) 
 		properties.AdditionalCapabilities = &armcompute.AdditionalCapabilities{UltraSSDEnabled: new(true)}
 	}
 	if group := r.GetPlacement().GetGroup(); group != "" {
-		properties.ProximityPlacementGroup = &armcompute.SubResource{ID: new(p.idOf(nearnessType, group))}
+		properties.ProximityPlacementGroup = &armcompute.SubResource{ID: new(p.idOf(proximityType, group))}
 	}
 	if identity := r.GetPlacement().GetIdentity(); identity != "" {
 		vm.Identity = &armcompute.VirtualMachineIdentity{

@@ -65,11 +65,11 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if terms != "" {
 		offer.Warnings = append(offer.Warnings, terms)
 	}
-	switch how, ok, err := p.wayOut(ctx, w, subnet); {
+	switch how, ok, err := p.routeOut(ctx, w, subnet); {
 	case err != nil:
 		offer.Warnings = append(offer.Warnings, "machines may have no way out to their packages: "+err.Error())
 	case !ok:
-		offer.Warnings = append(offer.Warnings, "machines will have no way out to their packages, because "+how+": "+noWayOut)
+		offer.Warnings = append(offer.Warnings, "machines will have no way out to their packages, because "+how+": "+routeRemedy)
 	}
 	if gib := w.GetHardware().GetDiskGib(); gib > 0 && gib < image.sizeGiB() {
 		offer.Notes = append(offer.Notes, fmt.Sprintf("the root disk gets the image's %d GiB instead of %d", image.sizeGiB(), gib))
@@ -92,7 +92,7 @@ func checkZones(w *provisionrv1.Wish, sizes []size) error {
 // checkPlacement returns Invalid if the placement group or the identity does not exist.
 func (p *Provider) checkPlacement(ctx context.Context, placement *provisionrv1.Placement) error {
 	for _, r := range []struct{ field, name, resourceType, version string }{
-		{"placement.group", placement.GetGroup(), nearnessType, computeAPI},
+		{"placement.group", placement.GetGroup(), proximityType, computeAPI},
 		{"placement.identity", placement.GetIdentity(), identityType, "2023-01-31"},
 	} {
 		if r.name == "" {

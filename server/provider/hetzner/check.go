@@ -55,10 +55,10 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provision
 	servers, _ := p.servers(ctx, nil) // The caller reports a list that fails.
 	more := driver.Missing(w, servers, func(s schema.Server) string { return s.Labels[provider.TagPool] })
 	f.Room("members of network "+n.Name, int64(n.members()), networkSize, more, "put further pools into another network")
-	if how, ok := n.wayOut(w); ok {
+	if how, ok := n.routeOut(w); ok {
 		f.OK(provider.Route, out, how)
 	} else {
-		f.Missing(provider.Route, out, how, wayOutRemedy)
+		f.Missing(provider.Route, out, how, routeRemedy)
 	}
 	return f
 }

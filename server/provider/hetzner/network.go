@@ -1,6 +1,7 @@
 package hetzner
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -35,11 +36,8 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 	if err != nil {
 		return nil, err
 	}
-	spec := &provisionrv1.NetworkSpec{}
-	proto.Merge(spec, n.GetSpec())
-	if spec.Cidr == "" {
-		spec.Cidr = found.prefix.String()
-	}
+	spec := proto.CloneOf(cmp.Or(n.GetSpec(), &provisionrv1.NetworkSpec{}))
+	spec.Cidr = cmp.Or(spec.GetCidr(), found.prefix.String())
 	return spec, nil
 }
 
@@ -111,8 +109,8 @@ func (n network) gateway() string {
 
 func (n network) members() int { return len(n.Servers) + len(n.LoadBalancers) }
 
-// wayOut says how the machines of a wish reach their packages, or that they do not.
-func (n network) wayOut(w *provisionrv1.Wish) (how string, ok bool) {
+// routeOut says how the machines of a wish reach their packages, or that they do not.
+func (n network) routeOut(w *provisionrv1.Wish) (how string, ok bool) {
 	spec := w.GetNetwork().GetSpec()
 	switch {
 	case w.GetPlacement().GetPublicAddress():
@@ -125,4 +123,4 @@ func (n network) wayOut(w *provisionrv1.Wish) (how string, ok bool) {
 	return fmt.Sprintf("machines have no public address and network %s has no route for 0.0.0.0/0, so they reach no packages", n.Name), false
 }
 
-const wayOutRemedy = "set placement.publicAddress, or route 0.0.0.0/0 to a server that does NAT with `hcloud network add-route`"
+const routeRemedy = "set placement.publicAddress, or route 0.0.0.0/0 to a server that does NAT with `hcloud network add-route`"

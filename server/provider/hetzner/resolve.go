@@ -59,8 +59,8 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if err := p.offerTypes(ctx, w, image, zones, common, offer); err != nil {
 		return nil, err
 	}
-	if how, ok := n.wayOut(w); !ok {
-		offer.Warnings = append(offer.Warnings, how+": "+wayOutRemedy)
+	if how, ok := n.routeOut(w); !ok {
+		offer.Warnings = append(offer.Warnings, how+": "+routeRemedy)
 	}
 	if n.members()+int(w.GetCount()) > networkSize {
 		offer.Warnings = append(offer.Warnings, fmt.Sprintf("network %s has %d members and takes %d: more machines need another network",
