@@ -9,11 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func newContextAdd(o *session.Options) *cobra.Command {

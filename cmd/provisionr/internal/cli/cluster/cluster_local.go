@@ -10,13 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // eachServer calls the named servers, or all if none is named, one by one at their own API addresses. It continues after a

@@ -13,14 +13,13 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text/fold"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // maxStdin bounds a remote command's standard input, in bytes.

@@ -11,8 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
@@ -20,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/port"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 type sshFlags struct {

@@ -15,8 +15,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/crypto/ssh"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
@@ -25,6 +23,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // sshRefreshEvery is how old the list of hosts may be when ssh connects.

@@ -7,13 +7,12 @@ import (
 	"strings"
 	"time"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text/fold"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // goal is a generation of a pool that a command waits for.

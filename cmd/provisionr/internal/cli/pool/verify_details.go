@@ -9,11 +9,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text/fold"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // writeObjections prints what speaks against the pool and its machines, unless the results say it already.

@@ -11,8 +11,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/progress"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
@@ -23,6 +21,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 type conditionFlags struct {

@@ -6,11 +6,10 @@ import (
 	"io"
 	"strings"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // WriteFailure prints a failure: its cause first and alone, and the rest indented below it.

@@ -7,11 +7,10 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // EnumText writes an enum value as manifests do; unspecified is "-".

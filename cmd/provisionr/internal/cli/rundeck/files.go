@@ -9,13 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // The files of a setup, besides the user's key and certificate.

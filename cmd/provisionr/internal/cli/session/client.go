@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	apiclient "github.com/provisionr/provisionr/client"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"

@@ -8,9 +8,8 @@ import (
 	"strings"
 	"time"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/internal/api/contexts"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 const (

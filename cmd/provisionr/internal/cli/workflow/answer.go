@@ -6,13 +6,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/runplan"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {

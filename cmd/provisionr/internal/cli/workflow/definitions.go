@@ -9,17 +9,16 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/provisionr/provisionr/examples/workflows"
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
-	"github.com/provisionr/provisionr/internal/status/triggerstate"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/examples/workflows"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/triggerstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func newWorkflowList(o *session.Options) *cobra.Command {

@@ -6,13 +6,12 @@ import (
 	"slices"
 	"strings"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/status/runplan"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	"github.com/provisionr/provisionr/internal/text/linediff"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // planWidth is the column at which a plan's prose is wrapped. Commands and scripts are neither wrapped nor cut.

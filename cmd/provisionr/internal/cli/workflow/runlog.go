@@ -5,10 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/status/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // runLog turns successive revisions of a run, and the pieces of its output, into lines. Each is printed once, and what a revision says

@@ -10,13 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
-	"github.com/provisionr/provisionr/internal/status/runstate"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
+	"github.com/provisionr/provisionr/internal/status/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func newWorkflowRuns(o *session.Options) *cobra.Command {
