@@ -13,6 +13,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,11 +60,7 @@ func run(ctx context.Context, name string) (err error) {
 	}
 	failed := make(chan error, 1)
 	go func() { failed <- serve(listener, wireguard) }()
-	defer func() {
-		if closing := listener.Close(); err == nil {
-			err = closing
-		}
-	}()
+	defer func() { err = cmp.Or(err, listener.Close()) }()
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 		return fmt.Errorf("cannot tell systemd: %w", err)
 	}

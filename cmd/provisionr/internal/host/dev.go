@@ -186,11 +186,9 @@ func (f *devFlags) member(n int) *serverFlags {
 		}
 		m.networkHosts[network] = host
 	}
-	if n > 1 && !f.noLocal {
-		if gateway := f.gateway(); gateway != "" {
-			m.listen = append(m.listen, gateway)
-			m.networkHosts["local"] = gateway
-		}
+	if gateway := f.gateway(); n > 1 && gateway != "" {
+		m.listen = append(m.listen, gateway)
+		m.networkHosts["local"] = gateway
 	}
 	return m
 }

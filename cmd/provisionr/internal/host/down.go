@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/cluster"
@@ -217,11 +218,7 @@ func clusterOf(file string) (string, error) {
 
 // removeContexts deletes the contexts whose credentials are in the data directory.
 func removeContexts(data string) error {
-	path, err := contexts.DefaultPath()
-	if err != nil {
-		return err
-	}
-	file, err := contexts.Load(path)
+	path, file, err := session.LoadContexts()
 	if err != nil {
 		return err
 	}

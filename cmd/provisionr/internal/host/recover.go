@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -27,7 +28,7 @@ type repair struct {
 
 func (r *repair) flags(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&r.data, "data", "/var/lib/provisionr", "data directory of the server")
-	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &r.yes)
 	return cmd
 }
 
@@ -46,7 +47,7 @@ func (r *repair) withOffline(do func(o *cluster.Offline) error) error {
 	index, written := o.Holds()
 	at := "at an unknown time"
 	if !written.IsZero() {
-		at = written.Local().Format("2006-01-02 15:04:05")
+		at = written.Local().Format(time.DateTime)
 	}
 	r.printf("server %s of cluster %s: its last change is number %d, made %s", o.Name, o.Cluster, index, at)
 	if cluster.Removed(r.data) {
@@ -124,7 +125,7 @@ start. The old servers must stay off, or two clusters would manage the same mach
 			defer file.Close()
 			if info, err := file.Stat(); err == nil {
 				r.printf("changes after the snapshot (saved %s) will be lost; machines created since then are deleted an hour after the start",
-					info.ModTime().Local().Format("2006-01-02 15:04:05"))
+					info.ModTime().Local().Format(time.DateTime))
 			}
 			if err := session.Confirm(cmd.Context(), s, r.yes, "are all servers of the cluster permanently stopped?"); err != nil {
 				return err

@@ -21,7 +21,7 @@ The package runs this command when it is removed.`,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			identity := filepath.Join(data, "identity", "member.json")
-			if !anyFile(identity) {
+			if !exists(identity) {
 				return nil
 			}
 			id, err := clusterOf(identity)

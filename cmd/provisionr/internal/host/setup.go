@@ -65,7 +65,7 @@ The service runs as the user provisionr, or as root with --local.`,
 }
 
 func (f *serverFlags) setup(ctx context.Context, flags *pflag.FlagSet, s render.Streams) error {
-	if !anyFile(rootDropIn) {
+	if !exists(rootDropIn) {
 		return errs.New(errs.Unsupported, "cannot set up the service: the package provisionr is not installed").
 			WithHint("install it, or run a server with `provisionr server --bootstrap`")
 	}
@@ -95,7 +95,7 @@ func (f *serverFlags) setup(ctx context.Context, flags *pflag.FlagSet, s render.
 	}
 	api := net.JoinHostPort(f.advertise, port(f.ports.API))
 	fmt.Fprintf(s.Out, "server %s serves: console https://%s/, settings in %s\n", f.name, api, settingsFile)
-	if admin := filepath.Join(f.data, "admin"); anyFile(admin) {
+	if admin := filepath.Join(f.data, "admin"); exists(admin) {
 		useAdmin(admin, f.clusterName, api, s)
 	}
 	return nil
@@ -116,7 +116,7 @@ func (f *serverFlags) checkSetup(flags *pflag.FlagSet, s render.Streams) error {
 	case !f.local && (anyFile(local.Dir(f.data)+"/machines/*") || anyFile(qemu.Dir(f.data)+"/*")):
 		// systemd would give all files of those machines to the service's user.
 		return errs.New(errs.Conflict, "cannot set up the service: %s holds machines, which need root", f.data).WithHint("pass --local")
-	case anyFile(f.readyFile()) || f.joined() && exec.Command("systemctl", "is-enabled", serviceUnit).Run() == nil:
+	case exists(f.readyFile()) || f.joined() && exec.Command("systemctl", "is-enabled", serviceUnit).Run() == nil:
 		return errs.New(errs.Conflict, "cannot set up the service: a server already uses %s", f.data).
 			WithHint("edit %s and run `systemctl restart provisionr`; `provisionr server admin` issues credentials", settingsFile)
 	case f.name == "" || f.advertise == "":
@@ -196,7 +196,7 @@ func (f *serverFlags) startService(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
 	for tick := time.Tick(time.Second); exec.Command("systemctl", "is-active", serviceUnit).Run() == nil; {
-		if anyFile(f.readyFile()) {
+		if exists(f.readyFile()) {
 			return nil
 		}
 		select {

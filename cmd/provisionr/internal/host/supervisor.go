@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	"github.com/provisionr/provisionr/server/cluster"
 )
 
@@ -79,9 +80,7 @@ func (s *supervisor) keepRunning(ctx context.Context, c *child) {
 			return
 		}
 		fmt.Fprintf(s.streams.Err, "server %s ended (%v); starting it again\n", c.name, err)
-		select {
-		case <-time.After(restartAfter):
-		case <-ctx.Done():
+		if !times.Sleep(ctx, restartAfter) {
 			return
 		}
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -84,10 +83,9 @@ func NewToken(o *session.Options) *cobra.Command {
 }
 
 func roleNamed(name string) (provisionrv1.Role, error) {
-	values := provisionrv1.Role_ROLE_VIEWER.Descriptor().Values()
-	for i := range values.Len() {
-		if v := values.Get(i); v.Number() != 0 && spec.EnumName(v) == name {
-			return provisionrv1.Role(v.Number()), nil
+	for number := range provisionrv1.Role_name {
+		if role := provisionrv1.Role(number); number != 0 && render.EnumText(role) == name {
+			return role, nil
 		}
 	}
 	return 0, errs.New(errs.Invalid, "unknown role %q", name).WithHint("use viewer, operator or admin")

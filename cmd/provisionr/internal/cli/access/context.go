@@ -42,7 +42,7 @@ func NewContext(o *session.Options) *cobra.Command {
 				}
 				t.Add(current, c.Name, strings.Join(c.Servers, ","), as)
 			}
-			return t.Write(o.Streams.Out, render.Colours(o.Streams.Out))
+			return t.Write(o.Streams.Out)
 		},
 	}
 	use := &cobra.Command{

@@ -44,7 +44,7 @@ of the same name that was deleted or is in another cluster. It is never deleted.
 					t.Add(s.Id, s.Slot, moment(s), render.Age(s.Time), note(s, list.Latest))
 				}
 			}
-			return f.Message(o.Streams.Out, all, func() { t.Write(o.Streams.Out, render.Colours(o.Streams.Out)) })
+			return f.Message(o.Streams.Out, all, func() { t.Write(o.Streams.Out) })
 		}),
 	}
 	f.Register(cmd, "text", "json", "yaml")
@@ -94,7 +94,7 @@ both. In the machine's turn its services stop, and the present data is set aside
 		}),
 	}
 	cmd.Flags().StringVar(&id, "snapshot", latest, snapshotUsage)
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	return target.Verb{Kind: target.Machine, Takes: target.One, Disrupts: true}.Bind(o, cmd)
 }
 

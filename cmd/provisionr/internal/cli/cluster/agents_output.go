@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/progress"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -67,7 +68,7 @@ func (r *upgradeReport) show() {
 
 func (r *upgradeReport) summary() string {
 	return fmt.Sprintf("%s: %d upgraded, %d had it already, %d failed, %d left",
-		render.Counted(r.total, "agent"), r.counts["upgraded"], r.counts["current"], r.counts["failed"], r.total-len(r.results))
+		text.Count(r.total, "agent"), r.counts["upgraded"], r.counts["current"], r.counts["failed"], r.total-len(r.results))
 }
 
 func (r *upgradeReport) finish() {

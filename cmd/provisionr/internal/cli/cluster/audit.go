@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -91,9 +92,9 @@ func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render
 		return err
 	}
 	if len(failed) == 0 && f.Format == "table" && len(v.Items) > 0 {
-		fmt.Fprintf(s.Out, "%d matched, %d expected, %d missing, %s\n", counts["matched"], counts["expected"], counts["missing"], render.Counted(counts["orphan"], "orphan"))
+		fmt.Fprintf(s.Out, "%d matched, %d expected, %d missing, %s\n", counts["matched"], counts["expected"], counts["missing"], text.Count(counts["orphan"], "orphan"))
 		if n := counts["altered"]; n > 0 {
-			fmt.Fprintf(s.Out, "%s altered\n", render.Counted(n, "firewall rule"))
+			fmt.Fprintf(s.Out, "%s altered\n", text.Count(n, "firewall rule"))
 		}
 	}
 	if err := errors.Join(append(failed, printImages(s, images))...); err != nil {
@@ -147,7 +148,7 @@ func printImages(s render.Streams, entries []*provisionrv1.AuditEntry) error {
 		table.Add(i.GetId(), render.OrDash(i.GetKey()), render.Age(i.GetCreated()), size, ready, pools, e.GetVerdict())
 	}
 	fmt.Fprintln(s.Out)
-	return table.Write(s.Out, render.Colours(s.Out))
+	return table.Write(s.Out)
 }
 
 func auditView() render.View {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
@@ -16,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/api/auditchain"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -42,7 +42,7 @@ func newAuditVerify(o *session.Options) *cobra.Command {
 		s, err := auditchain.Verify(trail, head)
 		if err == nil {
 			fmt.Fprintf(o.Streams.Out, "%s: intact, %s since %s, %s, head %s\n",
-				name, render.Counted(s.Records, "record"), render.Clean(s.Since), render.Counted(s.Damaged, "incomplete line"), s.Head)
+				name, text.Count(s.Records, "record"), render.Clean(s.Since), text.Count(s.Damaged, "incomplete line"), s.Head)
 		}
 		return err
 	}
@@ -91,22 +91,27 @@ func eachTrail(ctx context.Context, c *session.Client, servers []string, since *
 		if err != nil {
 			return err
 		}
-		return read(name, &trailReader{stream: stream})
+		return read(name, chunks(stream.Recv))
 	})
 }
 
-type trailReader struct {
-	stream grpc.ServerStreamingClient[provisionrv1.AuditChunk]
-	unread []byte
+type chunk interface{ GetData() []byte }
+
+// chunks reads a stream's messages as one sequence of bytes.
+func chunks[C chunk](receive func() (C, error)) io.Reader { return &chunkReader[C]{receive: receive} }
+
+type chunkReader[C chunk] struct {
+	receive func() (C, error)
+	unread  []byte
 }
 
-func (r *trailReader) Read(p []byte) (int, error) {
+func (r *chunkReader[C]) Read(p []byte) (int, error) {
 	if len(r.unread) == 0 {
-		chunk, err := r.stream.Recv()
+		next, err := r.receive()
 		if err != nil {
 			return 0, err
 		}
-		r.unread = chunk.GetData()
+		r.unread = next.GetData()
 	}
 	n := copy(p, r.unread)
 	r.unread = r.unread[n:]

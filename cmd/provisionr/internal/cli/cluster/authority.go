@@ -80,7 +80,7 @@ the whole time must be replaced.`,
 		}),
 	}
 	cmd.Flags().DurationVar(&keep, "keep", 30*24*time.Hour, "how long the current key stays trusted")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	return cmd
 }
 

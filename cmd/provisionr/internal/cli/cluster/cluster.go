@@ -62,9 +62,7 @@ func newClusterMembers(o *session.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			v := memberView()
-			v.Items = render.Messages(r.Members)
-			err = v.Print(o.Streams, f)
+			err = render.List(o.Streams, f, memberView(), r.Members)
 			for _, m := range r.Members {
 				for _, problem := range []string{m.GetFault(), m.GetBackupError(), m.GetAuditError()} {
 					if problem != "" && err == nil {
@@ -173,6 +171,6 @@ and gives up those machines, as "provisionr provider lost" does.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&abandon, "abandon", false, "give up the machines that only this server can reach")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	return cmd
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -65,7 +66,7 @@ func undelivered(r *provisionrv1.SendTestNoticeResponse) error {
 		}
 	}
 	if failed > 0 {
-		return errs.New(errs.Conflict, "%s did not accept the notice", render.Counted(failed, "target"))
+		return errs.New(errs.Conflict, "%s did not accept the notice", text.Count(failed, "target"))
 	}
 	return nil
 }

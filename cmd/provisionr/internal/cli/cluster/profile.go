@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -26,8 +25,11 @@ func newProfile(o *session.Options) *cobra.Command {
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			request, file := &provisionrv1.CaptureProfileRequest{Kind: args[0], Duration: durationpb.New(duration)}, args[2]
 			var profile []byte
-			err := eachServer(ctx, c, args[1:2], func(_ string, server provisionrv1.ClusterServiceClient) (err error) {
-				profile, err = captureProfile(ctx, server, request)
+			err := eachServer(ctx, c, args[1:2], func(_ string, server provisionrv1.ClusterServiceClient) error {
+				stream, err := server.CaptureProfile(ctx, request)
+				if err == nil {
+					profile, err = io.ReadAll(chunks(stream.Recv))
+				}
 				return err
 			})
 			if err != nil {
@@ -42,21 +44,4 @@ func newProfile(o *session.Options) *cobra.Command {
 	}
 	cmd.Flags().DurationVar(&duration, "duration", 30*time.Second, "how long to sample the CPU, at most 5m")
 	return cmd
-}
-
-func captureProfile(ctx context.Context, server provisionrv1.ClusterServiceClient, r *provisionrv1.CaptureProfileRequest) ([]byte, error) {
-	stream, err := server.CaptureProfile(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	var profile []byte
-	for {
-		chunk, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return profile, nil
-		} else if err != nil {
-			return nil, err
-		}
-		profile = append(profile, chunk.GetData()...)
-	}
 }

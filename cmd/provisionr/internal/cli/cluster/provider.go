@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -43,7 +43,7 @@ another provider. If the provider comes back, the lost machines are deleted imme
 				if len(r.GetMachines()) > 0 {
 					fmt.Fprintf(o.Streams.Err, "lost with it: %s\n", strings.Join(r.GetMachines(), ", "))
 				}
-				if err := session.Confirm(ctx, o.Streams, yes, fmt.Sprintf("give up %s, with their disks?", render.Counted(len(r.GetMachines()), "machine"))); err != nil {
+				if err := session.Confirm(ctx, o.Streams, yes, fmt.Sprintf("give up %s, with their disks?", text.Count(len(r.GetMachines()), "machine"))); err != nil {
 					return err
 				}
 				req.DryRun = false
@@ -52,10 +52,10 @@ another provider. If the provider comes back, the lost machines are deleted imme
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(o.Streams.Out, "gave up %s of provider %s\n", render.Counted(len(r.GetMachines()), "machine"), args[0])
+			fmt.Fprintf(o.Streams.Out, "gave up %s of provider %s\n", text.Count(len(r.GetMachines()), "machine"), args[0])
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	return cmd
 }

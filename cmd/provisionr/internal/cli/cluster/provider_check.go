@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -55,7 +56,7 @@ The exit code is 1 if anything is missing or a step fails.`,
 	flags.StringVar(&f.request.Network, "network", "", "check in this network (default: the pool's, or the provider's first)")
 	flags.BoolVar(&f.request.PublicAddress, "public-address", false, "check for a machine with a public address")
 	flags.BoolVar(&f.launch, "launch", false, "take one small machine through its life, which the cloud bills")
-	flags.BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &f.yes)
 	flags.StringVar(&f.report, "report", "", "save the report in this new file (default with --launch: provisionr-check-TIME.txt)")
 	flags.DurationVar(&f.timeout, "timeout", 20*time.Minute, "how long each step of --launch may take")
 	f.output.Register(cmd, "table", "wide", "json", "yaml")
@@ -165,9 +166,7 @@ func saveReport(notes io.Writer, f *checkFlags, p *provisionrv1.Provider, found 
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		_, err = file.WriteString(withoutURLSecrets(report.String()))
-		if closed := file.Close(); err == nil {
-			err = closed
-		}
+		err = cmp.Or(err, file.Close())
 	}
 	if err != nil {
 		return errs.New(errs.Invalid, "cannot save the report: %w", err).WithHint("name another file with --report")

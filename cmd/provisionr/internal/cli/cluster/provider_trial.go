@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -184,7 +185,7 @@ func (t *trial) until(ctx context.Context, longestPause time.Duration, pending f
 			fmt.Fprintf(t.progress, "    %s\n", render.Clean(now))
 			last = now
 		}
-		session.Pause(ctx, pause)
+		times.Sleep(ctx, pause)
 	}
 	return fmt.Errorf("timed out: %s", last)
 }
@@ -198,7 +199,7 @@ func (t *trial) await(ctx context.Context, wanted func(*provisionrv1.Machine) bo
 		if err := t.look(ctx); err != nil || t.machine == nil {
 			return "waiting for the machine's record", err
 		}
-		now := t.machine.GetSpec().GetSlot() + " is " + render.PhaseCell(t.machine.GetStatus().GetPhase()).Text
+		now := t.machine.GetSpec().GetSlot() + " is " + render.EnumText(t.machine.GetStatus().GetPhase())
 		if why := render.MachineMessage(t.machine); why != "" {
 			now += ": " + why
 		}

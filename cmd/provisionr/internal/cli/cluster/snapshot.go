@@ -55,7 +55,7 @@ If no server is left, use "provisionr server restore".`,
 			return nil
 		}),
 	}
-	restore.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(restore, &yes)
 	return session.Group("snapshot", "Save or restore the whole state", save, restore)
 }
 
@@ -74,23 +74,12 @@ func saveSnapshot(ctx context.Context, c *session.Client, path string) (n int64,
 			err = errors.Join(err, os.Remove(temp.Name()))
 		}
 	}()
-	for {
-		chunk, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			temp.Close()
-			return 0, err
-		}
-		written, err := temp.Write(chunk.Data)
-		n += int64(written)
-		if err != nil {
-			temp.Close()
-			return 0, errs.New(errs.Invalid, "cannot save the snapshot: %w", err)
-		}
+	defer temp.Close()
+	n, err = io.Copy(temp, chunks(stream.Recv))
+	if _, local := errors.AsType[*os.PathError](err); err != nil && !local {
+		return 0, err
 	}
-	if err := errors.Join(temp.Sync(), temp.Close()); err != nil {
+	if err := errors.Join(err, temp.Sync(), temp.Close()); err != nil {
 		return 0, errs.New(errs.Invalid, "cannot save the snapshot: %w", err)
 	}
 	if n == 0 {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"archive/zip"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
@@ -48,10 +50,7 @@ through the files before you share them.`,
 			if err = b.collect(ctx, c); err == nil {
 				err = b.write(file)
 			}
-			if closed := file.Close(); err == nil {
-				err = closed
-			}
-			if err != nil {
+			if err := cmp.Or(err, file.Close()); err != nil {
 				_ = os.Remove(name) // The first error is the one to report.
 				return err
 			}
@@ -101,7 +100,7 @@ func (b *bundle) collect(ctx context.Context, c *session.Client) error {
 	include(ctx, b, "rollouts.yaml", c.Rollouts.ListRollouts, &provisionrv1.ListRolloutsRequest{Consistency: stale})
 	include(ctx, b, "workflows.yaml", c.Workflows.ListWorkflows, &provisionrv1.ListWorkflowsRequest{Consistency: stale})
 	include(ctx, b, "workflow-runs.yaml", c.Workflows.ListWorkflowRuns, &provisionrv1.ListWorkflowRunsRequest{Consistency: stale})
-	include(ctx, b, "events.yaml", c.Events.ListEvents, &provisionrv1.ListEventsRequest{Limit: 10000})
+	include(ctx, b, "events.yaml", c.Events.ListEvents, &provisionrv1.ListEventsRequest{Limit: object.MaxEvents})
 	for _, p := range include(ctx, b, "pools.yaml", c.Pools.ListPools, &provisionrv1.ListPoolsRequest{Consistency: stale}).GetPools() {
 		name := p.GetMetadata().GetName()
 		if r := include(ctx, b, "proofs/"+name+".yaml", c.Pools.ListProofs, &provisionrv1.ListProofsRequest{Pool: name, Consistency: stale}); r != nil {

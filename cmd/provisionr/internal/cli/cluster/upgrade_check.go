@@ -12,12 +12,10 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
-
-// keptEvents is how many events a cluster keeps.
-const keptEvents = 10000
 
 type checkReport struct {
 	FeatureLevel uint32       `json:"featureLevel"`
@@ -80,7 +78,7 @@ func readStored(ctx context.Context, c *session.Client) (*stored, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot list machines: %w", err)
 	}
-	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Limit: keptEvents})
+	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Limit: object.MaxEvents})
 	s.machines, s.events = machines.GetMachines(), events.GetEvents()
 	return s, err
 }
@@ -95,6 +93,6 @@ func (r checkReport) print(out io.Writer, format string) error {
 		fmt.Fprintf(out, "%s: %s\n  %s\n", d.Object, render.Clean(d.Change), render.Clean(d.Remedy))
 	}
 	_, err := fmt.Fprintf(out, "checked %s at feature level %s: %s with version %s\n",
-		render.Counted(r.Checked, "object"), version.Level(r.FeatureLevel), render.Counted(len(r.Differences), "difference"), r.Version)
+		text.Count(r.Checked, "object"), version.Level(r.FeatureLevel), text.Count(len(r.Differences), "difference"), r.Version)
 	return err
 }

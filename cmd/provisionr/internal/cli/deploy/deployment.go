@@ -38,7 +38,7 @@ type deployment struct {
 // command completes a command, which runs once all hosts have answered and agree with the file.
 func (d *deployment) command(o *session.Options, run func(context.Context) error, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVarP(&d.path, "file", "f", "cluster.yaml", "file that lists the servers")
-	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &d.yes)
 	cmd.Args = cobra.NoArgs
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("context") || cmd.Flags().Changed("server") {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
@@ -113,7 +112,7 @@ func (d *deployment) listRemains(ctx context.Context) error {
 func (d *deployment) checkNoMachines(ctx context.Context) error {
 	out, err := d.hosts.ask(ctx, "get", "machines", "-o", "name")
 	if names := strings.Fields(out); err == nil && len(names) > 0 {
-		return errs.New(errs.Conflict, "pools still have %s, running or awaited: %s", render.Counted(len(names), "machine"), text.Few(names)).
+		return errs.New(errs.Conflict, "pools still have %s, running or awaited: %s", text.Count(len(names), "machine"), text.Few(names)).
 			WithHint("nothing would manage them; first run `provisionr machine leave` for adopted ones, and `provisionr delete pool NAME --wait`")
 	}
 	return err

@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
@@ -65,7 +64,7 @@ func (d *deployment) up(ctx context.Context) error {
 	if err := d.take(ctx, step{"connect this computer", d.saveContext}); err != nil {
 		return err
 	}
-	d.say("cluster %s has %s and is your current context", d.name, render.Counted(len(d.hosts), "healthy server"))
+	d.say("cluster %s has %s and is your current context", d.name, text.Count(len(d.hosts), "healthy server"))
 	if len(d.hosts.where((*host).held)) > 0 {
 		d.say(unfinished)
 	}
@@ -101,7 +100,7 @@ func (d *deployment) takeOver(ctx context.Context, h *host) error {
 func (d *deployment) checkList() error {
 	voters := d.hosts.where(func(h *host) bool { return h.wants("non-voting") != "true" })
 	if !slices.Contains([]int{1, 3, 5}, len(voters)) {
-		return errs.New(errs.Invalid, "%s lists %s", d.path, render.Counted(len(voters), "voting server")).
+		return errs.New(errs.Invalid, "%s lists %s", d.path, text.Count(len(voters), "voting server")).
 			WithHint("list one, three or five: an even number survives no more failures than one fewer")
 	}
 	if marked := d.hosts.where(func(h *host) bool { return h.goingDown }); len(marked) > 0 {

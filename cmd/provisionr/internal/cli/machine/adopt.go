@@ -103,7 +103,7 @@ other differences.`,
 			})
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	f.Register(cmd, "text", "json", "yaml")
 	ask := func(ctx context.Context, c *session.Client, names []string) error {
 		var changes []*provisionrv1.Change
@@ -147,7 +147,7 @@ The machine leaves at once, without draining. If it cannot reach a server, run
 			})
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	f.Register(cmd, "text", "json", "yaml")
 	ask := func(ctx context.Context, _ *session.Client, names []string) error {
 		question := "let " + target.Describe(target.Machine, names) + " leave, and lose the cluster's firewall, names, VPN, SSH certificates and backups?"

@@ -22,6 +22,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/api/filecopy"
+	"github.com/provisionr/provisionr/internal/api/journal"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -132,7 +133,7 @@ func download(ctx context.Context, c *session.Client, s render.Streams, machine,
 	if err != nil {
 		return errs.New(errs.Internal, "cannot read the mode of %s: %w", from, err)
 	}
-	request := &provisionrv1.ExecRequest{Selector: machine, Command: filecopy.Read(from), Timeout: durationpb.New(maxExecTime)}
+	request := &provisionrv1.ExecRequest{Selector: machine, Command: filecopy.Read(from), Timeout: durationpb.New(journal.MaxTime)}
 	return replaceFile(to, fs.FileMode(mode).Perm(), func(w io.Writer) error {
 		return execute(ctx, c, request, newExecPrinter(render.Streams{Out: w, Err: s.Err}, verbatim, nil))
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -153,7 +154,7 @@ func (p *execPrinter) printGroups() {
 	}
 	for _, group := range fold.By(p.sorted(), func(r *machineResult) string { return r.name }, key) {
 		r := group.Items[0]
-		title := fmt.Sprintf("== %s (%s, exit %d)", fold.Names(group.Names), render.Counted(len(group.Names), "machine"), r.code)
+		title := fmt.Sprintf("== %s (%s, exit %d)", fold.Names(group.Names), text.Count(len(group.Names), "machine"), r.code)
 		fmt.Fprintln(p.streams.Out, render.Bold.Paint(title, render.Colours(p.streams.Out)))
 		writePrefixed(p.streams.Out, "", r.stdout, true)
 		writePrefixed(p.streams.Err, "", r.stderr, true)
@@ -167,13 +168,13 @@ func (p *execPrinter) summary(all []string) string {
 		byCode[r.code] = append(byCode[r.code], r.name)
 	}
 	skipped := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return p.results[name] != nil })
-	text := fmt.Sprintf("%s: %d succeeded", render.Counted(len(p.results)+len(skipped), "machine"), len(byCode[0]))
+	line := fmt.Sprintf("%s: %d succeeded", text.Count(len(p.results)+len(skipped), "machine"), len(byCode[0]))
 	delete(byCode, 0)
 	for _, code := range slices.Sorted(maps.Keys(byCode)) {
-		text += fmt.Sprintf(", %d failed with %d (%s)", len(byCode[code]), code, fold.Names(byCode[code]))
+		line += fmt.Sprintf(", %d failed with %d (%s)", len(byCode[code]), code, fold.Names(byCode[code]))
 	}
 	if len(skipped) > 0 {
-		text += fmt.Sprintf(", %d not running (%s)", len(skipped), fold.Names(skipped))
+		line += fmt.Sprintf(", %d not running (%s)", len(skipped), fold.Names(skipped))
 	}
-	return text
+	return line
 }

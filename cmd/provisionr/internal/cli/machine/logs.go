@@ -21,9 +21,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxExecTime is the servers' limit for one Exec call.
-const maxExecTime = journal.MaxTime
-
 type logFlags struct {
 	follow, all  bool
 	lines        uint32
@@ -54,7 +51,7 @@ For a machine whose agent is not connected, use "provisionr console".`,
 			}
 			l, timeout := ordered, time.Minute
 			if f.follow {
-				l, timeout = interleaved, maxExecTime
+				l, timeout = interleaved, journal.MaxTime
 				if len(t.running) > journal.MaxFollowed {
 					return errs.New(errs.Invalid, "cannot follow %d machines: the limit is %d", len(t.running), journal.MaxFollowed).
 						WithHint("name one machine, or use --since")

@@ -46,10 +46,11 @@ reboot a pool in turns, use a workflow.`,
 		}),
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
-	yes := cmd.Flags().BoolP("yes", "y", false, "skip the confirmation prompt")
+	var yes bool
+	session.RegisterYes(cmd, &yes)
 	ask := func(ctx context.Context, _ *session.Client, names []string) error {
 		named := slices.Equal(names, cmd.Flags().Args()) && len(names) == 1
-		return session.Confirm(ctx, o.Streams, *yes || named, "reboot "+target.Describe(target.Machine, names)+"?")
+		return session.Confirm(ctx, o.Streams, yes || named, "reboot "+target.Describe(target.Machine, names)+"?")
 	}
 	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
 }
@@ -78,23 +79,24 @@ Follow it with "provisionr rollout status".`,
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel a replacement that has not started")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	f.Register(cmd, "text", "json", "yaml")
 	ask := func(ctx context.Context, c *session.Client, names []string) error {
+		if yes || cancel {
+			return nil
+		}
 		for _, name := range names {
 			m, _ := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name}) // The request itself reports the error.
-			if warning := findings.ReplaceWarning(m); warning != "" && !yes && !cancel {
+			if warning := findings.ReplaceWarning(m); warning != "" {
 				fmt.Fprintln(o.Streams.Err, "warning:", render.Clean(warning))
 			}
 		}
-		if !yes && !cancel {
-			preview.Backups(ctx, c, o.Streams.Err, names)
-		}
+		preview.Backups(ctx, c, o.Streams.Err, names)
 		question := "replace " + target.Describe(target.Machine, names) + " and lose all data that is not on kept disks?"
-		if !yes && !cancel && preview.Adopted(ctx, c, o.Streams.Err, names) {
+		if preview.Adopted(ctx, c, o.Streams.Err, names) {
 			question = "replace " + target.Describe(target.Machine, names) + "?"
 		}
-		return session.Confirm(ctx, o.Streams, yes || cancel, question)
+		return session.Confirm(ctx, o.Streams, false, question)
 	}
 	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
 }
@@ -120,7 +122,7 @@ Unlike "delete machine", this creates no replacement. To let Provisionr choose t
 			return f.Message(o.Streams.Out, r, func() { fmt.Fprintln(o.Streams.Out, render.Clean(r.GetMessage())) })
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	f.Register(cmd, "text", "json", "yaml")
 	ask := func(ctx context.Context, c *session.Client, names []string) error {
 		if yes && len(names) == 1 {

@@ -102,8 +102,9 @@ func runSSH(ctx context.Context, c *session.Client, s render.Streams, f sshFlags
 		if err != nil {
 			return err
 		}
-		if f.user, err = accountOf(pool, principals); err != nil {
-			return err
+		if f.user = accountIn(pool, principals); f.user == "" {
+			return errs.New(errs.NotFound, "cannot log in: pool %s has no account that you may use", pool.GetMetadata().GetName()).
+				WithHint("declare one in spec.users, pass -l USER, or use `provisionr exec`")
 		}
 	}
 	// Without the pool, a caller who names the account still gets to the default port.
@@ -157,15 +158,6 @@ func hostArgs(ctx context.Context, c *session.Client, dir string, m *provisionrv
 		"-o", "HostKeyAlias=" + alias, "-o", "UserKnownHostsFile=" + known, "-o", "GlobalKnownHostsFile=none",
 		"-o", "StrictHostKeyChecking=yes", "-o", "CheckHostIP=no", "-o", "UpdateHostKeys=no",
 	}, nil
-}
-
-// accountOf returns the account to log in as, or an error if the pool has none.
-func accountOf(p *provisionrv1.Pool, principals []string) (string, error) {
-	if account := accountIn(p, principals); account != "" {
-		return account, nil
-	}
-	return "", errs.New(errs.NotFound, "cannot log in: pool %s has no account that you may use", p.GetMetadata().GetName()).
-		WithHint("declare one in spec.users, pass -l USER, or use `provisionr exec`")
 }
 
 // accountIn returns the account with the caller's name, else the first that the caller's roles may use, else "". Without a

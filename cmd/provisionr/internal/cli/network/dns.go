@@ -26,9 +26,7 @@ func NewDNS(o *session.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			v := object.Kind("records").View()
-			v.Items = render.Messages(r.Records)
-			return v.Print(o.Streams, f)
+			return render.List(o.Streams, f, object.Kind("records").View(), r.Records)
 		}),
 	}
 	f.Register(records)

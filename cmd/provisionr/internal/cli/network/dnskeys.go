@@ -32,8 +32,7 @@ func newZoneKeys(o *session.Options) *cobra.Command {
 				Row: render.RowOf(func(k *provisionrv1.ZoneKeyInfo) []any {
 					return []any{k.GetOrigin(), render.Decimal(k.GetTag()), k.GetState(), render.Age(k.GetSince()), k.GetNext(), k.GetDs()}
 				})}
-			v.Items = render.Messages(keys)
-			return v.Print(o.Streams, f)
+			return render.List(o.Streams, f, v, keys)
 		}),
 	}
 	f.Register(cmd)
@@ -41,7 +40,7 @@ func newZoneKeys(o *session.Options) *cobra.Command {
 }
 
 func keyName(k *provisionrv1.ZoneKeyInfo) string {
-	return k.GetOrigin() + "/" + strconv.FormatUint(uint64(k.GetTag()), 10)
+	return k.GetOrigin() + "/" + render.Decimal(k.GetTag())
 }
 
 func zoneKeys(ctx context.Context, c *session.Client, origin string) ([]*provisionrv1.ZoneKeyInfo, error) {
@@ -129,6 +128,6 @@ key is removed.`,
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	return cmd
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -31,8 +32,8 @@ type eventFlags struct {
 	targets []string
 }
 
-// maxEvents is how many events the servers keep.
-const maxEvents = 10_000
+// MaxEvents is how many events the servers keep.
+const MaxEvents = 10_000
 
 // request asks for the events of a single target. Those of several are picked by wants, from all that the servers have.
 func (f eventFlags) request() *provisionrv1.ListEventsRequest {
@@ -40,7 +41,7 @@ func (f eventFlags) request() *provisionrv1.ListEventsRequest {
 	r := &provisionrv1.ListEventsRequest{Pool: pool, Machine: machine, After: f.after, Limit: f.limit}
 	switch {
 	case len(f.targets) > 1:
-		r.Limit = maxEvents
+		r.Limit = MaxEvents
 	case len(f.targets) == 0 || f.targets[0] == target.All:
 	case strings.HasPrefix(f.targets[0], "pool/"):
 		r.Pool = strings.TrimPrefix(f.targets[0], "pool/")
@@ -67,7 +68,7 @@ func NewEvents(o *session.Options) *cobra.Command {
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 		if !f.since.IsZero() && !cmd.Flags().Changed("limit") {
-			f.limit = maxEvents
+			f.limit = MaxEvents
 		}
 		if len(args) > 0 {
 			f.targets = strings.Split(args[0], ",")
@@ -118,7 +119,7 @@ func runEvents(ctx context.Context, c *session.Client, s render.Streams, f event
 			return err
 		}
 		// The connection was lost. Resume after the last event received.
-		session.Pause(ctx, time.Second)
+		times.Sleep(ctx, time.Second)
 	}
 }
 
@@ -153,7 +154,7 @@ func WriteEvent(w io.Writer, format string, e *provisionrv1.Event) error {
 	if e.GetWarning() {
 		reason = render.Red.Paint(reason, on)
 	}
-	line := fmt.Sprintf("%s %s %s: %s", e.GetTime().AsTime().Local().Format("2006-01-02 15:04:05"), render.OrDash(render.EventSubject(e)), reason, render.Clean(render.EventText(e)))
+	line := fmt.Sprintf("%s %s %s: %s", e.GetTime().AsTime().Local().Format(time.DateTime), render.OrDash(render.EventSubject(e)), reason, render.Clean(render.EventText(e)))
 	// Some messages name the caller themselves.
 	if by := e.GetCaller().GetName(); by != "" && !strings.HasSuffix(line, " by "+by) {
 		line += render.Dim.Paint(" by "+by, on)

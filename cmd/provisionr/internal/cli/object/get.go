@@ -188,8 +188,8 @@ func namedBy[T interface{ GetMetadata() *provisionrv1.Metadata }](m proto.Messag
 	return t.GetMetadata().GetName()
 }
 
-// slots reads the watch stream up to its first bookmark, because the API has no method that lists slots.
-func slots(ctx context.Context, c *session.Client, pool string) ([]*provisionrv1.Slot, error) {
+// getSlots reads the watch stream up to its first bookmark, because the API has no method that lists slots.
+func getSlots(ctx context.Context, c *session.Client, pool string, _ bool) ([]proto.Message, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := provisionrv1.NewWatchServiceClient(c).Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{"slots"}, Pool: pool})
@@ -213,7 +213,7 @@ func slots(ctx context.Context, c *session.Client, pool string) ([]*provisionrv1
 			slices.SortFunc(out, func(a, b *provisionrv1.Slot) int {
 				return cmp.Or(cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Index, b.Index))
 			})
-			return out, nil
+			return render.Messages(out), nil
 		}
 	}
 }

@@ -91,11 +91,6 @@ func MachineView() render.View {
 		})}
 }
 
-func getSlots(ctx context.Context, c *session.Client, pool string, _ bool) ([]proto.Message, error) {
-	list, err := slots(ctx, c, pool)
-	return render.Messages(list), err
-}
-
 func slotView() render.View {
 	return render.View{Kind: "slot", Name: namedBy[*provisionrv1.Slot], Wide: 5,
 		Header: []string{"NAME", "POOL", "HOLDER", "HEIR", "FQDN"},

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/plantext"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -92,7 +93,7 @@ In an emergency, --at-once changes all machines together, even if that causes an
 	f.manifest.register(cmd)
 	f.wait.register(cmd)
 	f.text.Register(cmd)
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &f.yes)
 	cmd.Flags().BoolVar(&f.atOnce, "at-once", false, "for emergencies: change all machines together, even if that causes an outage")
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "do not wait for pools to become ready")
 	return cmd
@@ -127,7 +128,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		if together {
 			fmt.Fprintf(&question, "! all machines of %s are changed together: their services may be down until the change is proven\n", strings.Join(pools, ", "))
 		}
-		fmt.Fprintf(&question, "apply %s?", render.Counted(n, "change"))
+		fmt.Fprintf(&question, "apply %s?", text.Count(n, "change"))
 		if err := session.Confirm(ctx, s, f.yes, question.String()); err != nil {
 			return err
 		}

@@ -39,11 +39,10 @@ func goalsOf(pools []string, settled bool) []*goal {
 // untilReady waits until every goal is proven. It fails as soon as one is halted or superseded. If one is rolled back, it says so
 // at once, and fails when the rollback has ended.
 func untilReady(ctx context.Context, c *session.Client, s render.Streams, f waitFlags, goals ...*goal) error {
-	var pools []string
+	w := &poolWaiter{client: c, streams: s}
 	for _, g := range goals {
-		pools = append(pools, g.pool)
+		w.pools = append(w.pools, g.pool)
 	}
-	w := newPoolWaiter(c, s, pools)
 	err := w.until(ctx, f, func(ctx context.Context, now scene) (bool, error) {
 		all := true
 		for _, g := range goals {

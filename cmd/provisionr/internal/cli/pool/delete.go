@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -31,7 +32,7 @@ type deleter struct {
 
 // register adds the flags for a kind, or for all kinds.
 func (d *deleter) register(cmd *cobra.Command, kind string) {
-	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &d.yes)
 	if kind == "" || manifestKind(kind) != "" {
 		d.text.Register(cmd)
 	}
@@ -257,7 +258,7 @@ func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) 
 	}
 	preview.Backups(ctx, c, d.streams.Err, namesOf(all, "machine"))
 	freed := func(kind, name string) bool { return len(users[doomed{deletables[rank(kind)].kind, name}]) > 0 }
-	question := "delete " + render.Counted(len(all), "object") + "?"
+	question := "delete " + text.Count(len(all), "object") + "?"
 	approved, err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf(all), freed, d.yes, question)
 	if err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -157,7 +158,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 		{len(s.GetPackages()), "package"}, {len(s.GetFiles()), "file"}, {len(s.GetUsers()), "user"},
 		{len(s.GetServices()), "service"}, {len(s.GetFirewall().GetRules()), "firewall rule"},
 	} {
-		contents = append(contents, render.Counted(part.n, part.noun))
+		contents = append(contents, text.Count(part.n, part.noun))
 	}
 	d.Field("assumptions", strings.Join(contents, ", "))
 	if len(machines.Machines) > 0 {

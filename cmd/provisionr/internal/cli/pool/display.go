@@ -216,9 +216,7 @@ func writeMachines(w io.Writer, machines []*provisionrv1.Machine, folded bool) e
 		return nil
 	}
 	if !folded {
-		v := object.MachineView()
-		v.Items = render.Messages(machines)
-		return v.Print(render.Streams{Out: w}, render.Output{})
+		return render.List(render.Streams{Out: w}, render.Output{}, object.MachineView(), machines)
 	}
 	groups := fold.Alike(machines, findings.Name, func(m *provisionrv1.Machine) string {
 		return fmt.Sprintln(m.GetSpec().GetPool(), m.GetStatus().GetPhase(), render.MachineMessage(m))

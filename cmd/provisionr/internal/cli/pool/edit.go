@@ -53,7 +53,7 @@ your text is kept in a file whose name is printed.`,
 	cmd.Flags().StringP("selector", "l", "", "the one object with these labels")
 	f.wait.register(cmd)
 	f.text.Register(cmd)
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &f.yes)
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "do not wait for a pool to become ready")
 	return cmd
 }

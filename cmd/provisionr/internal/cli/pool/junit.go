@@ -54,15 +54,10 @@ func writeJUnit(w io.Writer, matrices []matrix) error {
 	for _, m := range matrices {
 		out.Suites = append(out.Suites, m.junitSuite())
 	}
-	if _, err := io.WriteString(w, xml.Header); err != nil {
-		return err
+	data, err := xml.MarshalIndent(out, "", "  ")
+	if err == nil {
+		_, err = fmt.Fprintf(w, "%s%s\n", xml.Header, data)
 	}
-	encoder := xml.NewEncoder(w)
-	encoder.Indent("", "  ")
-	if err := encoder.Encode(out); err != nil {
-		return err
-	}
-	_, err := io.WriteString(w, "\n")
 	return err
 }
 

@@ -140,13 +140,13 @@ func summary(now scene) string {
 		ready, upToDate = ready+int(findings.Ready(p.GetStatus())), upToDate+int(findings.UpToDate(p.GetStatus()))
 		size += wantedSize(p)
 	}
-	subject := render.Counted(len(now.pools), "pool")
+	subject := text.Count(len(now.pools), "pool")
 	if len(now.pools) == 1 {
 		subject = "pool " + now.pools[0].GetMetadata().GetName()
 	}
 	line := fmt.Sprintf("%s: %d of %d ready, %d up to date", subject, ready, size, upToDate)
 	if size == 0 {
-		line = fmt.Sprintf("%s: %s left", subject, render.Counted(len(now.machines), "machine"))
+		line = fmt.Sprintf("%s: %s left", subject, text.Count(len(now.machines), "machine"))
 	}
 	phases := map[provisionrv1.Phase]int{}
 	lines := now.rolloutLines()

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -26,7 +27,7 @@ func runPlanMachines(ctx context.Context, c *session.Client, s render.Streams, f
 	changing, silent, unchecked := preview.CountPlans(response.Machines)
 	switch {
 	case unchecked > 0:
-		return errs.New(errs.Unavailable, "the plan is incomplete: %s could not be checked", render.Counted(unchecked, "resource")).
+		return errs.New(errs.Unavailable, "the plan is incomplete: %s could not be checked", text.Count(unchecked, "resource")).
 			WithHint("see the error lines above")
 	case changing > 0 || silent > 0:
 		return session.ExitChanges

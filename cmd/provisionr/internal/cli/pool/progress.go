@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -69,11 +70,8 @@ type poolWaiter struct {
 
 // untilGone waits until none of the pools exists.
 func untilGone(ctx context.Context, c *session.Client, s render.Streams, f waitFlags, pools []string) error {
-	return newPoolWaiter(c, s, pools).until(ctx, f, func(_ context.Context, now scene) (bool, error) { return len(now.pools) == 0, nil })
-}
-
-func newPoolWaiter(c *session.Client, s render.Streams, pools []string) *poolWaiter {
-	return &poolWaiter{client: c, streams: s, pools: pools}
+	w := &poolWaiter{client: c, streams: s, pools: pools}
+	return w.until(ctx, f, func(_ context.Context, now scene) (bool, error) { return len(now.pools) == 0, nil })
 }
 
 // until shows each scene until done accepts one or fails. It outlasts servers that are slow or restart, also in calls that done makes.
@@ -102,17 +100,17 @@ func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.C
 			return w.waitError(ctx, f, now)
 		case errs.Is(errs.FromRPC(err), errs.Timeout):
 			// Either our deadline passed or the server was slow. The next iteration finds out which.
-			session.Pause(bounded, time.Second)
+			times.Sleep(bounded, time.Second)
 		case errs.Is(errs.FromRPC(err), errs.Unavailable):
 			// Keep waiting while servers restart or fail over.
 			w.display.note("waiting for a server: " + err.Error())
 			index = 0
-			session.Pause(bounded, time.Second)
+			times.Sleep(bounded, time.Second)
 		case err != nil:
 			w.display.finish(now)
 			return err
 		default:
-			session.Pause(bounded, max(minPollInterval, time.Duration(now.listed)*pollIntervalPerMachine))
+			times.Sleep(bounded, max(minPollInterval, time.Duration(now.listed)*pollIntervalPerMachine))
 		}
 	}
 }

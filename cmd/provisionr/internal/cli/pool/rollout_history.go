@@ -31,9 +31,7 @@ func newRolloutHistory(o *session.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			v := revisionView()
-			v.Items = render.Messages(r.GetRevisions())
-			return v.Print(o.Streams, f)
+			return render.List(o.Streams, f, revisionView(), r.GetRevisions())
 		}),
 	}
 	f.Register(cmd, "table", "json", "yaml")
@@ -113,7 +111,7 @@ your manifest: revert that too, or the next apply brings the change back.`,
 		}),
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "generation to roll back to (see rollout history)")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the rollback to finish")
 	bound.register(cmd)
 	text.Register(cmd)

@@ -49,9 +49,7 @@ it is halted, rolled back or superseded.`,
 					}
 					return untilReady(ctx, c, o.Streams, bound, goalsOf(pools, false)...)
 				}
-				v := rolloutView()
-				v.Items = render.Messages(rollouts)
-				return v.Print(o.Streams, f)
+				return render.List(o.Streams, f, rolloutView(), rollouts)
 			}
 			if wait {
 				return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0]})
@@ -141,7 +139,7 @@ func writeRolloutMachines(w io.Writer, machines []*provisionrv1.RolloutMachine, 
 		for _, m := range machines {
 			t.Add(m.GetMachine(), render.Decimal(m.GetWanted()), rolloutCell(m.GetState()), render.Age(m.GetSince()), rolloutMessage(m))
 		}
-		return t.Write(w, render.Colours(w))
+		return t.Write(w)
 	}
 	groups := fold.Alike(machines, (*provisionrv1.RolloutMachine).GetMachine, func(m *provisionrv1.RolloutMachine) string {
 		return fmt.Sprintln(m.GetWanted(), m.GetState(), rolloutMessage(m))

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -23,7 +24,7 @@ func NewScale(o *session.Options) *cobra.Command {
 	var (
 		wait, yes bool
 		bound     waitFlags
-		text      preview.Text
+		printer   preview.Text
 	)
 	cmd := &cobra.Command{
 		Use:   "scale POOL SIZE",
@@ -45,16 +46,16 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			req := &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: session.RequestID()}
 			if !yes && session.Typed(o.Streams) {
-				if err := previewScaling(ctx, c, o.Streams, text, req); err != nil {
+				if err := previewScaling(ctx, c, o.Streams, printer, req); err != nil {
 					return err
 				}
 			} else if !yes {
-				logLosses(ctx, c, o.Streams, text, args[0], uint32(n))
+				logLosses(ctx, c, o.Streams, printer, args[0], uint32(n))
 			}
 			if _, err := c.Pools.ScalePool(ctx, req); err != nil {
 				return err
 			}
-			fmt.Fprintf(o.Streams.Out, "pool %s is to have %s\n", args[0], render.Counted(int(n), "machine"))
+			fmt.Fprintf(o.Streams.Out, "pool %s is to have %s\n", args[0], text.Count(int(n), "machine"))
 			if !wait {
 				return nil
 			}
@@ -63,9 +64,9 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 	}
 	cmd.ValidArgsFunction = object.CompleteNames(o, "pools")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the pool is ready")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	bound.register(cmd)
-	text.Register(cmd)
+	printer.Register(cmd)
 	return target.Verb{Kind: target.Pool, Count: allButLast, Then: 1}.Bind(o, cmd)
 }
 
@@ -90,15 +91,15 @@ func warnOfRefusals(ctx context.Context, c *session.Client, s render.Streams, re
 }
 
 // logLosses prints what a script's scaling deletes. It ignores errors: only the scaling itself may fail the script.
-func logLosses(ctx context.Context, c *session.Client, s render.Streams, text preview.Text, name string, size uint32) {
+func logLosses(ctx context.Context, c *session.Client, s render.Streams, printer preview.Text, name string, size uint32) {
 	pool, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
 	if size < pool.GetSpec().GetSize() {
-		_, _ = preview.ShowLosses(ctx, c, s, text, scalePlan(pool, size))
+		_, _ = preview.ShowLosses(ctx, c, s, printer, scalePlan(pool, size))
 	}
 }
 
 // previewScaling asks before a pool shrinks, and binds the request to that plan. It warns if the pool cannot grow.
-func previewScaling(ctx context.Context, c *session.Client, s render.Streams, text preview.Text, req *provisionrv1.ScalePoolRequest) error {
+func previewScaling(ctx context.Context, c *session.Client, s render.Streams, printer preview.Text, req *provisionrv1.ScalePoolRequest) error {
 	name, size := req.Name, req.Size
 	get := &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER}
 	pool, err := c.Pools.GetPool(ctx, get)
@@ -111,11 +112,11 @@ func previewScaling(ctx context.Context, c *session.Client, s render.Streams, te
 		warnOfRefusals(ctx, c, s, resized)
 		return nil
 	}
-	plan, err := preview.ShowLosses(ctx, c, s, text, resized)
+	plan, err := preview.ShowLosses(ctx, c, s, printer, resized)
 	if err != nil {
 		return err
 	}
-	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?", name, from, size, render.Counted(int(from-size), "machine"))
+	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?", name, from, size, text.Count(int(from-size), "machine"))
 	if plan != nil && preview.Static(ctx, c, pool.GetSpec().GetProvider()) {
 		question = fmt.Sprintf("scale pool %s from %d to %d, with these losses?", name, from, size)
 	}

@@ -177,7 +177,7 @@ func (m matrix) writeTables(w io.Writer) error {
 		if i > 0 {
 			fmt.Fprintln(w)
 		}
-		if err := t.Write(w, render.Colours(w)); err != nil {
+		if err := t.Write(w); err != nil {
 			return err
 		}
 	}

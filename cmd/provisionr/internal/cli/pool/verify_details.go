@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -115,7 +116,7 @@ func finding(p *provisionrv1.Proof) string {
 
 // gapText says which results are missing, why, and how old they are.
 func gapText(gap findings.Gap) string {
-	what := render.Counted(len(gap.Assumptions), "proof")
+	what := text.Count(len(gap.Assumptions), "proof")
 	if len(gap.Assumptions) == 1 {
 		what = gap.Assumptions[0]
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -106,7 +107,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		done := total - len(pending)
 		pace.Observe(time.Now(), len(pending))
 		meter.Show(progress.Status{
-			Summary: fmt.Sprintf("%d of %s: %s; waiting for %s", done, render.Counted(total, v.Kind), f.condition, fold.Brief(pending, fold.Few)),
+			Summary: fmt.Sprintf("%d of %s: %s; waiting for %s", done, text.Count(total, v.Kind), f.condition, fold.Brief(pending, fold.Few)),
 			Done:    done, Total: total, Estimate: pace.Estimate(),
 		})
 		return len(pending) == 0, nil
@@ -119,7 +120,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		if pending, err = doubtedAmong(bounded, c, subjects); err != nil || len(pending) == 0 {
 			break
 		}
-		session.Pause(bounded, time.Second)
+		times.Sleep(bounded, time.Second)
 		if err = bounded.Err(); err != nil {
 			break
 		}
@@ -140,7 +141,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 	if rollout {
 		return untilReady(bounded, c, s, f.wait, goalsOf(slices.Sorted(maps.Keys(subjects)), true)...)
 	}
-	fmt.Fprintf(s.Out, "%s: %s\n", render.Counted(len(subjects), v.Kind), f.condition)
+	fmt.Fprintf(s.Out, "%s: %s\n", text.Count(len(subjects), v.Kind), f.condition)
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/plantext"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -90,7 +91,7 @@ func Request(ctx context.Context, c *session.Client, objects []*provisionrv1.Obj
 
 // Refusal is the error for n changes that have errors. Each of those names its own cause, which need not be a provider.
 func Refusal(n int) error {
-	return errs.New(errs.Invalid, "cannot apply this manifest: the plan has errors in %s", render.Counted(n, "change")).
+	return errs.New(errs.Invalid, "cannot apply this manifest: the plan has errors in %s", text.Count(n, "change")).
 		WithHint("see the error lines above; nothing was changed")
 }
 

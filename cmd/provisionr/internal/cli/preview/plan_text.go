@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/status/plantext"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -68,10 +69,10 @@ func (p Text) Machines(w io.Writer, machines []*provisionrv1.MachinePlan) {
 			fmt.Fprintln(w, render.Yellow.Paint(fmt.Sprintf("! machine %s: %s", render.Clean(m.Machine), render.Clean(m.Error)), on))
 			continue
 		case len(m.Resources) == 0:
-			fmt.Fprintf(w, "  machine %s: no change, %s compared\n", render.Clean(m.Machine), render.Counted(int(m.Checked), "resource"))
+			fmt.Fprintf(w, "  machine %s: no change, %s compared\n", render.Clean(m.Machine), text.Count(int(m.Checked), "resource"))
 			continue
 		}
-		fmt.Fprintln(w, render.Yellow.Paint(fmt.Sprintf("~ machine %s: %d of %s would change", render.Clean(m.Machine), len(m.Resources), render.Counted(int(m.Checked), "resource")), on))
+		fmt.Fprintln(w, render.Yellow.Paint(fmt.Sprintf("~ machine %s: %d of %s would change", render.Clean(m.Machine), len(m.Resources), text.Count(int(m.Checked), "resource")), on))
 		for _, loss := range m.Losses {
 			fmt.Fprintln(w, render.Red.Paint("  ! if enforced: "+render.Clean(loss), on))
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -56,7 +57,7 @@ func PrintError(w io.Writer, err error) {
 	var problems spec.Problems
 	if errors.As(err, &problems) {
 		fmt.Fprintln(w, problems.Error())
-		fmt.Fprintf(w, "provisionr: cannot use the manifest: %s\n", Counted(len(problems), "problem"))
+		fmt.Fprintf(w, "provisionr: cannot use the manifest: %s\n", text.Count(len(problems), "problem"))
 		return
 	}
 	var caused failuresError

@@ -40,10 +40,16 @@ type View struct {
 	Kind   string // lower case and singular, as in -o name
 	Items  []proto.Message
 	Name   func(proto.Message) string
-	Header []string // columns from wide on are shown by -o wide only
+	Header []string // columns from Wide on are shown by -o wide only
 	Wide   int
 	Row    func(proto.Message) []any
 	Single bool // one object was asked for by name
+}
+
+// List prints objects in a view.
+func List[T proto.Message](s Streams, f Output, v View, items []T) error {
+	v.Items = Messages(items)
+	return v.Print(s, f)
 }
 
 // Print writes the objects in the chosen format.
@@ -75,7 +81,7 @@ func (v View) Print(s Streams, f Output) error {
 	for _, m := range v.Items {
 		t.Add(v.Row(m)[:len(t.Header)]...)
 	}
-	return t.Write(s.Out, Colours(s.Out))
+	return t.Write(s.Out)
 }
 
 // json prints one object for one name, else an array.
@@ -123,7 +129,7 @@ func ObjectOf(m proto.Message) *provisionrv1.Object {
 	fields := o.ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
 		if fields.Get(i).Message() == m.ProtoReflect().Descriptor() {
-			o.ProtoReflect().Set(fields.Get(i), protoValue(m))
+			o.ProtoReflect().Set(fields.Get(i), protoreflect.ValueOfMessage(m.ProtoReflect()))
 		}
 	}
 	return o
@@ -159,10 +165,6 @@ func writeYAML(w io.Writer, messages ...proto.Message) error {
 		_, err = w.Write(text)
 	}
 	return err
-}
-
-func protoValue(m proto.Message) protoreflect.Value {
-	return protoreflect.ValueOfMessage(m.ProtoReflect())
 }
 
 // Messages converts a typed slice to []proto.Message.

@@ -77,8 +77,8 @@ func (t *Table) Lines(colour bool) []string {
 }
 
 // Write prints the table with aligned columns.
-func (t *Table) Write(w io.Writer, colour bool) error {
-	_, err := io.WriteString(w, strings.Join(t.Lines(colour), "\n")+"\n")
+func (t *Table) Write(w io.Writer) error {
+	_, err := io.WriteString(w, strings.Join(t.Lines(Colours(w)), "\n")+"\n")
 	return err
 }
 
@@ -114,25 +114,13 @@ func Age(t *timestamppb.Timestamp) string {
 // OrDash returns "-" for an empty text.
 func OrDash(s string) string { return cmp.Or(s, "-") }
 
-// Counted writes "1 problem" or "2 problems".
-func Counted(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // StripControls strips control characters, so that console output cannot manipulate the user's terminal.
 func StripControls(s string) string {
-	lines := strings.SplitAfter(s, "\n")
+	lines := strings.Split(s, "\n")
 	for i, line := range lines {
-		text, end := strings.CutSuffix(line, "\n")
-		lines[i] = Clean(strings.TrimRight(text, "\r"))
-		if end {
-			lines[i] += "\n"
-		}
+		lines[i] = Clean(strings.TrimRight(line, "\r"))
 	}
-	return strings.Join(lines, "")
+	return strings.Join(lines, "\n")
 }
 
 // Details writes names and values in two columns.

@@ -14,10 +14,7 @@ import (
 )
 
 // EnumText writes an enum value as manifests do; unspecified is "-".
-func EnumText(e interface {
-	Descriptor() protoreflect.EnumDescriptor
-	Number() protoreflect.EnumNumber
-}) string {
+func EnumText(e protoreflect.Enum) string {
 	v := e.Descriptor().Values().ByNumber(e.Number())
 	if v == nil || v.Number() == 0 {
 		return "-"

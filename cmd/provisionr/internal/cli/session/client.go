@@ -60,25 +60,14 @@ func (o *Options) Run(f func(ctx context.Context, c *Client, args []string) erro
 	}
 }
 
-// current returns the context that the flags and the file choose.
-func (o *Options) current() (*contexts.Context, error) {
+// Dial connects with the context that the flags choose.
+func (o *Options) Dial() (*Client, error) {
 	c, err := contexts.Choose(o.Context)
 	if err != nil {
 		return nil, err
 	}
 	if len(o.Servers) > 0 {
 		c.Servers = o.Servers
-	}
-	return c, nil
-}
-
-// Dial connects with the context that the flags choose.
-func (o *Options) Dial() (*Client, error) {
-	c, err := o.current()
-	if err != nil {
-		return nil, err
-	}
-	if len(o.Servers) > 0 {
 		return Dial(c, contexts.Learned{CA: c.Learned().CA})
 	}
 	return Dial(c, c.Learned())

@@ -3,6 +3,7 @@ package session
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"syscall"
@@ -13,6 +14,11 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
+// RegisterYes adds the flag that answers [Confirm].
+func RegisterYes(cmd *cobra.Command, yes *bool) {
+	cmd.Flags().BoolVarP(yes, "yes", "y", false, "skip the confirmation prompt")
+}
+
 // Confirm asks a question at the terminal, unless yes (the --yes flag) is set. It returns an error unless the user agrees.
 func Confirm(ctx context.Context, s render.Streams, yes bool, question string) error {
 	if yes {
@@ -22,23 +28,16 @@ func Confirm(ctx context.Context, s render.Streams, yes bool, question string) e
 		return errs.New(errs.Invalid, "cannot ask for confirmation: the input is not a terminal").WithHint("pass --yes")
 	}
 	fmt.Fprintf(s.Err, "%s [y/N] ", question)
-	answer := make(chan string, 1)
-	// A read of a terminal cannot be cancelled: after Ctrl-C this goroutine ends with the process.
-	go func() {
-		line, _ := bufio.NewReader(s.In).ReadString('\n')
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case <-ctx.Done():
+	answer, err := Interruptible(ctx, func() (string, error) { return bufio.NewReader(s.In).ReadString('\n') })
+	if errors.Is(err, ExitInterrupted) {
 		fmt.Fprintln(s.Err)
-		return ExitInterrupted
-	case a := <-answer:
-		if a == "y" || a == "yes" {
-			return nil
-		}
-		fmt.Fprintln(s.Err, "nothing was changed")
-		return ExitError
+		return err
 	}
+	if a := strings.ToLower(strings.TrimSpace(answer)); a == "y" || a == "yes" {
+		return nil
+	}
+	fmt.Fprintln(s.Err, "nothing was changed")
+	return ExitError
 }
 
 // Typed reports whether a person typed the command. A script that was started from a terminal has that as its input too, but only an
@@ -50,15 +49,17 @@ func Typed(s render.Streams) bool {
 // Asking makes a command ask a question about its first argument, but only if it was [Typed]: scripts run it without --yes,
 // and their logs get the loss instead.
 func (o *Options) Asking(cmd *cobra.Command, verb, kind, loss string) *cobra.Command {
-	yes, run := cmd.Flags().BoolP("yes", "y", false, "skip the confirmation prompt"), cmd.RunE
+	var yes bool
+	RegisterYes(cmd, &yes)
+	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		script := !Typed(o.Streams)
 		question := fmt.Sprintf("%s %s %s? %s.", verb, kind, args[0], strings.ToUpper(loss[:1])+loss[1:])
-		if err := Confirm(cmd.Context(), o.Streams, *yes || script, question); err != nil {
+		if err := Confirm(cmd.Context(), o.Streams, yes || script, question); err != nil {
 			return err
 		}
 		err := run(cmd, args)
-		if err == nil && script && !*yes {
+		if err == nil && script && !yes {
 			fmt.Fprintf(o.Streams.Err, "! %s %s: %s\n", kind, args[0], loss)
 		}
 		return err

@@ -70,7 +70,7 @@ func listRecipes(w io.Writer) error {
 	for _, r := range examples.Recipes() {
 		t.Add(r.Name, r.Description)
 	}
-	return t.Write(w, render.Colours(w))
+	return t.Write(w)
 }
 
 func (f initFlags) run(ctx context.Context, o *session.Options, name string) error {

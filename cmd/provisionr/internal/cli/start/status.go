@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -23,8 +24,6 @@ const (
 	own = provisionrv1.Consistency_CONSISTENCY_STALE
 	// maxSelected bounds the pools in one selector, which must fit 4096 bytes. With more, all machines are read.
 	maxSelected = 60
-	// allEvents is the most that the API lists at once.
-	allEvents = 10000
 )
 
 // NewStatus returns the command `status`.
@@ -117,7 +116,7 @@ func (s *survey) readCluster(ctx context.Context, c *session.Client) (err error)
 		return err
 	}
 	selector := "reason in (" + delivery.Sent + "," + delivery.Failed + ")"
-	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Limit: allEvents, FieldSelector: selector})
+	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Limit: object.MaxEvents, FieldSelector: selector})
 	s.deliveries = events.GetEvents()
 	return err
 }

@@ -55,7 +55,7 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 	cmd.Flags().StringVarP(&comment, "reason", "m", "", "reason to record with the run")
 	usage.Renamed(cmd, "message", "reason")
 	if approve {
-		cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+		session.RegisterYes(cmd, &yes)
 		cmd.Flags().StringVar(&reviewed, "plan", "", "approve only if the plan has this fingerprint, which workflow show prints")
 	}
 	return cmd

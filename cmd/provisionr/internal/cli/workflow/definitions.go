@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -88,7 +89,7 @@ func newWorkflowTriggers(o *session.Options) *cobra.Command {
 
 func newWorkflowInstall(o *session.Options) *cobra.Command {
 	var show, yes bool
-	var text preview.Text
+	var printer preview.Text
 	cmd := &cobra.Command{
 		Use: "install NAME...", Short: "Install built-in workflows", Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -116,8 +117,8 @@ func newWorkflowInstall(o *session.Options) *cobra.Command {
 					return err
 				}
 				if updates := slices.DeleteFunc(plan.Changes, func(c *provisionrv1.Change) bool { return c.Action != "update" }); len(updates) > 0 {
-					text.Changes(o.Streams.Out, updates)
-					if err := session.Confirm(ctx, o.Streams, yes, "replace "+render.Counted(len(updates), "installed workflow")+"?"); err != nil {
+					printer.Changes(o.Streams.Out, updates)
+					if err := session.Confirm(ctx, o.Streams, yes, "replace "+text.Count(len(updates), "installed workflow")+"?"); err != nil {
 						return err
 					}
 				}
@@ -135,7 +136,7 @@ func newWorkflowInstall(o *session.Options) *cobra.Command {
 			})(cmd, args)
 		},
 	}
-	text.Register(cmd)
+	printer.Register(cmd)
 	cmd.Flags().BoolVar(&show, "show", false, "print the manifest instead, to change it and apply it yourself")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "replace a different workflow of the same name without asking")
 	return cmd
@@ -147,17 +148,17 @@ func newWorkflowDelete(o *session.Options) *cobra.Command {
 		Use: "delete NAME", Short: "Delete a workflow; its runs continue and stay in the history", Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflows"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			req := &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: session.RequestID()}
-			text, deletions := preview.Text{Full: true}, []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
+			printer, deletions := preview.Text{Full: true}, []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
 			if !yes && session.Typed(o.Streams) {
 				question := fmt.Sprintf("delete workflow %s, with its triggers?", args[0])
-				approved, err := preview.ConfirmDeletion(ctx, c, o.Streams, text, deletions, nil, false, question)
+				approved, err := preview.ConfirmDeletion(ctx, c, o.Streams, printer, deletions, nil, false, question)
 				if err != nil {
 					return err
 				}
 				req.Fingerprint = approved[0]
 			} else if !yes {
 				// Only the deletion itself may fail a script.
-				_, _ = preview.ShowLosses(ctx, c, o.Streams, text, &provisionrv1.PlanRequest{Deletions: deletions})
+				_, _ = preview.ShowLosses(ctx, c, o.Streams, printer, &provisionrv1.PlanRequest{Deletions: deletions})
 			}
 			if _, err := c.Workflows.DeleteWorkflow(ctx, req); err != nil {
 				return err
@@ -166,6 +167,6 @@ func newWorkflowDelete(o *session.Options) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	session.RegisterYes(cmd, &yes)
 	return cmd
 }

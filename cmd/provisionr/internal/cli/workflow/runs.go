@@ -32,9 +32,8 @@ func newWorkflowRuns(o *session.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			v := object.RunView()
-			v.Items = render.Messages(slices.DeleteFunc(r.GetRuns(), func(r *provisionrv1.WorkflowRun) bool { return r.GetStarted().AsTime().Before(since) }))
-			return v.Print(o.Streams, f)
+			runs := slices.DeleteFunc(r.GetRuns(), func(r *provisionrv1.WorkflowRun) bool { return r.GetStarted().AsTime().Before(since) })
+			return render.List(o.Streams, f, object.RunView(), runs)
 		}),
 	}
 	cmd.Flags().StringVar(&workflow, "workflow", "", "only runs of this workflow")

@@ -82,7 +82,7 @@ func printTriggerState(out io.Writer, w *provisionrv1.Workflow) {
 
 // printWorkflows prints a table of workflows, and then on standard error what is unusual about their triggers.
 func printWorkflows(s render.Streams, t render.Table, workflows []*provisionrv1.WorkflowInfo) error {
-	if err := t.Write(s.Out, render.Colours(s.Out)); err != nil {
+	if err := t.Write(s.Out); err != nil {
 		return err
 	}
 	for _, info := range workflows {

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -45,7 +46,7 @@ func watchRun(ctx context.Context, c *session.Client, name string, follow bool, 
 		case !follow || !transient(err) || ctx.Err() != nil || time.Since(reached) > maxOutage:
 			return err
 		default:
-			session.Pause(ctx, time.Second)
+			times.Sleep(ctx, time.Second)
 		}
 	}
 }
@@ -79,7 +80,7 @@ func watchOutput(ctx context.Context, c *session.Client, req *provisionrv1.GetWo
 		case !req.GetFollow() || !transient(err) || ctx.Err() != nil || time.Since(reached) > maxOutage:
 			return err
 		}
-		session.Pause(ctx, time.Second)
+		times.Sleep(ctx, time.Second)
 	}
 }
 
