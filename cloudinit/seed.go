@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -74,7 +75,7 @@ func (s Seed) validate() error {
 		}
 	}
 	for arch, hash := range s.AgentSHA256 {
-		if (arch != architectures[0] && arch != architectures[1]) || !hashPattern.MatchString(hash) {
+		if !slices.Contains(architectures, arch) || !hashPattern.MatchString(hash) {
 			return invalid("agent hash %q for architecture %q", hash, arch)
 		}
 	}

@@ -25,14 +25,14 @@ type kind struct {
 	pool []string
 }
 
-const wayOut = "placement: {publicAddress: true} # the way out to packages; remove it if the network has another"
+const publicAddress = "placement: {publicAddress: true} # the way out to packages; remove it if the network has another"
 
 var kinds = []kind{
 	{"qemu", nil, nil},
-	{"aws", []string{"aws"}, []string{wayOut}},
-	{"azure", []string{"azure"}, []string{wayOut}},
-	{"gce", []string{"gce"}, []string{wayOut}},
-	{"hetzner", []string{"hetzner"}, []string{wayOut}},
+	{"aws", []string{"aws"}, []string{publicAddress}},
+	{"azure", []string{"azure"}, []string{publicAddress}},
+	{"gce", []string{"gce"}, []string{publicAddress}},
+	{"hetzner", []string{"hetzner"}, []string{publicAddress}},
 	{"openstack", []string{"openstack", "id"}, []string{"image: {name: debian-RELEASE-generic} # " + FillIn}},
 	{
 		"vsphere", []string{"vcenter", "datacenter", "folder", "datastore", "id", "cidr", "dnsServers"},

@@ -44,8 +44,8 @@ type devFlags struct {
 	access                                    accessFlags
 }
 
-// NewDev returns the command `dev` with `dev down`.
-func NewDev(s render.Streams, kinds []provider.Kind) *cobra.Command {
+// newDev returns the command `dev` with `dev down`.
+func newDev(s render.Streams, kinds []provider.Kind) *cobra.Command {
 	f := devFlags{kinds: kinds}
 	cmd := &cobra.Command{
 		Use:   "dev",

@@ -51,8 +51,8 @@ type serverFlags struct {
 	logLevel, otlpEndpoint                        string
 }
 
-// NewServer returns the command `server`.
-func NewServer(s render.Streams, kinds []provider.Kind) *cobra.Command {
+// newServer returns the command `server`.
+func newServer(s render.Streams, kinds []provider.Kind) *cobra.Command {
 	f := &serverFlags{kinds: kinds}
 	cmd := f.register(&cobra.Command{
 		Use:   "server",

@@ -37,7 +37,7 @@ func (hs hosts) owns(c *contexts.Context) bool {
 	})
 }
 
-// checkContext keeps the way to another cluster of this name. It also catches a list in which all hosts were replaced at once.
+// checkContext protects the context of another cluster of this name. It also catches a list in which all hosts were replaced at once.
 func (d *deployment) checkContext() error {
 	_, file, err := session.LoadContexts()
 	if err != nil {

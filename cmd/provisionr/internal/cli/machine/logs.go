@@ -72,7 +72,7 @@ For a machine whose agent is not connected, use "provisionr console".`,
 	usage.Moment(cmd, &f.since, "since", "only entries after")
 	usage.Moment(cmd, &f.until, "until", "only entries before")
 	cmd.Flags().StringVar(&f.grep, "grep", "", "only entries that match this regular expression; case counts if it has capitals")
-	return target.Verb{Kind: target.Machine, Takes: target.Joined, Count: target.Leading}.Bind(o, cmd)
+	return target.Verb{Kind: target.Machine, Takes: target.Joined, Count: target.BeforeUnits}.Bind(o, cmd)
 }
 
 func (f logFlags) check(units []string) error {

@@ -66,7 +66,7 @@ func CompleteSelector(o *session.Options) cobra.CompletionFunc {
 	}
 }
 
-// CompleteObjects completes the arguments that parseObjects reads.
+// CompleteObjects completes the arguments that [ParseArgs] reads.
 func CompleteObjects(o *session.Options) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		var names []string

@@ -141,7 +141,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 	}
 	goals := goalsOf(pools, false)
 	if n == 0 {
-		adopt(ctx, c, plan.GetVersion(), objects, req.Origins)
+		recordOrigins(ctx, c, plan.GetVersion(), objects, req.Origins)
 	} else {
 		req.RequestId = session.RequestID()
 		applied, err := c.Manifests.Apply(ctx, req)

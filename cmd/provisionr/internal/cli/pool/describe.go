@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
@@ -106,7 +107,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	if err != nil {
 		return err
 	}
-	change, err := c.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: name})
+	rollout, err := c.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: name})
 	if err != nil && !errs.Is(errs.FromRPC(err), errs.Unsupported) {
 		return err
 	}
@@ -122,11 +123,11 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	d.Field("ready", fmt.Sprintf("%d of %d", findings.Ready(p.GetStatus()), s.GetSize()))
 	d.Field("up to date", fmt.Sprintf("%d of %d", findings.UpToDate(p.GetStatus()), s.GetSize()))
 	d.Field("generation", render.Decimal(p.GetMetadata().GetGeneration()))
-	if change != nil {
-		d.Field("change", fmt.Sprintf("%s: %s", change.GetState(), change.GetReason()))
-		d.Field("rolls back", undoText(change))
-		d.Field("next", change.GetNext())
-		if len(change.GetRemedies()) > 0 {
+	if rollout != nil {
+		d.Field("change", fmt.Sprintf("%s: %s", rollout.GetState(), rollout.GetReason()))
+		d.Field("rolls back", undoText(rollout))
+		d.Field("next", rollout.GetNext())
+		if len(rollout.GetRemedies()) > 0 {
 			d.Field("what you can do", "provisionr rollout status "+name+" lists the options")
 		}
 	}
@@ -293,4 +294,42 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 		d.Title("Console of the failed boot")
 		fmt.Fprintln(d.Out, strings.TrimRight(render.StripControls(e), "\n"))
 	}
+}
+
+// describeAny returns `describe`, which hands targets without a leading kind to the subcommand for the kind of the first.
+func describeAny(o *session.Options, pool, machine *cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "describe KIND NAME... | describe TARGET...", Short: "Show the details of pools or machines", Args: cobra.ArbitraryArgs,
+		Example: `  provisionr describe pool/web
+  provisionr describe web-1 web-2`,
+		Annotations: pool.Annotations,
+	}
+	cmd.AddCommand(pool, machine)
+	cmd.Flags().AddFlagSet(pool.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case target.Selects(cmd):
+			return pool.RunE(cmd, args)
+		case len(args) == 0:
+			return cmd.Help()
+		}
+		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			lookup := target.NewResolver(c, cmd)
+			names, err := lookup.Read(ctx, args)
+			if err != nil {
+				return err
+			}
+			first := names[0]
+			if first.Kind == "" {
+				if first.Kind = lookup.KindOf(ctx, first.Name); len(args) > 1 && !strings.Contains(args[0], "-") && lookup.Lacks(ctx, first.Name) {
+					return usage.Unknown(cmd, first.Name)
+				}
+			}
+			if first.Kind == target.Pool {
+				return pool.RunE(cmd, args)
+			}
+			return machine.RunE(cmd, args)
+		})(cmd, args)
+	}
+	return cmd
 }

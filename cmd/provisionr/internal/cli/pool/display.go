@@ -25,7 +25,7 @@ type display struct {
 	folded bool
 
 	status  progress.Status
-	outlook outlook
+	tracker tracker
 	steps   steps
 	// noted is the last note, and told has the shapes of the waits that a folded log has explained.
 	noted string
@@ -38,7 +38,7 @@ func newDisplay(out io.Writer, full bool) *display {
 
 func (d *display) update(now scene) {
 	d.folded = d.folded || render.Folds(now.slots(), d.full)
-	d.status = d.outlook.status(now)
+	d.status = d.tracker.status(now)
 	switch {
 	case d.meter.Redraws():
 		d.status.Details = append(liveTable(now, d.folded).Lines(render.Colours(d.out)), liveWaits(now)...)

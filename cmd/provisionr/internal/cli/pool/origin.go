@@ -26,9 +26,9 @@ func (f *manifestFlags) origins(objects []*provisionrv1.Object) map[string]*prov
 	return all
 }
 
-// adopt records the origins of pools that a plan at a version found as in their files. It may fail unnoticed: such an apply asks for
+// recordOrigins records the origins of pools that a plan at a version found as in their files. It may fail unnoticed: such an apply asks for
 // no change, so viewers can run it too.
-func adopt(ctx context.Context, c *session.Client, planned *provisionrv1.Version,
+func recordOrigins(ctx context.Context, c *session.Client, planned *provisionrv1.Version,
 	objects []*provisionrv1.Object, origins map[string]*provisionrv1.Origin) {
 	req := &provisionrv1.ApplyRequest{Origins: origins, RequestId: session.RequestID()}
 	for _, o := range objects {

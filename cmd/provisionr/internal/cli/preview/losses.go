@@ -81,7 +81,10 @@ func Request(ctx context.Context, c *session.Client, objects []*provisionrv1.Obj
 	}
 	for i, change := range response.Changes {
 		resized := slices.ContainsFunc(change.Fields, func(f *provisionrv1.FieldChange) bool { return f.Path == "spec.size" })
-		if i < len(objects) && objects[i].GetPool().GetSpec().GetKeepSize() && change.Action == "update" && resized && objects[i].GetPool().GetSpec().GetScaling() == nil {
+		if i >= len(objects) || change.Action != "update" || !resized {
+			continue
+		}
+		if pool := objects[i].GetPool().GetSpec(); pool.GetKeepSize() && pool.GetScaling() == nil {
 			return nil, errs.New(errs.Unsupported, "cannot apply pool %s without spec.size: the servers are older than this program and would delete its machines", change.Name).
 				WithHint("give spec.size, or upgrade the servers")
 		}

@@ -3,6 +3,7 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -154,4 +155,13 @@ func StateCell(state string) Cell {
 		return Cell{state, Plain}
 	}
 	return Cell{state, Yellow}
+}
+
+// SortedMachines sorts machines by pool, slot number and creation.
+func SortedMachines(machines []*provisionrv1.Machine) []*provisionrv1.Machine {
+	slices.SortStableFunc(machines, func(a, b *provisionrv1.Machine) int {
+		return cmp.Or(cmp.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()), cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()),
+			a.GetMetadata().GetCreated().AsTime().Compare(b.GetMetadata().GetCreated().AsTime()))
+	})
+	return machines
 }

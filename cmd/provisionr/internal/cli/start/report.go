@@ -73,7 +73,7 @@ func (s survey) report(now time.Time) report {
 	for _, pool := range s.pools {
 		name, status := pool.GetMetadata().GetName(), pool.GetStatus()
 		r.Concerns = append(r.Concerns, folded(name, attention.InPool(pool, rollouts[name], machines[name], now))...)
-		r.Changing = append(r.Changing, changeOf(pool, rollouts[name])...)
+		r.Changing = append(r.Changing, underWay(pool, rollouts[name])...)
 		r.Pools = append(r.Pools, poolLine{
 			Name: name, State: status.GetState(), Size: pool.GetSpec().GetSize(), Ready: findings.Ready(status), UpToDate: findings.UpToDate(status),
 			Message: cmp.Or(status.GetMessage(), strings.Join(status.GetOutlook(), "; ")),
@@ -102,8 +102,8 @@ func (i item) rank() int {
 	return 0
 }
 
-// changeOf returns what is under way in a pool without waiting for a person, if anything. The rollout may be nil.
-func changeOf(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus) []item {
+// underWay returns what is under way in a pool without waiting for a person, if anything. The rollout may be nil.
+func underWay(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus) []item {
 	name, status := pool.GetMetadata().GetName(), pool.GetStatus()
 	change := item{State: status.GetState(), Title: "Pool " + name, Detail: status.GetMessage(), Pool: name, Command: "provisionr describe pool " + name}
 	switch {

@@ -32,9 +32,9 @@ func BeforeWords(ctx context.Context, r *Resolver, args []string) (int, error) {
 	return r.leading(ctx, args), nil
 }
 
-// Leading is a [Verb.Count] for targets that units follow. It refuses a first unit that looks like a machine, unless the journal knows it,
+// BeforeUnits is a [Verb.Count] for targets that units follow. It refuses a first unit that looks like a machine, unless the journal knows it,
 // as it may postgresql-16 in a pool postgresql.
-func Leading(ctx context.Context, r *Resolver, args []string) (int, error) {
+func BeforeUnits(ctx context.Context, r *Resolver, args []string) (int, error) {
 	n := r.leading(ctx, args)
 	if n == len(args) || n == r.cmd.ArgsLenAtDash() || !r.likeSlot(ctx, args[n]) || n == 1 && r.logged(ctx, args[0], args[1]) {
 		return n, nil

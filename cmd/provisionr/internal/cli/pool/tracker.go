@@ -16,8 +16,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// outlook sums scenes up: how far the pools have come, and how long the rest will take.
-type outlook struct{ courses map[string]*course }
+// tracker sums scenes up: how far the pools have come, and how long the rest will take.
+type tracker struct{ courses map[string]*course }
 
 // course is the progress of one generation of a pool.
 type course struct {
@@ -28,7 +28,7 @@ type course struct {
 	byMachine, byWave progress.Pace
 }
 
-func (o *outlook) status(now scene) progress.Status {
+func (o *tracker) status(now scene) progress.Status {
 	if o.courses == nil {
 		o.courses = map[string]*course{}
 	}
