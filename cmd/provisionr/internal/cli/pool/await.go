@@ -39,6 +39,9 @@ func goalsOf(pools []string, settled bool) []*goal {
 // untilReady waits until every goal is proven. It fails as soon as one is halted or superseded. If one is rolled back, it says so
 // at once, and fails when the rollback has ended.
 func untilReady(ctx context.Context, c *session.Client, s render.Streams, f waitFlags, goals ...*goal) error {
+	if len(goals) == 0 {
+		return nil
+	}
 	w := &poolWaiter{client: c, streams: s}
 	for _, g := range goals {
 		w.pools = append(w.pools, g.pool)
