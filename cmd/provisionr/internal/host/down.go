@@ -84,10 +84,8 @@ func removeData(data string, s render.Streams) error {
 	if err != nil {
 		return errs.New(errs.Internal, "cannot list the mounts: %w", err)
 	}
-	for line := range strings.Lines(string(mounts)) {
-		if f := strings.Fields(line); len(f) > 1 && strings.HasPrefix(f[1], strings.ReplaceAll(data, " ", `\040`)+"/") {
-			return errs.New(errs.Conflict, "cannot remove the data directory: %s is mounted in it", f[1]).WithHint("unmount it, then repeat the command")
-		}
+	if point := mountIn(string(mounts), data); point != "" {
+		return errs.New(errs.Conflict, "cannot remove the data directory: %s is mounted in it", point).WithHint("unmount it, then repeat the command")
 	}
 	for _, pattern := range ownFiles {
 		names := globIn(data, pattern)
@@ -101,6 +99,19 @@ func removeData(data string, s render.Streams) error {
 		fmt.Fprintf(s.Err, "kept %s because it contains other files\n", data)
 	}
 	return nil
+}
+
+// mountIn returns a mount point below dir, or "". The kernel lists them without links.
+func mountIn(mounts, dir string) string {
+	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = resolved
+	}
+	for line := range strings.Lines(mounts) {
+		if f := strings.Fields(line); len(f) > 1 && strings.HasPrefix(f[1], strings.ReplaceAll(dir, " ", `\040`)+"/") {
+			return f[1]
+		}
+	}
+	return ""
 }
 
 // down removes a cluster, whether it is running, stopped or partly removed.

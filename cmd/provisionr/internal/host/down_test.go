@@ -1,6 +1,7 @@
 package host
 
 import (
+	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -88,5 +89,16 @@ func TestDownKnowsARenamedProgramByItsPidFile(t *testing.T) {
 		if got, want := runsCluster(other.Process.Pid, file.Name(), dir), files != nil; got != want {
 			t.Errorf("with %d open files it runs the cluster: %t", len(files), got)
 		}
+	}
+}
+
+func TestDownSeesMountsThroughALink(t *testing.T) {
+	data, err := filepath.EvalSymlinks(t.TempDir())
+	link := filepath.Join(t.TempDir(), "link")
+	if err := errors.Join(err, os.Symlink(data, link)); err != nil {
+		t.Fatal(err)
+	}
+	if got := mountIn("tmpfs "+data+"/s1/disk tmpfs rw 0 0\n", link); got != data+"/s1/disk" {
+		t.Errorf("found the mount point %q", got)
 	}
 }
