@@ -10,7 +10,6 @@ import (
 	"github.com/provisionr/provisionr/server/provider/local"
 	"github.com/provisionr/provisionr/server/provider/plugin"
 	"github.com/provisionr/provisionr/server/provider/qemu"
-	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/provider/static"
 )
 
@@ -20,7 +19,7 @@ func kinds() []provider.Kind {
 		local.Kind(),
 		plugin.Kind(),
 		qemu.Kind(),
-		sim.Kind(host.Simulate),
+		host.SimKind(),
 		static.Kind(),
 	)
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/provider/static"
 )
 
@@ -26,7 +25,7 @@ func TestMain(m *testing.M) {
 	switch {
 	case os.Getenv("REAL_PROVISIONR") != "":
 		s := render.System()
-		os.Exit(cli.Main(NewRoot(s, sim.Kind(Simulate), static.Kind()), s, os.Args[1:]))
+		os.Exit(cli.Main(NewRoot(s, SimKind(), static.Kind()), s, os.Args[1:]))
 	case os.Getenv("PLAY_SERVER") == "":
 		os.Exit(m.Run())
 	case slices.Contains(os.Args, "join-token"):

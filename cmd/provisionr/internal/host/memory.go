@@ -38,6 +38,9 @@ func init() {
 
 // serve runs a server until ctx ends.
 func serve(ctx context.Context, c server.Config) error {
+	if err := removeSimulated(c.DataDir); err != nil {
+		c.Logger.Warn("cannot remove the files of earlier simulated machines", "error", err)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	defer group.Wait()

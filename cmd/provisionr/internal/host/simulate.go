@@ -1,16 +1,57 @@
 package host
 
 import (
+	"cmp"
 	"context"
+	"os"
+	"path/filepath"
 
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/simulated"
 	"github.com/provisionr/provisionr/internal/version"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// Simulate runs the real agent code for a machine of the sim provider. This is the only link between server and agent code.
-func Simulate(ctx context.Context, m sim.Machine) error {
+// simulatedDir holds the files of simulated machines, below the data directory. Backups do not include it.
+const simulatedDir = "simulated"
+
+// SimKind returns the provider sim, with machines that run the real agent code. This is the only link between server and agent code.
+func SimKind() provider.Kind {
+	kind := sim.Kind(nil)
+	kind.New = func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
+		dir, err := filepath.Abs(filepath.Join(env.DataDir, simulatedDir))
+		if err != nil {
+			return nil, err
+		}
+		return sim.Kind(func(ctx context.Context, m sim.Machine) error { return simulate(ctx, dir, m) }).New(env, p)
+	}
+	return kind
+}
+
+// removeSimulated removes the files that the machines of a killed server have left, which include secrets.
+func removeSimulated(data string) error {
+	left := globIn(data, simulatedDir, "provisionr-simulated-*")
+	if len(left) == 0 {
+		return nil
+	}
+	unlock, err := cluster.Lock(data) // They may be those of a server that runs.
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	for _, dir := range left {
+		err = cmp.Or(err, os.RemoveAll(dir))
+	}
+	return err
+}
+
+func simulate(ctx context.Context, dir string, m sim.Machine) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
 	supervise := func(ctx context.Context, c agent.Config) error {
 		for {
 			if restarted, err := runUntilRestart(ctx, c, m.Restarted); !restarted {
@@ -19,7 +60,7 @@ func Simulate(ctx context.Context, m sim.Machine) error {
 		}
 	}
 	return simulated.Run(ctx, simulated.Machine{
-		UserData: m.UserData, NoticeAt: m.NoticeAt, ReclaimAt: m.ReclaimAt, Version: version.Version, Supervise: supervise,
+		UserData: m.UserData, Dir: dir, NoticeAt: m.NoticeAt, ReclaimAt: m.ReclaimAt, Version: version.Version, Supervise: supervise,
 	})
 }
 

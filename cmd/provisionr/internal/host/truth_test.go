@@ -25,7 +25,6 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/local"
 	"github.com/provisionr/provisionr/server/provider/qemu"
-	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/provider/static"
 )
 
@@ -50,7 +49,7 @@ func startCluster(t *testing.T) *testCluster {
 		Listen: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, Logger: slog.New(slog.DiscardHandler), Version: "v1",
 		Ports: server.Ports{API: porttest.Reserve(t), Agent: porttest.Reserve(t), Member: porttest.Reserve(t), DNS: porttest.Reserve(t)},
 		Admin: func(c server.Credentials) error { admin <- c; return nil }, Ready: func() { close(ready) },
-		Kinds: []provider.Kind{local.Kind(), qemu.Kind(), sim.Kind(Simulate), static.Kind()},
+		Kinds: []provider.Kind{local.Kind(), qemu.Kind(), SimKind(), static.Kind()},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
