@@ -131,11 +131,6 @@ func (m *Manager) Ensure(ctx context.Context, object *provisionrv1.Network) (*pr
 	if err != nil {
 		return nil, err
 	}
-	lock, err := files.Acquire(ctx, m.lock(), nil)
-	if err != nil {
-		return nil, host.Unknown("cannot make network "+n.Name+": %w", err)
-	}
-	defer lock.Release()
 	if err := m.ensure(ctx, n); err != nil {
 		return nil, host.Unknown("cannot make network "+n.Name+": %w", err)
 	}
@@ -157,8 +152,13 @@ func (m *Manager) Ensure(ctx context.Context, object *provisionrv1.Network) (*pr
 	return spec, nil
 }
 
-// ensure sets up the network on the host, writing its record first. The caller holds the networks' lock.
+// ensure sets up the network on the host, writing its record first.
 func (m *Manager) ensure(ctx context.Context, n Network) error {
+	lock, err := files.Acquire(ctx, m.lock(), nil)
+	if err != nil {
+		return err
+	}
+	defer lock.Release()
 	path := filepath.Join(m.records(), n.Name+".json")
 	bridge := m.Bridge(n.Name)
 	var known Network
@@ -181,7 +181,7 @@ func (m *Manager) ensure(ctx context.Context, n Network) error {
 	if err != nil {
 		return err
 	}
-	if err := applyRules(ctx, m.config.Scope, m.config.Cluster, networks); err != nil {
+	if err := nft(ctx, ruleset(m.config.Scope, m.config.Cluster, networks)); err != nil {
 		return err
 	}
 	if err := holdSysctls(ctx, holder(m.config.Scope)); err != nil {

@@ -60,10 +60,6 @@ table inet %[1]s {
 `, table, &nat, &sources, &forward)
 }
 
-func applyRules(ctx context.Context, table, cluster string, networks map[string]Network) error {
-	return nft(ctx, ruleset(table, cluster, networks))
-}
-
 // removeRules removes the table. A missing table is not an error.
 func removeRules(ctx context.Context, table string) error {
 	return nft(ctx, fmt.Sprintf("table inet %[1]s {}\ndelete table inet %[1]s\n", table))

@@ -15,7 +15,6 @@ import (
 
 	"github.com/provisionr/provisionr/internal/machine/ntp"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
 // Serve serves the package proxy and NTP on the gateways of all current and future networks until ctx ends. Networks that are
@@ -52,14 +51,9 @@ func (m *Manager) restore(ctx context.Context) {
 	networks := maps.Clone(m.networks)
 	m.mu.Unlock()
 	for _, n := range networks {
-		lock, err := files.Acquire(ctx, m.lock(), nil)
-		if err != nil {
-			return // ctx has ended
-		}
 		if err := m.ensure(ctx, n); err != nil && ctx.Err() == nil {
 			m.config.Logger.ErrorContext(ctx, "cannot restore network", "network", n.Name, "error", err)
 		}
-		lock.Release()
 	}
 }
 

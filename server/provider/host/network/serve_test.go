@@ -1,0 +1,24 @@
+package network
+
+import (
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestRestoreReportsALockThatCannotBeTaken(t *testing.T) {
+	var log strings.Builder
+	m, err := Open(Config{Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir(m.lock(), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	m.networks["vms"] = Network{Name: "vms"}
+	m.restore(t.Context())
+	if !strings.Contains(log.String(), m.lock()) {
+		t.Errorf("the log does not name the lock: %q", log.String())
+	}
+}
