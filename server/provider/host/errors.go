@@ -7,11 +7,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Unknown converts err to a provider error, using a format with one %w. Provider errors are returned unchanged, permanent errors
+// Unknown converts err to a provider error, using a format with one %w. Nil and provider errors are returned unchanged, permanent errors
 // become Invalid, and all others Unknown.
 func Unknown(format string, err error) error {
-	var own *provider.Error
-	if errors.As(err, &own) {
+	if _, own := errors.AsType[*provider.Error](err); own || err == nil {
 		return err
 	}
 	if errs.Is(err, errs.Unsupported) || errs.Is(err, errs.Invalid) || errs.Is(err, errs.Conflict) {

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -39,9 +40,7 @@ func (s *Site) Complete() error {
 	if !ValidID(s.ClusterID) || s.Name != "" && !ValidID(s.Name) {
 		return errs.New(errs.Invalid, "cannot use this host: invalid cluster id %q or provider name %q", s.ClusterID, s.Name)
 	}
-	if s.Logger == nil {
-		s.Logger = slog.Default()
-	}
+	s.Logger = cmp.Or(s.Logger, slog.Default())
 	s.Archive.Complete(s.Logger)
 	for _, dir := range []*string{&s.DataDir, &s.Archive.CacheDir} {
 		if *dir == "" || strings.Contains(*dir, "\n") {

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"context"
 	"os"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/machines"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
 // Config of a Provider. The file system of DataDir must be able to hold an overlay's upper layer.
@@ -36,10 +38,22 @@ func New(config Config) (*Provider, error) {
 		return nil, err
 	}
 	p := &Provider{config: config}
-	p.Imager = &driver.Imager{Open: p.openImages, Poll: time.Second}
+	p.Imager = &driver.Imager{Open: driver.Opened[driver.ImageAPI](imageAPI{p}), Poll: time.Second}
 	var err error
 	p.Host, err = machines.OpenHost(config, config.Logger.With("provider", "local"), p.linkName)
 	return p, err
 }
 
 func (p *Provider) machineDir(id string) string { return p.Machines.Path(id) }
+
+// Prepare returns the path of the default root file system, building it if needed. A build takes one to two minutes and reports to
+// Archive.Progress. Concurrent calls share one build, even across processes.
+func (p *Provider) Prepare(ctx context.Context) (string, error) {
+	return p.Archive.Container(ctx, rootfs.Default())
+}
+
+// Run serves the networks until ctx ends, and starts machines again that were running: this restores everything after the host has
+// booted.
+func (p *Provider) Run(ctx context.Context) error {
+	return p.Serve(ctx, p.Prepare, func() { p.Machines.Revive(ctx, p.Log, p.abandoned, p.revive) })
+}

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -65,8 +64,6 @@ func (p *Provider) checkImage(id string) error {
 
 // imageAPI implements driver.ImageAPI.
 type imageAPI struct{ *Provider }
-
-func (p *Provider) openImages(context.Context) (driver.ImageAPI, error) { return imageAPI{p}, nil }
 
 // Begin finishes the image, also after an interrupted call. The machine gives up its layer, and cannot be started again.
 func (p imageAPI) Begin(ctx context.Context, c provider.Capture) (none driver.Image, _ error) {
@@ -148,11 +145,11 @@ func (p imageAPI) Delete(ctx context.Context, i driver.Image) error {
 	if err != nil {
 		return host.Unknown("cannot delete image "+id+": %w", err)
 	}
-	if i := slices.IndexFunc(machines, func(machine string) bool {
+	for _, machine := range machines {
 		request, err := p.Machines.Request(machine)
-		return request.GetChoice().GetImage() == id || err != nil && !errors.Is(err, fs.ErrNotExist)
-	}); i >= 0 {
-		return &provider.Error{Kind: provider.Held, Message: "machine " + machines[i] + " runs from image " + id, After: time.Second}
+		if unreadable := err != nil && !errors.Is(err, fs.ErrNotExist); unreadable || request.GetChoice().GetImage() == id {
+			return &provider.Error{Kind: provider.Held, Message: "machine " + machine + " runs from image " + id, After: time.Second}
+		}
 	}
 	// The record goes first, so that a partly deleted image is not ready.
 	for _, path := range []string{filepath.Join(p.imageDir(id), imageFile), p.imageDir(id)} {

@@ -40,13 +40,16 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 		return provider.Instance{}, host.Unknown("cannot launch machine: %w", err)
 	}
 	id := request.GetMachineId()
+	fail := func(err error) (provider.Instance, error) {
+		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
+	}
 	lock, err := p.Machines.Lock(ctx, id)
 	if err != nil {
-		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
+		return fail(err)
 	}
 	defer lock.Release()
 	if err := p.Machines.CheckBuried(id); err != nil {
-		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
+		return fail(err)
 	}
 	instance, err := p.instance(id)
 	_, _, unstarted := p.recorded(id)
@@ -54,22 +57,21 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	case err == nil && unstarted == nil && instance.Address.IsValid():
 		return instance, nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
+		return fail(err)
 	}
 	// Remove the remains of an interrupted launch, whose overlay may hold a partial seed.
 	if err := p.Destroy(ctx, id); err != nil {
-		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
+		return fail(err)
 	}
-	if err := p.start(ctx, launch, lower, seed); err != nil {
-		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", errors.Join(err, p.Destroy(context.WithoutCancel(ctx), id)))
+	if err := p.start(ctx, request, lower, seed); err != nil {
+		return fail(errors.Join(err, p.Destroy(context.WithoutCancel(ctx), id)))
 	}
 	p.Log.InfoContext(ctx, "machine started", "machine", id, "slot", request.GetSlot(), "address", request.GetAddress())
 	return p.instance(id)
 }
 
 // start creates and boots a new machine.
-func (p *Provider) start(ctx context.Context, launch provider.LaunchRequest, lower string, seed map[string][]byte) error {
-	request := launch.Request
+func (p *Provider) start(ctx context.Context, request *provisionrv1.LaunchRequest, lower string, seed map[string][]byte) error {
 	if err := p.commit(ctx, request); err != nil {
 		return err
 	}
@@ -145,22 +147,21 @@ func (p *Provider) boot(ctx context.Context, spec container.Spec, hardware *prov
 // validate checks a request, finds its release and renders its seed. Errors are of the kind Invalid.
 func (p *Provider) validate(launch provider.LaunchRequest) (release rootfs.Release, seed map[string][]byte, err error) {
 	request := launch.Request
-	id := request.GetMachineId()
-	refuse := func(format string, args ...any) (rootfs.Release, map[string][]byte, error) {
-		return release, nil, provider.Errorf(provider.Invalid, "cannot launch machine "+id+": "+format, args...)
+	refuse := func(err error) (rootfs.Release, map[string][]byte, error) {
+		return release, nil, provider.Errorf(provider.Invalid, "cannot launch machine %s: %w", request.GetMachineId(), err)
 	}
 	if err := p.config.CheckLaunch(launch); err != nil {
 		return release, nil, err
 	}
 	if release, err = releaseOf(request.GetOs()); err != nil {
-		return refuse("%w", err)
+		return refuse(err)
 	}
 	n, address, err := p.Networks.Place(request)
 	if err != nil {
-		return refuse("%w", err)
+		return refuse(err)
 	}
 	if seed, err = host.Seed(request, launch.UserData, address, n.Gateway, nil); err != nil {
-		return refuse("%w", err)
+		return refuse(err)
 	}
 	return release, seed, nil
 }

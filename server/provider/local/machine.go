@@ -24,15 +24,13 @@ func (p *Provider) linkName(id string) string {
 	return "pvm" + host.Digest("veth", p.config.ClusterID, id)
 }
 
-func providerID(machine string) string { return "local/" + machine }
-
 // instance reads the state of a machine from its directory. It returns fs.ErrNotExist if there is no such machine.
 func (p *Provider) instance(id string) (provider.Instance, error) {
 	request, err := p.Machines.Request(id)
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	instance := provider.Instance{MachineID: id, ProviderID: providerID(id), State: provider.Stopped}
+	instance := provider.Instance{MachineID: id, ProviderID: "local/" + id, State: provider.Stopped}
 	if instance.Address, err = netip.ParseAddr(request.GetAddress()); err != nil {
 		return instance, nil // partly removed; listed so that Terminate is repeated
 	}

@@ -1,6 +1,7 @@
 package qemu
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -67,7 +68,7 @@ func New(config Config) (*Provider, error) {
 	}
 	p := &Provider{config: config, grace: provider.ShutdownGrace}
 	p.DiskKeeper = driver.Disks(driver.Opened(diskAPI{p}))
-	p.Imager = &driver.Imager{Open: p.openImages, Poll: time.Second}
+	p.Imager = &driver.Imager{Open: driver.Opened[driver.ImageAPI](imageAPI{p}), Poll: time.Second}
 	var err error
 	if p.Host, err = machines.OpenHost(config.Site, config.Logger, p.linkName); err != nil {
 		return nil, err
@@ -78,12 +79,8 @@ func New(config Config) (*Provider, error) {
 }
 
 func (c *Config) complete() error {
-	if c.Name == "" {
-		c.Name = "qemu"
-	}
-	if c.Spec == nil {
-		c.Spec = &provisionrv1.QemuProvider{}
-	}
+	c.Name = cmp.Or(c.Name, "qemu")
+	c.Spec = cmp.Or(c.Spec, &provisionrv1.QemuProvider{})
 	return c.Complete()
 }
 

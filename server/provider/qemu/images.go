@@ -115,8 +115,6 @@ func (p *Provider) linkBaked(id, dir string) (image.Image, error) {
 // imageAPI implements driver.ImageAPI.
 type imageAPI struct{ *Provider }
 
-func (p *Provider) openImages(context.Context) (driver.ImageAPI, error) { return imageAPI{p}, nil }
-
 func (p imageAPI) Get(_ context.Context, id string) (none driver.Image, _ error) {
 	path := p.imageDir(id)
 	if path == "" {
@@ -233,8 +231,5 @@ func (p imageAPI) Delete(ctx context.Context, i driver.Image) error {
 	if err := os.RemoveAll(filepath.Join(dir, imageFile)); err != nil {
 		return host.Unknown("cannot delete image "+id+": %w", err)
 	}
-	if err := os.RemoveAll(dir); err != nil {
-		return host.Unknown("cannot delete image "+id+": %w", err)
-	}
-	return nil
+	return host.Unknown("cannot delete image "+id+": %w", os.RemoveAll(dir))
 }

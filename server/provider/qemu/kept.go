@@ -90,11 +90,7 @@ func makeKept(ctx context.Context, path string, size int64) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	left, err := filepath.Glob(path + ".*")
-	for _, half := range left {
-		err = errors.Join(err, os.Remove(half))
-	}
-	if err != nil {
+	if err := files.RemoveMatching(path + ".*"); err != nil {
 		return err
 	}
 	if err := create(ctx, path, size); err != nil {

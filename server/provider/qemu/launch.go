@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/cgroup"
@@ -38,73 +39,66 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	id := launch.Request.GetMachineId()
-	fail := func(err error) (provider.Instance, error) {
-		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
-	}
+	instance, err := p.ensureStarted(ctx, launch.Request, order)
+	return instance, host.Unknown("cannot launch machine "+launch.Request.GetMachineId()+": %w", err)
+}
+
+// ensureStarted starts a machine, unless an earlier launch has.
+func (p *Provider) ensureStarted(ctx context.Context, request *provisionrv1.LaunchRequest, o *order) (none provider.Instance, err error) {
 	if err := ctx.Err(); err != nil {
-		return fail(err)
+		return none, err
 	}
-	if order.image, err = p.ensureImage(ctx, launch.Request.GetImage(), launch.Request.GetOs()); err != nil {
-		return fail(err)
+	if o.image, err = p.ensureImage(ctx, request.GetImage(), request.GetOs()); err != nil {
+		return none, err
 	}
-	if order.accelerator == "" {
-		if order.accelerator, _, err = p.chooseAccelerator(ctx); err != nil {
-			return fail(err)
+	if o.accelerator == "" {
+		if o.accelerator, _, err = p.chooseAccelerator(ctx); err != nil {
+			return none, err
 		}
 	}
+	id := request.GetMachineId()
 	lock, err := p.Machines.Lock(ctx, id)
 	if err != nil {
-		return fail(err)
+		return none, err
 	}
 	defer lock.Release()
 	if err := p.Machines.CheckBuried(id); err != nil {
-		return fail(err)
+		return none, err
 	}
-	known, err := p.resume(ctx, id)
-	switch {
-	case err == nil && known:
-		instance, err := p.instance(ctx, id)
-		if err != nil {
-			return fail(err)
-		}
-		return instance, nil
-	case err != nil:
-		return fail(err)
+	if known, err := p.resume(ctx, id); err != nil {
+		return none, err
+	} else if known {
+		return p.instance(ctx, id)
 	}
 	// Remove the remains of an interrupted launch. That machine never ran.
 	if err := p.Destroy(ctx, id); err != nil {
-		return fail(err)
+		return none, err
 	}
-	if err := order.checkMemory(); err != nil {
-		return provider.Instance{}, err
+	if err := o.checkMemory(); err != nil {
+		return none, err
 	}
 	// Ignore cancellation, which would leave a half-started machine. Starting is quick.
 	making, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
-	if kept := launch.Request.GetKeptDisks(); len(kept) > 0 {
+	if len(request.GetKeptDisks()) > 0 {
 		// Hold the lock until the machine's directory exists, which makes it the disks' holder.
-		slot, err := p.lockSlot(making, launch.Request.GetSlot())
+		slot, err := p.lockSlot(making, request.GetSlot())
 		if err != nil {
-			return fail(err)
+			return none, err
 		}
 		defer slot.Release()
-		if err := (diskAPI{p}).ensure(making, launch.Request); err != nil {
-			return fail(err)
+		if err := (diskAPI{p}).ensure(making, request); err != nil {
+			return none, err
 		}
 	}
-	if err := p.start(making, launch, order); err != nil {
+	if err := p.start(making, request, o); err != nil {
 		if left := p.Destroy(context.WithoutCancel(ctx), id); left != nil {
 			err = provider.Uncertain(errors.Join(err, left))
 		}
-		return fail(err)
+		return none, err
 	}
-	p.Log.InfoContext(ctx, "machine started", "machine", id, "slot", launch.Request.GetSlot(), "address", launch.Request.GetAddress(), "accelerator", order.accelerator)
-	instance, err := p.instance(ctx, id)
-	if err != nil {
-		return fail(err)
-	}
-	return instance, nil
+	p.Log.InfoContext(ctx, "machine started", "machine", id, "slot", request.GetSlot(), "address", request.GetAddress(), "accelerator", o.accelerator)
+	return p.instance(ctx, id)
 }
 
 // resume finishes a launch that was interrupted after the machine was recorded. It reports whether there is a machine.
@@ -125,13 +119,11 @@ func (p *Provider) resume(ctx context.Context, id string) (bool, error) {
 
 // unpause unpauses a recorded machine and marks it as started. It is idempotent.
 func (p *Provider) unpause(ctx context.Context, id string) error {
-	dir := p.Machines.Path(id)
-	_, err := queryQMP(ctx, dir, func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("cont", nil) })
-	if err != nil {
+	if err := p.tell(ctx, id, "cont", nil); err != nil {
 		return err
 	}
 	var r record
-	path := filepath.Join(dir, recordFile)
+	path := filepath.Join(p.Machines.Path(id), recordFile)
 	if err := files.ReadJSON(path, &r); err != nil {
 		return err
 	}
@@ -140,32 +132,28 @@ func (p *Provider) unpause(ctx context.Context, id string) error {
 }
 
 // start creates and boots a new machine.
-func (p *Provider) start(ctx context.Context, launch provider.LaunchRequest, o *order) error {
-	id := launch.Request.GetMachineId()
-	if err := p.Machines.Commit(launch.Request); err != nil {
+func (p *Provider) start(ctx context.Context, request *provisionrv1.LaunchRequest, o *order) error {
+	id := request.GetMachineId()
+	if err := p.Machines.Commit(request); err != nil {
 		return err
 	}
 	dir := p.Machines.Path(id)
-	if choice := launch.Request.GetChoice().GetImage(); provider.IsBaked(choice) {
+	if choice := request.GetChoice().GetImage(); provider.IsBaked(choice) {
 		var err error
 		if o.image, err = p.linkBaked(choice, dir); err != nil {
 			return err
 		}
 	}
-	disks, err := p.makeDisks(ctx, launch.Request, o)
+	disks, err := p.makeDisks(ctx, request, o)
 	if err != nil {
 		return err
 	}
-	seed, err := host.Seed(launch.Request, launch.UserData, o.address, o.network.Gateway, host.HardwareAddress(id))
-	if err != nil {
-		return err
-	}
-	if err := makeSeed(ctx, dir, seed); err != nil {
+	if err := makeSeed(ctx, dir, o.seed); err != nil {
 		return err
 	}
 	return p.boot(ctx, o.network, machine{
-		ID: id, Name: launch.Request.GetSlot(), Dir: dir, Accelerator: o.accelerator, CPUs: o.cpus, MemoryMiB: o.memoryMiB,
-		Image: o.image, Disks: disks, Kept: launch.Request.GetKeptDisks(), Link: p.linkName(id), ForImage: launch.Request.GetForImage(),
+		ID: id, Name: request.GetSlot(), Dir: dir, Accelerator: o.accelerator, CPUs: o.cpus, MemoryMiB: o.memoryMiB,
+		Image: o.image, Disks: disks, Kept: request.GetKeptDisks(), Link: p.linkName(id), ForImage: request.GetForImage(),
 	})
 }
 
@@ -227,7 +215,8 @@ func spawn(ctx context.Context, group cgroup.Group, m machine) error {
 
 // order is a launch request, validated.
 type order struct {
-	placed
+	network         network.Network
+	seed            map[string][]byte
 	image           image.Image
 	accelerator     string
 	cpus, memoryMiB uint32

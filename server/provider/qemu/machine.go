@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"net/netip"
 	"path/filepath"
+	"slices"
 
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
@@ -46,8 +47,6 @@ func (p *Provider) linkName(id string) string {
 	return "pvt" + host.Digest("tap", p.config.ClusterID, p.config.Name, id)
 }
 
-func (p *Provider) providerID(machine string) string { return p.config.Name + "/" + machine }
-
 func (p *Provider) group(id string) (cgroup.Group, error) { return cgroup.Of(p.Scope, id) }
 
 // instance reads the state of a machine from its directory. It returns fs.ErrNotExist if there is no such machine.
@@ -56,7 +55,7 @@ func (p *Provider) instance(ctx context.Context, id string) (provider.Instance, 
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	instance := provider.Instance{MachineID: id, ProviderID: p.providerID(id), State: provider.Stopped}
+	instance := provider.Instance{MachineID: id, ProviderID: p.config.Name + "/" + id, State: provider.Stopped}
 	if instance.Address, err = netip.ParseAddr(request.GetAddress()); err != nil {
 		return instance, nil // partly removed; listed so that Terminate is repeated
 	}
@@ -116,14 +115,6 @@ func (p *Provider) crashed(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	status, err := queryQMP(ctx, p.Machines.Path(id), (*monitor).status)
-	return err == nil && deadStatus(status)
-}
-
-// deadStatus reports whether a machine in that run state never runs again (QEMU QMP reference manual, RunState).
-func deadStatus(status string) bool {
-	switch status {
-	case "internal-error", "guest-panicked", "shutdown":
-		return true
-	}
-	return false
+	// A machine never leaves these states (QEMU QMP reference manual, RunState).
+	return err == nil && slices.Contains([]string{"internal-error", "guest-panicked", "shutdown"}, status)
 }

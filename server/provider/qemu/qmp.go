@@ -133,8 +133,6 @@ func (m *monitor) writes() (map[string]int64, error) {
 	return counts, err
 }
 
-func (m *monitor) close() error { return m.conn.Close() }
-
 // queryQMP runs one query on a new connection.
 func queryQMP[T any](ctx context.Context, dir string, question func(*monitor) (T, error)) (T, error) {
 	m, err := dial(ctx, dir)
@@ -143,7 +141,7 @@ func queryQMP[T any](ctx context.Context, dir string, question func(*monitor) (T
 		return none, err
 	}
 	answer, err := question(m)
-	return answer, errors.Join(err, m.close())
+	return answer, errors.Join(err, m.conn.Close())
 }
 
 // tell sends a machine's QEMU one command that has no result.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"net/url"
 	"runtime"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
-	"github.com/provisionr/provisionr/server/provider/host/network"
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
@@ -29,12 +27,6 @@ const (
 
 // defaultCPUs is two if the host has that many, because booting benefits from parallelism.
 func defaultCPUs() uint32 { return uint32(min(2, runtime.NumCPU())) }
-
-// placed is a machine's placement.
-type placed struct {
-	network network.Network
-	address netip.Prefix
-}
 
 // Resolve implements provider.Provider. There are no machine types, spot capacity or prices. It returns QuotaExceeded if the pool's
 // missing machines do not fit in the host's available memory.
@@ -195,11 +187,12 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
 	if err != nil {
 		return refuse("%w", err)
 	}
-	if _, err := host.Seed(request, launch.UserData, address, network.Gateway, host.HardwareAddress(id)); err != nil {
+	seed, err := host.Seed(request, launch.UserData, address, network.Gateway, host.HardwareAddress(id))
+	if err != nil {
 		return refuse("%w", err)
 	}
 	h := request.GetHardware()
-	o := &order{placed: placed{network, address}, cpus: cpus(h), memoryMiB: memory(h), disk: int64(h.GetDiskGib()) << 30}
+	o := &order{network: network, seed: seed, cpus: cpus(h), memoryMiB: memory(h), disk: int64(h.GetDiskGib()) << 30}
 	if o.disk == 0 && request.GetImage().GetUrl() == "" {
 		o.disk = defaultDiskGiB << 30
 	}

@@ -44,7 +44,6 @@ func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchReque
 // Restart implements provider.Provider: it presses the machine's reset button.
 func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
 	return p.Machines.Restart(ctx, machineID, func(ctx context.Context, _ *provisionrv1.LaunchRequest) error {
-		_, err := queryQMP(ctx, p.Machines.Path(machineID), func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("system_reset", nil) })
-		return err
+		return p.tell(ctx, machineID, "system_reset", nil)
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -111,15 +112,12 @@ func immutable(u *url.URL) bool {
 	return strings.HasSuffix(u.Path, ".deb") || strings.Contains(u.Path, "/by-hash/")
 }
 
+var unsafeInName = regexp.MustCompile(`[^-\w.+~]`)
+
 // storedName is a file name for the URL: its hash, and the end of its path for readability.
 func storedName(u *url.URL) string {
 	sum := sha256.Sum256([]byte(u.Host + u.EscapedPath()))
-	base := strings.Map(func(r rune) rune {
-		if r == '.' || r == '_' || r == '-' || r == '+' || r == '~' || r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
-			return r
-		}
-		return '_'
-	}, path.Base(u.Path))
+	base := unsafeInName.ReplaceAllString(path.Base(u.Path), "_")
 	return hex.EncodeToString(sum[:16]) + "-" + base[max(0, len(base)-100):]
 }
 

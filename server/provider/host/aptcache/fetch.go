@@ -14,17 +14,22 @@ import (
 // fetch is one file that is being fetched, and what its readers share.
 type fetch struct {
 	mu sync.Mutex
+	state
+	readers int
+}
+
+// state is how far a fetch has come.
+type state struct {
 	// changed is closed and replaced at each step.
 	changed chan struct{}
 	// file is the partial download, length the announced size or -1, and size the number of bytes received.
 	file         *os.File
 	length, size int64
-	readers      int
 	done         bool
 	err          error
 }
 
-func newFetch() *fetch { return &fetch{changed: make(chan struct{}), length: -1} }
+func newFetch() *fetch { return &fetch{state: state{changed: make(chan struct{}), length: -1}} }
 
 // step changes the state under the lock and wakes the readers.
 func (f *fetch) step(change func()) {
@@ -72,19 +77,10 @@ func (f *fetch) release() {
 	}
 }
 
-// state is a snapshot of a fetch.
-type state struct {
-	file         *os.File
-	length, size int64
-	done         bool
-	err          error
-	changed      <-chan struct{}
-}
-
-func (f *fetch) state() state {
+func (f *fetch) snapshot() state {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return state{f.file, f.length, f.size, f.done, f.err, f.changed}
+	return f.state
 }
 
 // copyTo answers a reader's request with the bytes as they arrive. A fetch that fails after the first byte breaks the connection,
@@ -93,8 +89,8 @@ func (f *fetch) copyTo(w http.ResponseWriter, r *http.Request) {
 	var sent int64
 	started := false
 	for {
-		s := f.state()
-		if s.file != nil && !started && !(s.done && s.err != nil) {
+		s := f.snapshot()
+		if s.file != nil && !started && s.err == nil {
 			started = true
 			w.Header().Set("Content-Type", "application/octet-stream")
 			if s.length >= 0 {

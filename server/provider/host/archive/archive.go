@@ -18,6 +18,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
+// cacheBytes bounds the package cache.
+const cacheBytes = 8 << 30
+
 // Config of an Archive.
 type Config struct {
 	// CacheDir holds root file systems, images and packages, shared by all clusters and providers of the host. Default:
@@ -25,8 +28,6 @@ type Config struct {
 	CacheDir string
 	// AptDir is the host's apt configuration, from which the Debian archive's sources are read. Default: /etc/apt.
 	AptDir string
-	// CacheBytes bounds the package cache. Default: 8 GiB.
-	CacheBytes int64
 	// AllowHosts reports whether the apt proxy may fetch over http from a host (with its port, if any) outside the host's own sources.
 	// It is called for each request and must be fast and safe for concurrent use. Default: none.
 	AllowHosts func(host string) bool
@@ -40,7 +41,6 @@ type Config struct {
 func (c *Config) Complete(logger *slog.Logger) {
 	c.CacheDir = cmp.Or(c.CacheDir, "/var/cache/provisionr")
 	c.AptDir = cmp.Or(c.AptDir, "/etc/apt")
-	c.CacheBytes = cmp.Or(c.CacheBytes, 8<<30)
 	c.Logger = cmp.Or(c.Logger, logger)
 }
 
@@ -67,7 +67,7 @@ func (a *Archive) Proxy() (http.Handler, error) {
 		hosts[s.URL.Host] = s.URL.Scheme
 	}
 	return aptcache.New(aptcache.Config{
-		Dir: filepath.Join(a.config.CacheDir, "apt"), MaxBytes: a.config.CacheBytes, Logger: a.config.Logger,
+		Dir: filepath.Join(a.config.CacheDir, "apt"), MaxBytes: cacheBytes, Logger: a.config.Logger,
 		Upstream: func(host string) (scheme string, ok bool) {
 			if scheme, ok := hosts[host]; ok {
 				return scheme, true

@@ -36,6 +36,15 @@ func Write(path string, data []byte) error {
 	return Sync(filepath.Dir(path))
 }
 
+// RemoveMatching removes the files and trees that match a pattern of [filepath.Glob], such as those of interrupted writes.
+func RemoveMatching(pattern string) error {
+	paths, err := filepath.Glob(pattern)
+	for _, path := range paths {
+		err = errors.Join(err, os.RemoveAll(path))
+	}
+	return err
+}
+
 // Sync flushes a file, or a directory's entries, to disk.
 func Sync(path string) error {
 	f, err := os.Open(path)

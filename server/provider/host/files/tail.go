@@ -28,8 +28,5 @@ func Tail(dir, name string, limit int64) ([]byte, error) {
 	}
 	data := make([]byte, min(info.Size(), limit))
 	n, err := f.ReadAt(data, max(0, info.Size()-limit))
-	if n < len(data) {
-		return data[:n], err
-	}
-	return data, nil
+	return data[:n], err
 }

@@ -2,11 +2,14 @@ package machines
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
 )
 
 // reviveInterval is how often Revive looks for abandoned machines.
@@ -39,6 +42,20 @@ func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id 
 			return
 		}
 	}
+}
+
+// Restart calls reset under the lock of a machine that exists and is not terminated. It returns provider errors.
+func (s *Store) Restart(ctx context.Context, id string, reset func(context.Context, *provisionrv1.LaunchRequest) error) error {
+	absent := provider.Errorf(provider.NotFound, "there is no machine %q", id)
+	if !host.ValidID(id) {
+		return absent
+	}
+	// Taking the lock of an absent machine would leave its file behind.
+	if _, err := s.Request(id); errors.Is(err, fs.ErrNotExist) {
+		return absent
+	}
+	err := s.start(ctx, id, func(string) bool { return true }, reset)
+	return host.Unknown("cannot restart machine "+id+": %w", err)
 }
 
 // start calls start under a machine's lock, if it is still due then.

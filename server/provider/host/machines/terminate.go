@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/provisionr/provisionr/server/provider"
@@ -30,10 +29,7 @@ func (h *Host) Terminate(ctx context.Context, id, _ string) error {
 		lock.Release()
 		return provider.Errorf(provider.Unknown, "cannot terminate machine %s: %w", id, err)
 	}
-	if err := lock.Remove(); err != nil {
-		return provider.Errorf(provider.Unknown, "cannot terminate machine %s: %w", id, err)
-	}
-	return nil
+	return host.Unknown("cannot terminate machine "+id+": %w", lock.Remove())
 }
 
 // Destroy kills a machine's processes and removes its cgroup, link and directory. The directory is removed last, so that the
@@ -76,6 +72,6 @@ func (h *Host) Cleanup(ctx context.Context) error {
 	}
 	failed = h.Machines.Close()
 	// This fails if the directory holds other files.
-	_ = os.Remove(filepath.Clean(h.Machines.dir))
+	_ = os.Remove(h.Machines.dir)
 	return failed
 }

@@ -61,7 +61,7 @@ func (b *Builder) Ensure(ctx context.Context) (string, error) {
 	if b.Ready() { // built while waiting for the lock
 		return b.Path(), nil
 	}
-	if err := b.removePartialBuilds(); err != nil {
+	if err := files.RemoveMatching(filepath.Join(b.Dir, buildPrefix+"*")); err != nil { // of interrupted builds
 		return "", err
 	}
 	temp := filepath.Join(b.Dir, buildPrefix+Hash(b.Recipe, b.Sources))
@@ -72,15 +72,6 @@ func (b *Builder) Ensure(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("cannot commit root file system: %w", err)
 	}
 	return b.Path(), nil
-}
-
-// removePartialBuilds removes what interrupted builds left. The caller holds the lock.
-func (b *Builder) removePartialBuilds() error {
-	left, err := filepath.Glob(filepath.Join(b.Dir, buildPrefix+"*"))
-	for _, dir := range left {
-		err = errors.Join(err, os.RemoveAll(dir))
-	}
-	return err
 }
 
 func (b *Builder) build(ctx context.Context, dir string) error {

@@ -32,7 +32,8 @@ type Recipe struct {
 // Container returns the recipe for machines that share the host's kernel.
 func Container(release Release) Recipe {
 	r := Recipe{
-		Release: release, Packages: slices.Clone(packages), Files: maps.Clone(written), Masked: slices.Clone(masked), Enabled: slices.Clone(enabled), Removed: slices.Clone(removed),
+		Release: release, Packages: slices.Clone(packages), Files: maps.Clone(written),
+		Masked: slices.Clone(masked), Enabled: slices.Clone(enabled), Removed: slices.Clone(removed),
 	}
 	if release.Number == "11" {
 		withIfupdown(&r)
@@ -80,7 +81,7 @@ func finish(dir string, recipe Recipe, sources []Source) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = root.Close() }() // nothing is written through it
+	defer func() { _ = root.Close() }() // each write has closed its own file
 	write := func(name, content string) error {
 		if err := root.MkdirAll(path.Dir(name), 0o755); err != nil {
 			return err

@@ -3,6 +3,7 @@ package container
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -30,12 +31,9 @@ const lastPossible = 63
 
 // dropCapabilities reduces the bounding set of the calling thread to allowed.
 func dropCapabilities() error {
-	keep := map[int]bool{}
-	for _, c := range allowed {
-		keep[c] = true
-	}
+	keep := slices.Collect(maps.Values(allowed))
 	for c := range lastPossible + 1 {
-		if keep[c] {
+		if slices.Contains(keep, c) {
 			continue
 		}
 		err := unix.Prctl(unix.PR_CAPBSET_DROP, uintptr(c), 0, 0, 0)
@@ -51,10 +49,5 @@ func dropCapabilities() error {
 
 // BoundingSet is the set for setpriv(1) --bounding-set.
 func BoundingSet() string {
-	names := make([]string, 0, len(allowed)+1)
-	for name := range allowed {
-		names = append(names, "+"+name)
-	}
-	slices.Sort(names)
-	return "-all," + strings.Join(names, ",")
+	return "-all,+" + strings.Join(slices.Sorted(maps.Keys(allowed)), ",+")
 }

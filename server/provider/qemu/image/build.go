@@ -73,10 +73,7 @@ func (b *Builder) Ensure(ctx context.Context, release rootfs.Release) (Image, er
 		return i, nil
 	}
 	temp := filepath.Join(b.Dir, buildPrefix+b.Name(release))
-	left, err := filepath.Glob(filepath.Join(b.Dir, buildPrefix+"*"))
-	for _, dir := range left { // of interrupted builds
-		err = errors.Join(err, os.RemoveAll(dir))
-	}
+	err = files.RemoveMatching(filepath.Join(b.Dir, buildPrefix+"*")) // of interrupted builds
 	if err := errors.Join(err, os.Mkdir(temp, 0o755)); err != nil {
 		return Image{}, err
 	}

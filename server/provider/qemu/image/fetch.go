@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"net/http"
 	"net/url"
@@ -32,8 +31,6 @@ type Source struct {
 type Fetcher struct {
 	// Dir is the cache directory; it is created.
 	Dir string
-	// Client downloads. Default: one that honours the proxies of the environment.
-	Client *http.Client
 	// MaxBytes bounds an image. Default: 64 GiB.
 	MaxBytes int64
 	// Progress receives progress messages. It may be nil.
@@ -109,7 +106,7 @@ func (f *Fetcher) open(ctx context.Context, path string) (Image, error) {
 // fetch downloads the source to part and verifies it. A file with the wrong hash is removed; an incomplete one is kept for
 // resuming.
 func (f *Fetcher) fetch(ctx context.Context, s Source, part string) error {
-	out, err := os.OpenFile(part, os.O_CREATE|os.O_RDWR, 0o644)
+	out, err := os.OpenFile(part, os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
 	}
@@ -126,12 +123,12 @@ func (f *Fetcher) fetch(ctx context.Context, s Source, part string) error {
 	defer func() { _ = in.Close() }() // only read
 	if begins == 0 && have > 0 {      // the server does not resume
 		sum.Reset()
-		if err := errors.Join(out.Truncate(0), seekStart(out)); err != nil {
+		if err := out.Truncate(0); err != nil {
 			return err
 		}
 		have = 0
 	}
-	if err := f.copy(out, sum, in, have); err != nil {
+	if err := f.copy(io.MultiWriter(out, sum), in, have); err != nil {
 		return err
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); got != s.SHA256 {
@@ -143,16 +140,11 @@ func (f *Fetcher) fetch(ctx context.Context, s Source, part string) error {
 	return out.Sync()
 }
 
-func seekStart(f *os.File) error {
-	_, err := f.Seek(0, io.SeekStart)
-	return err
-}
-
-// copy appends in to out and sum, up to a total of MaxBytes.
-func (f *Fetcher) copy(out io.Writer, sum hash.Hash, in io.Reader, have int64) error {
+// copy appends in to out, up to a total of MaxBytes.
+func (f *Fetcher) copy(out io.Writer, in io.Reader, have int64) error {
 	limit := cmp.Or(f.MaxBytes, defaultMaxBytes)
 	for have <= limit {
-		n, err := io.CopyN(io.MultiWriter(out, sum), in, min(progressStep, limit+1-have))
+		n, err := io.CopyN(out, in, min(progressStep, limit+1-have))
 		have += n
 		switch {
 		case errors.Is(err, io.EOF):
@@ -184,9 +176,8 @@ func (f *Fetcher) source(ctx context.Context, s Source, offset int64) (in io.Rea
 	if offset > 0 {
 		request.Header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
-	client := cmp.Or(f.Client, http.DefaultClient)
 	watchdog := time.AfterFunc(idleTimeout, func() { cancel(errors.New("the server is silent")) })
-	response, err := client.Do(request)
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		watchdog.Stop()
 		cancel(nil)

@@ -79,7 +79,7 @@ func TestFetchResumes(t *testing.T) {
 			}
 			http.ServeContent(w, r, "", time.Time{}, strings.NewReader(string(content)))
 		}))
-		f := &Fetcher{Dir: t.TempDir(), Client: server.Client()}
+		f := &Fetcher{Dir: t.TempDir()}
 		s := source(server.URL+"/x.qcow2?token=secret", content)
 		if _, err := fetch(t, f, s); !errs.Is(err, errs.Unavailable) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("a cut answer: %v", err)
@@ -101,7 +101,7 @@ func TestFetchResumes(t *testing.T) {
 func TestFetchRefused(t *testing.T) {
 	status := http.StatusNotFound
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
-	f := &Fetcher{Dir: t.TempDir(), Client: server.Client()}
+	f := &Fetcher{Dir: t.TempDir()}
 	s := source(server.URL+"/x", []byte("x"))
 	if _, err := fetch(t, f, s); !errs.Is(err, errs.Invalid) {
 		t.Errorf("not found: %v", err)

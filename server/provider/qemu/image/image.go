@@ -66,32 +66,33 @@ type info struct {
 	Format      json.RawMessage `json:"format-specific"`
 }
 
+func readInfo(ctx context.Context, path string, options ...string) (i info, err error) {
+	args := append([]string{"info", "--output=json"}, options...)
+	out, err := Run(ctx, "qemu-img", append(args, path)...)
+	if err != nil {
+		return i, err
+	}
+	if err := json.Unmarshal(out, &i); err != nil {
+		return i, fmt.Errorf("cannot parse the output of qemu-img for %s: %w", path, err)
+	}
+	return i, nil
+}
+
 // Size returns the virtual size in bytes of a qcow2 disk, which may be in use. It returns fs.ErrNotExist for a missing disk.
 func Size(ctx context.Context, path string) (int64, error) {
 	if _, err := os.Stat(path); err != nil {
 		return 0, err
 	}
-	out, err := Run(ctx, "qemu-img", "info", "--force-share", "--output=json", "-f", "qcow2", path)
-	if err != nil {
-		return 0, err
-	}
-	var i info
-	if err := json.Unmarshal(out, &i); err != nil {
-		return 0, fmt.Errorf("cannot parse the output of qemu-img for %s: %w", path, err)
-	}
-	return i.VirtualSize, nil
+	i, err := readInfo(ctx, path, "--force-share", "-f", "qcow2")
+	return i.VirtualSize, err
 }
 
 // inspect reads a disk of a known format. It refuses one that refers to other files, which would expose the host's files to the
 // guest.
 func inspect(ctx context.Context, path, format string) (Image, error) {
-	out, err := Run(ctx, "qemu-img", "info", "--output=json", "-f", format, path)
+	i, err := readInfo(ctx, path, "-f", format)
 	if err != nil {
 		return Image{}, err
-	}
-	var i info
-	if err := json.Unmarshal(out, &i); err != nil {
-		return Image{}, fmt.Errorf("cannot parse the output of qemu-img for %s: %w", path, err)
 	}
 	if i.Backing != "" || bytes.Contains(i.Format, []byte(`"data-file"`)) {
 		return Image{}, errs.New(errs.Invalid, "the image refers to another file").WithHint("convert it: qemu-img convert -O qcow2 OLD NEW")

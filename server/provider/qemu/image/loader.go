@@ -39,7 +39,7 @@ func WithLoader(ctx context.Context, i Image) (Image, error) {
 	}
 	dir := filepath.Dir(i.Path)
 	config, loader := filepath.Join(dir, "loader.cfg"), filepath.Join(dir, "loader")
-	lock, err := files.Acquire(ctx, loader+".lock", func() {})
+	lock, err := files.Acquire(ctx, loader+".lock", nil)
 	if err != nil {
 		return Image{}, err
 	}
