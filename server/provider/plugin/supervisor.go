@@ -55,7 +55,7 @@ func start(env provider.Env, object *provisionrv1.Provider, t timing) (Provider,
 		return nil, err
 	}
 	o := s.current.opened
-	client := remote.NewClient(object.GetMetadata().GetName(), s, provider.Capabilities{
+	client := remote.NewClient(object.GetMetadata().GetName(), remote.ConnFunc(s.conn), provider.Capabilities{
 		SettleWindow: o.GetSettleWindow().AsDuration(), UserDataLimit: int(o.GetUserDataLimit()), ManagedAddresses: o.GetManagedAddresses(),
 		ListPage: int(o.GetListPage()), CallsPerHour: int(o.GetCallsPerHour()),
 	})
@@ -91,7 +91,7 @@ func withOptions(p Provider, client remote.Client, o *memberv1.OpenResponse) Pro
 	return struct{ Provider }{p}
 }
 
-// supervisor keeps a program running. It is a grpc.ClientConnInterface for the current process.
+// supervisor keeps a program running.
 type supervisor struct {
 	program
 
@@ -143,27 +143,12 @@ func (s *supervisor) set(p *process, down error) {
 	s.current, s.down = p, down
 }
 
-func (s *supervisor) conn() (*grpc.ClientConn, error) {
+// conn returns the connection to the current process.
+func (s *supervisor) conn(context.Context) (*grpc.ClientConn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.current == nil {
 		return nil, provider.Errorf(provider.Unknown, "plugin %s does not run: %s", s.name, s.down)
 	}
 	return s.current.conn, nil
-}
-
-func (s *supervisor) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	conn, err := s.conn()
-	if err != nil {
-		return err
-	}
-	return conn.Invoke(ctx, method, request, response, options...)
-}
-
-func (s *supervisor) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	conn, err := s.conn()
-	if err != nil {
-		return nil, err
-	}
-	return conn.NewStream(ctx, d, method, opts...)
 }

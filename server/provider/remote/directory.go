@@ -43,7 +43,7 @@ func NewDirectory(c Config) (*Directory, error) {
 // Capabilities.Grouped is set.
 func (d *Directory) Provider(name string) (provider.Provider, error) {
 	if owner := d.config.Owner(name); owner != "" && owner != d.config.Self {
-		c := &client{name: name, conn: ownerConn{name, owner, d.config.Conns}, capabilities: d.config.Capabilities(name)}
+		c := &client{name: name, conn: d.toOwner(name, owner), capabilities: d.config.Capabilities(name)}
 		if c.capabilities.Grouped {
 			return grouped{c}, nil
 		}
@@ -52,32 +52,33 @@ func (d *Directory) Provider(name string) (provider.Provider, error) {
 	return d.config.Local.Provider(name)
 }
 
-// ownerConn is a grpc.ClientConnInterface that connects to the owner of a provider at each call.
-type ownerConn struct {
-	name, owner string
-	conns       Conns
+func (d *Directory) toOwner(name, owner string) ConnFunc {
+	return func(ctx context.Context) (*grpc.ClientConn, error) {
+		conn, err := d.config.Conns.Conn(ctx, owner)
+		if err != nil {
+			return nil, provider.Errorf(provider.Unknown, "cannot reach %s, the owner of provider %s: %w", owner, name, err)
+		}
+		return conn, nil
+	}
 }
 
-func (c ownerConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	conn, err := c.connect(ctx)
+// ConnFunc finds the connection anew for each call.
+type ConnFunc func(context.Context) (*grpc.ClientConn, error)
+
+// Invoke implements grpc.ClientConnInterface.
+func (f ConnFunc) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	conn, err := f(ctx)
 	if err != nil {
 		return err
 	}
 	return conn.Invoke(ctx, method, request, response, options...)
 }
 
-func (c ownerConn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	conn, err := c.connect(ctx)
+// NewStream implements grpc.ClientConnInterface.
+func (f ConnFunc) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	conn, err := f(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return conn.NewStream(ctx, d, method, opts...)
-}
-
-func (c ownerConn) connect(ctx context.Context) (*grpc.ClientConn, error) {
-	conn, err := c.conns.Conn(ctx, c.owner)
-	if err != nil {
-		return nil, provider.Errorf(provider.Unknown, "cannot reach %s, the owner of provider %s: %w", c.owner, c.name, err)
-	}
-	return conn, nil
 }
