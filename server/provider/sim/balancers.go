@@ -22,7 +22,7 @@ type target struct {
 
 // Target returns the state of a machine in a group.
 func (c *Cloud) Target(group, machine string) provisionrv1.Membership_State {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	return c.targetState(targetKey{group, machine})
 }
@@ -67,9 +67,6 @@ func (p *Provider) ChangeTarget(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machine *provisionrv1.BalancerTarget, change provisionrv1.TargetChange,
 ) error {
 	return p.call(ctx, opChangeTarget, machine.GetMachineId(), func() error {
-		if p.cloud.targets == nil {
-			p.cloud.targets = map[targetKey]target{}
-		}
 		if key := (targetKey{group.GetName(), machine.GetMachineId()}); p.cloud.targets[key].change != change {
 			p.cloud.targets[key] = target{change, time.Now()}
 		}

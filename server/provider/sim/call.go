@@ -112,6 +112,19 @@ func (p *Provider) call(ctx context.Context, op, machineID string, act func() er
 	return err
 }
 
+// query is [Provider.call] for an act that has a result, which is lost if the call fails.
+func query[T any](ctx context.Context, p *Provider, op, machineID string, act func() (T, error)) (T, error) {
+	var result, none T
+	err := p.call(ctx, op, machineID, func() (err error) {
+		result, err = act()
+		return err
+	})
+	if err != nil {
+		return none, err
+	}
+	return result, nil
+}
+
 func wait(ctx context.Context, d time.Duration) error {
 	if err := provider.Sleep(ctx, d); err != nil {
 		return provider.Errorf(provider.Unknown, "the call was cut off: %w", err)
@@ -120,11 +133,8 @@ func wait(ctx context.Context, d time.Duration) error {
 }
 
 func (c *Cloud) serve(op, machineID string, act func() error) error {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
-	if c.calls == nil {
-		c.calls, c.fates, c.buckets = map[string]uint64{}, map[string]uint64{}, map[string]*bucket{}
-	}
 	c.calls[op]++
 	if err := c.admit(op); err != nil {
 		return err

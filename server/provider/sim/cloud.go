@@ -40,8 +40,6 @@ type Cloud struct {
 	ReclaimPerHour float64
 	// UnlistedNotice is how long before that only the machine learns of it, as on Azure. Zero: two minutes, and lists show it too.
 	UnlistedNotice time.Duration
-	// Networks by id. Nil: one, "default", of 172.31.0.0/16, as the range of the default network.
-	Networks map[string]netip.Prefix
 	// Boot runs a machine until ctx ends, which is when the machine is stopped or deleted. Its error goes to the console,
 	// and the machine is stopped. Nil: machines do nothing.
 	Boot func(ctx context.Context, m Machine) error
@@ -69,11 +67,11 @@ type Cloud struct {
 	// builds holds the builds of each image that SetBuilds has changed.
 	builds    map[string][]string
 	used      map[netip.Addr]bool
-	next      map[string]netip.Addr
+	next      netip.Addr
 	serial    int
 	launches  map[string]int
 	room      map[place]int
-	quota     limit
+	quota     *int // nil: unlimited
 	fault     func(op, machineID string) error
 	throttled int
 	after     time.Duration
@@ -82,13 +80,30 @@ type Cloud struct {
 	closed    bool
 }
 
-type machineKey struct{ cluster, machine string }
-
-// limit is an optional maximum number of machines.
-type limit struct {
-	set bool
-	max int
+// lock locks mu. Its first call makes the maps, so that the zero Cloud is ready.
+func (c *Cloud) lock() {
+	c.mu.Lock()
+	if c.instances != nil {
+		return
+	}
+	c.buckets = map[string]*bucket{}
+	c.instances = map[string]*Instance{}
+	c.byMachine = map[machineKey][]string{}
+	c.ended = map[machineKey]bool{}
+	c.leftovers = map[machineKey]*Instance{}
+	c.disks = map[string]keptDisk{}
+	c.groups = map[groupKey]*group{}
+	c.baked = map[string]*bakedImage{}
+	c.targets = map[targetKey]target{}
+	c.builds = map[string][]string{}
+	c.used = map[netip.Addr]bool{}
+	c.launches = map[string]int{}
+	c.room = map[place]int{}
+	c.calls = map[string]uint64{}
+	c.fates = map[string]uint64{}
 }
+
+type machineKey struct{ cluster, machine string }
 
 // Machine is the information available to a machine at boot.
 type Machine struct {
@@ -123,17 +138,17 @@ type Instance struct {
 
 // SetFault installs a hook that may fail a call. It is called with the op before the call takes effect, and with "lost-" plus the
 // op afterwards. The ops are list, find, launch, terminate, restart, prune, network, console, resolve, groups, firewall, delete-firewall,
-// capture, images, delete-image, disks, attach, delete-disk, targets and change-target; health fails a balancer's check.
+// capture, images, delete-image, disks, attach, grow-disk, delete-disk, targets and change-target; health fails a balancer's check.
 // Nil removes it. F must not call the cloud.
 func (c *Cloud) SetFault(f func(op, machineID string) error) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	c.fault = f
 }
 
 // Throttle rejects the next calls as rate-limited, asking the caller to wait for after.
 func (c *Cloud) Throttle(calls int, after time.Duration) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	c.throttled, c.after = calls, after
 }
@@ -141,11 +156,8 @@ func (c *Cloud) Throttle(calls int, after time.Duration) {
 // SetCapacity bounds how many machines there may be in a zone and of a type; "" stands for all of them. A negative bound means
 // unlimited.
 func (c *Cloud) SetCapacity(zone, machineType string, machines int) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
-	if c.room == nil {
-		c.room = map[place]int{}
-	}
 	if machines < 0 {
 		delete(c.room, place{zone, machineType})
 		return
@@ -155,14 +167,17 @@ func (c *Cloud) SetCapacity(zone, machineType string, machines int) {
 
 // SetQuota bounds how many machines the account may have. A negative bound means unlimited.
 func (c *Cloud) SetQuota(machines int) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
-	c.quota = limit{machines >= 0, machines}
+	c.quota = nil
+	if machines >= 0 {
+		c.quota = &machines
+	}
 }
 
 // Calls is how many calls the API got, of one op or, with "", of all, refused ones included.
 func (c *Cloud) Calls(op string) uint64 {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	if op != "" {
 		return c.calls[op]
@@ -176,7 +191,7 @@ func (c *Cloud) Calls(op string) uint64 {
 
 // Instances returns copies of all instances by provider id.
 func (c *Cloud) Instances() []Instance {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	all := make([]Instance, 0, len(c.instances))
 	for _, i := range c.instances {
@@ -188,7 +203,7 @@ func (c *Cloud) Instances() []Instance {
 
 // Launched returns how many instances were ever made for the machine.
 func (c *Cloud) Launched(machineID string) int {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	return c.launches[machineID]
 }
@@ -196,7 +211,7 @@ func (c *Cloud) Launched(machineID string) int {
 // Change calls change on a machine's instance, if it has one, and removes the instance if change returns true. An instance that is
 // no longer Running is halted.
 func (c *Cloud) Change(machineID string, change func(*Instance) (remove bool)) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	for key, ids := range c.byMachine {
 		if key.machine != machineID {
@@ -214,7 +229,7 @@ func (c *Cloud) Change(machineID string, change func(*Instance) (remove bool)) {
 
 // Close halts all machines and waits for them. Later launches are refused.
 func (c *Cloud) Close() {
-	c.mu.Lock()
+	c.lock()
 	c.closed = true
 	for _, i := range c.instances {
 		i.halt()
@@ -235,13 +250,13 @@ func (i *Instance) halt() {
 
 // Provider returns the provider of one cluster.
 func (c *Cloud) Provider(cluster string) *Provider {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	if c.limiter == nil {
 		c.limiter = provider.NewLimiter(provider.Bucket{Size: 1, Rate: c.CallsPerSecond}, c.Limits)
 	}
 	p := &Provider{cloud: c, cluster: cluster, limiter: c.limiter}
-	p.Imager = &driver.Imager{Open: p.openImages, Cluster: cluster, Poll: time.Second}
-	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups}
+	p.Imager = &driver.Imager{Open: driver.Opened[driver.ImageAPI](imageAPI{p}), Cluster: cluster, Poll: time.Second}
+	p.FirewallGroups = &driver.Groups[rule]{Open: driver.Opened[driver.GroupAPI[rule]](groupAPI{p})}
 	return p
 }

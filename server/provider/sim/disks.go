@@ -49,9 +49,6 @@ func (p served) attach(r *provisionrv1.LaunchRequest, instance string, n uint32)
 	case d.Zone != zone:
 		return provider.Errorf(provider.Invalid, "disk %s is in zone %q, instance %s in %q", d.ID, d.Zone, instance, zone)
 	}
-	if c.disks == nil {
-		c.disks = map[string]keptDisk{}
-	}
 	d.Holder, d.Machine = instance, i.MachineID
 	d.GiB = max(d.GiB, r.GetHardware().GetDisks()[n-1].GetSizeGib())
 	c.disks[d.ID] = d
@@ -93,12 +90,8 @@ func (p served) DeleteDisk(_ context.Context, d keptDisk) error {
 func (p *Provider) keeper() provider.DiskKeeper { return driver.Disks(driver.Opened(served{p})) }
 
 // KeptDisks implements provider.DiskKeeper.
-func (p *Provider) KeptDisks(ctx context.Context, slot string) (all []*provisionrv1.KeptDisk, err error) {
-	err = p.call(ctx, opDisks, "", func() error {
-		all, err = p.keeper().KeptDisks(ctx, slot)
-		return err
-	})
-	return all, err
+func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
+	return query(ctx, p, opDisks, "", func() ([]*provisionrv1.KeptDisk, error) { return p.keeper().KeptDisks(ctx, slot) })
 }
 
 // GrowKeptDisk implements provider.DiskKeeper.

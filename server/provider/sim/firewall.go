@@ -17,22 +17,19 @@ type group struct {
 	rules []provider.FirewallRule
 }
 
-func (c *Cloud) groupOf(id string) *group {
+func (c *Cloud) hasGroup(id string) bool {
 	for _, g := range c.groups {
 		if g.id == id {
-			return g
+			return true
 		}
 	}
-	return nil
+	return false
 }
 
 // ensureGroup returns the group, made if need be.
 func (c *Cloud) ensureGroup(key groupKey) *group {
 	if g := c.groups[key]; g != nil {
 		return g
-	}
-	if c.groups == nil {
-		c.groups = map[groupKey]*group{}
 	}
 	c.serial++
 	g := &group{id: fmt.Sprintf("group-%08d", c.serial)}
@@ -42,7 +39,7 @@ func (c *Cloud) ensureGroup(key groupKey) *group {
 
 // Rules returns the rules of a pool's group, if there is one.
 func (c *Cloud) Rules(cluster, pool string) (rules []provider.FirewallRule, ok bool) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	g := c.groups[groupKey{cluster, pool}]
 	if g == nil {
@@ -53,7 +50,7 @@ func (c *Cloud) Rules(cluster, pool string) (rules []provider.FirewallRule, ok b
 
 // AddRule adds a rule to a pool's group, as a person might by hand.
 func (c *Cloud) AddRule(cluster, pool string, rule provider.FirewallRule) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	c.ensureGroup(groupKey{cluster, pool}).add(rule)
 }
@@ -76,16 +73,11 @@ type groupRule = driver.GroupRule[rule]
 // groupAPI implements driver.GroupAPI. A group's pool is its ID, and the handle of its rules.
 type groupAPI struct{ *Provider }
 
-func (p *Provider) openGroups(context.Context) (driver.GroupAPI[rule], error) {
-	return groupAPI{p}, nil
-}
-
 func (a groupAPI) Network(_ context.Context, f provider.Firewall) (string, error) {
 	if f.ClusterID != a.cluster || f.Pool == "" {
 		return "", provider.Errorf(provider.Invalid, "firewall of pool %q does not belong to cluster %s", f.Pool, a.cluster)
 	}
-	_, _, err := a.cloud.network(f.Network.GetSpec().GetId())
-	return "", err
+	return "", checkNetwork(f.Network.GetSpec().GetId())
 }
 
 func (a groupAPI) List(ctx context.Context) (all []driver.Group[rule], err error) {
@@ -145,12 +137,8 @@ func (a groupAPI) Remove(ctx context.Context, rules []groupRule) error {
 	})
 }
 
-func (a groupAPI) Users(ctx context.Context, pool string) (n int, err error) {
-	err = a.call(ctx, opGroups, "", func() error {
-		n = a.users(pool)
-		return nil
-	})
-	return n, err
+func (a groupAPI) Users(ctx context.Context, pool string) (int, error) {
+	return query(ctx, a.Provider, opGroups, "", func() (int, error) { return a.users(pool), nil })
 }
 
 func (a groupAPI) users(pool string) (n int) {

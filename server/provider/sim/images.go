@@ -38,7 +38,7 @@ func (c *Cloud) PowerOff(machineID string) {
 
 // Images returns the baked images of all clusters, by ID.
 func (c *Cloud) Images() (all []*provisionrv1.BakedImage) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(c.baked)) {
 		i := c.baked[id].describe()
@@ -62,17 +62,12 @@ func (c *Cloud) checkBaked(id, architecture string) error {
 // imageAPI implements driver.ImageAPI.
 type imageAPI struct{ *Provider }
 
-func (p *Provider) openImages(context.Context) (driver.ImageAPI, error) { return imageAPI{p}, nil }
-
 func (p imageAPI) Begin(ctx context.Context, r provider.Capture) (image driver.Image, err error) {
 	c, id := p.cloud, provider.ImageName(r.MachineID)
 	err = p.call(ctx, opCapture, r.MachineID, func() error {
 		there := c.instancesOf(machineKey{p.cluster, r.MachineID})
 		if len(there) == 0 || there[0].State != provider.Stopped {
 			return driver.ErrNotOff
-		}
-		if c.baked == nil {
-			c.baked = map[string]*bakedImage{}
 		}
 		if now := time.Now(); c.baked[id] == nil {
 			c.baked[id] = &bakedImage{tags: r.Tags(p.cluster), from: there[0].Request, created: now, ready: now.Add(c.BootTime)}

@@ -59,9 +59,6 @@ func (c *Cloud) create(cluster string, r provider.LaunchRequest) (provider.Insta
 
 // add creates an instance without any checks.
 func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr) *Instance {
-	if c.instances == nil {
-		c.instances, c.byMachine, c.launches = map[string]*Instance{}, map[machineKey][]string{}, map[string]int{}
-	}
 	c.serial++
 	now := time.Now()
 	i := &Instance{
@@ -80,7 +77,7 @@ func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr
 		lives = min(lives, 1000*time.Hour) + c.notice()
 		i.Reclaimed = now.Add(lives)
 		i.reclaim = time.AfterFunc(lives, func() {
-			c.mu.Lock()
+			c.lock()
 			defer c.mu.Unlock()
 			c.remove(i, true)
 		})
@@ -110,7 +107,7 @@ func (c *Cloud) runMachine(ctx context.Context, i *Instance, m Machine) {
 	if ctx.Err() != nil {
 		return
 	}
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	i.Console += fmt.Sprintf("the machine halted: %v\n", err)
 	i.Console = i.Console[max(0, len(i.Console)-provider.ConsoleLimit):]
@@ -144,14 +141,11 @@ func (c *Cloud) end(key machineKey) {
 	if c.ended[key] {
 		return
 	}
-	if c.ended == nil {
-		c.ended = map[machineKey]bool{}
-	}
 	c.ended[key] = true
 	c.endOrder = append(c.endOrder, key)
 	if len(c.endOrder) > maxEnded {
 		delete(c.ended, c.endOrder[0])
-		c.endOrder = slices.Delete(c.endOrder, 0, 1)
+		c.endOrder = c.endOrder[1:]
 	}
 }
 
@@ -202,47 +196,36 @@ func (c *Cloud) address(r *provisionrv1.LaunchRequest) (netip.Addr, error) {
 		}
 		return a, nil
 	}
-	id, prefix, err := c.network(r.GetChoice().GetNetwork())
-	if err != nil {
+	if err := checkNetwork(r.GetChoice().GetNetwork()); err != nil {
 		return netip.Addr{}, err
 	}
-	if c.used == nil {
-		c.used, c.next = map[netip.Addr]bool{}, map[string]netip.Addr{}
-	}
-	first := prefix.Masked().Addr().Next().Next()
-	a, ok := c.next[id]
-	if !ok {
-		a = first
-	}
+	a := c.next
 	for range len(c.used) + 2 {
-		if !prefix.Contains(a) {
-			a = first
+		if !defaultRange.Contains(a) {
+			a = defaultRange.Addr().Next().Next() // the first after the gateway
 		}
 		if !c.used[a] {
-			c.used[a], c.next[id] = true, a.Next()
+			c.used[a], c.next = true, a.Next()
 			return a, nil
 		}
 		a = a.Next()
 	}
-	return netip.Addr{}, provider.Errorf(provider.NoCapacity, "network %s has no free address", id)
+	return netip.Addr{}, provider.Errorf(provider.NoCapacity, "network %s has no free address", defaultNetwork)
 }
 
 // Add creates machines directly, ignoring capacity and quota.
 func (c *Cloud) Add(cluster string, requests ...*provisionrv1.LaunchRequest) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	for _, r := range requests {
-		address, err := c.address(r)
-		if err != nil {
-			address = netip.Addr{} // listed without an address
-		}
+		address, _ := c.address(r) // or else it is listed without one
 		c.add(machineKey{cluster, r.GetMachineId()}, provider.LaunchRequest{Request: r}, address)
 	}
 }
 
 // Remove deletes machines of a cluster without any call; lists show it at once.
 func (c *Cloud) Remove(cluster string, machineIDs ...string) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	for _, id := range machineIDs {
 		for _, i := range c.instancesOf(machineKey{cluster, id}) {
@@ -254,7 +237,7 @@ func (c *Cloud) Remove(cluster string, machineIDs ...string) {
 
 // Duplicate makes a second instance of a machine, as a cloud without idempotency tokens might. It does nothing if there is none.
 func (c *Cloud) Duplicate(cluster, machineID string) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
 	key := machineKey{cluster, machineID}
 	if there := c.instancesOf(key); len(there) > 0 {
@@ -264,11 +247,8 @@ func (c *Cloud) Duplicate(cluster, machineID string) {
 
 // Leave creates a leftover disk, as an interrupted launch would.
 func (c *Cloud) Leave(cluster, machineID string) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
-	if c.leftovers == nil {
-		c.leftovers = map[machineKey]*Instance{}
-	}
 	c.serial++
 	c.leftovers[machineKey{cluster, machineID}] = &Instance{Cluster: cluster, Instance: provider.Instance{
 		MachineID: machineID, ProviderID: fmt.Sprintf("disk-%08d", c.serial), State: provider.Stopped,

@@ -3,7 +3,6 @@ package sim
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/netip"
 	"path"
 	"slices"
@@ -17,6 +16,10 @@ import (
 
 // place is a zone and a machine type; "" stands for all.
 type place struct{ zone, machineType string }
+
+func (p place) contains(choice *provisionrv1.Choice) bool {
+	return (p.zone == "" || p.zone == choice.GetZone()) && (p.machineType == "" || p.machineType == choice.GetType())
+}
 
 // catalogue returns all types, smallest first. Their cost is that of an hour on demand.
 func catalogue() (all []provider.MachineType) {
@@ -45,23 +48,17 @@ func images(architecture string) []string {
 	return all
 }
 
-func (c *Cloud) networks() map[string]netip.Prefix {
-	if c.Networks != nil {
-		return c.Networks
-	}
-	return map[string]netip.Prefix{defaultNetwork: netip.MustParsePrefix("172.31.0.0/16")}
-}
-
+// defaultNetwork is the id of the only network, and defaultRange its range.
 const defaultNetwork = "default"
 
-// network returns the id and the range of a network; "" is the default one.
-func (c *Cloud) network(id string) (string, netip.Prefix, error) {
-	id = cmp.Or(id, defaultNetwork)
-	all := c.networks()
-	if prefix, ok := all[id]; ok {
-		return id, prefix, nil
+var defaultRange = netip.MustParsePrefix("172.31.0.0/16")
+
+// checkNetwork rejects the id of any other network; "" is the default one.
+func checkNetwork(id string) error {
+	if id != "" && id != defaultNetwork {
+		return unknown("network", id, []string{defaultNetwork})
 	}
-	return "", netip.Prefix{}, unknown("network", id, slices.Collect(maps.Keys(all)))
+	return nil
 }
 
 // unknown returns the Invalid error for a name that does not exist, with suggestions.
@@ -99,7 +96,7 @@ func (c *Cloud) check(choice *provisionrv1.Choice) error {
 		}
 	}
 	for _, id := range choice.GetGroups() {
-		if c.groupOf(id) == nil {
+		if !c.hasGroup(id) {
 			return provider.Errorf(provider.Invalid, "there is no firewall group %q", id)
 		}
 	}
@@ -108,14 +105,11 @@ func (c *Cloud) check(choice *provisionrv1.Choice) error {
 
 // checkCapacity rejects a launch that exceeds the quota, the capacity or its maximum price.
 func (c *Cloud) checkCapacity(choice *provisionrv1.Choice) error {
-	if c.quota.set && len(c.instances) >= c.quota.max {
-		return provider.Errorf(provider.QuotaExceeded, "the account may have %d machines and has %d", c.quota.max, len(c.instances))
+	if c.quota != nil && len(c.instances) >= *c.quota {
+		return provider.Errorf(provider.QuotaExceeded, "the account may have %d machines and has %d", *c.quota, len(c.instances))
 	}
 	for where, most := range c.room {
-		if where.zone != "" && where.zone != choice.GetZone() || where.machineType != "" && where.machineType != choice.GetType() {
-			continue
-		}
-		if c.count(where) >= most {
+		if where.contains(choice) && c.count(where) >= most {
 			return provider.Errorf(provider.NoCapacity, "there is no room for a machine of type %q in zone %q", choice.GetType(), choice.GetZone())
 		}
 	}
@@ -136,8 +130,7 @@ func (c *Cloud) count(where place) (n int) {
 		return len(c.instances)
 	}
 	for _, i := range c.instances {
-		choice := i.Request.GetChoice()
-		if (where.zone == "" || where.zone == choice.GetZone()) && (where.machineType == "" || where.machineType == choice.GetType()) {
+		if where.contains(i.Request.GetChoice()) {
 			n++
 		}
 	}
@@ -159,20 +152,19 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	network, _, err := c.network(w.GetNetwork().GetSpec().GetId())
-	if err != nil {
+	if err := checkNetwork(w.GetNetwork().GetSpec().GetId()); err != nil {
 		return nil, err
 	}
 	if err := c.checkQuota(w); err != nil {
 		return nil, err
 	}
-	base := &provisionrv1.Choice{Image: image, ImageName: image, Network: network}
+	base := &provisionrv1.Choice{Image: image, ImageName: image, Network: defaultNetwork}
 	if g := c.groups[groupKey{w.GetClusterId(), w.GetPool()}]; g != nil {
 		base.Groups = []string{g.id}
 	}
 	var places []driver.Place
 	for _, zone := range in {
-		places = append(places, driver.Place{Zone: zone, Subnet: network + "-" + zone})
+		places = append(places, driver.Place{Zone: zone, Subnet: defaultNetwork + "-" + zone})
 	}
 	var types []driver.Type
 	for _, t := range picked {
@@ -184,11 +176,8 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 // SetBuilds replaces the builds of an image, as its vendor might. They are IDs, oldest first. At first an image has one build, whose ID
 // is its name.
 func (c *Cloud) SetBuilds(image string, ids ...string) {
-	c.mu.Lock()
+	c.lock()
 	defer c.mu.Unlock()
-	if c.builds == nil {
-		c.builds = map[string][]string{}
-	}
 	c.builds[image] = ids
 }
 
@@ -216,7 +205,7 @@ func (c *Cloud) imageFor(w *provisionrv1.Wish, architecture string) (string, err
 
 // checkQuota refuses a wish for more machines than the quota leaves beside those of other pools.
 func (c *Cloud) checkQuota(w *provisionrv1.Wish) error {
-	if !c.quota.set {
+	if c.quota == nil {
 		return nil
 	}
 	own := 0
@@ -225,9 +214,9 @@ func (c *Cloud) checkQuota(w *provisionrv1.Wish) error {
 			own++
 		}
 	}
-	quota := driver.Quota{Name: "machines", Used: int64(len(c.instances)), Limit: int64(c.quota.max), Each: 1}
+	quota := driver.Quota{Name: "machines", Used: int64(len(c.instances)), Limit: int64(*c.quota), Each: 1}
 	if short := driver.Shortage([]driver.Quota{quota}, int64(w.GetCount())-int64(own)); short != "" {
-		return provider.Errorf(provider.QuotaExceeded, "the account may have %d %s", c.quota.max, short)
+		return provider.Errorf(provider.QuotaExceeded, "the account may have %d %s", *c.quota, short)
 	}
 	return nil
 }

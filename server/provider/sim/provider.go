@@ -102,11 +102,7 @@ func (p *Provider) instance(ctx context.Context, r provider.LaunchRequest) (made
 			return made, err
 		}
 	}
-	err = p.call(ctx, opLaunch, id, func() (err error) {
-		made, err = p.cloud.create(p.cluster, r)
-		return err
-	})
-	return made, err
+	return query(ctx, p, opLaunch, id, func() (provider.Instance, error) { return p.cloud.create(p.cluster, r) })
 }
 
 func (p *Provider) instances() driver.Instances[*Instance] {
@@ -157,46 +153,28 @@ func (served) RestartInstance(_ context.Context, i *Instance) error {
 func (served) ReadConsole(_ context.Context, i *Instance) (string, error) { return i.Console, nil }
 
 // Resolve implements provider.Provider.
-func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (offer *provisionrv1.Offer, err error) {
-	err = p.call(ctx, opResolve, "", func() (err error) {
-		offer, err = p.cloud.offer(w)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return offer, nil
+func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+	return query(ctx, p, opResolve, "", func() (*provisionrv1.Offer, error) { return p.cloud.offer(w) })
 }
 
 // EnsureNetwork implements provider.Provider. Any range is usable where Provisionr assigns the addresses.
-func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (spec *provisionrv1.NetworkSpec, err error) {
-	err = p.call(ctx, opNetwork, "", func() error {
-		_, prefix, err := p.cloud.network(n.GetSpec().GetId())
-		if err != nil {
-			return err
+func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
+	return query(ctx, p, opNetwork, "", func() (*provisionrv1.NetworkSpec, error) {
+		if err := checkNetwork(n.GetSpec().GetId()); err != nil {
+			return nil, err
 		}
-		spec = proto.CloneOf(n.GetSpec())
-		spec.Cidr = cmp.Or(spec.GetCidr(), prefix.String())
+		spec := proto.CloneOf(n.GetSpec())
+		spec.Cidr = cmp.Or(spec.GetCidr(), defaultRange.String())
 		cidr, err := netip.ParsePrefix(spec.GetCidr())
 		if err != nil {
-			return provider.Errorf(provider.Invalid, "cannot use network: %w", err)
+			return nil, provider.Errorf(provider.Invalid, "cannot use network: %w", err)
 		}
-		if spec.GetGateway() == "" {
-			spec.Gateway = cidr.Masked().Addr().Next().String()
-		}
-		return nil
+		spec.Gateway = cmp.Or(spec.GetGateway(), cidr.Masked().Addr().Next().String())
+		return spec, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return spec, nil
 }
 
 // Console implements provider.Provider.
-func (p *Provider) Console(ctx context.Context, machineID, providerID string) (text string, err error) {
-	err = p.call(ctx, opConsole, machineID, func() error {
-		text, err = p.instances().Console(ctx, machineID, providerID)
-		return err
-	})
-	return text, err
+func (p *Provider) Console(ctx context.Context, machineID, providerID string) (string, error) {
+	return query(ctx, p, opConsole, machineID, func() (string, error) { return p.instances().Console(ctx, machineID, providerID) })
 }
