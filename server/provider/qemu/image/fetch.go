@@ -103,8 +103,8 @@ func (f *Fetcher) open(ctx context.Context, path string) (Image, error) {
 	return inspect(ctx, path, format)
 }
 
-// fetch downloads the source to part and verifies it. A file with the wrong hash is removed; an incomplete one is kept for
-// resuming.
+// fetch downloads the source to part and verifies it. A file that is too large or has the wrong hash is removed; an incomplete one is
+// kept for resuming.
 func (f *Fetcher) fetch(ctx context.Context, s Source, part string) error {
 	out, err := os.OpenFile(part, os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o644)
 	if err != nil {
@@ -128,7 +128,9 @@ func (f *Fetcher) fetch(ctx context.Context, s Source, part string) error {
 		}
 		have = 0
 	}
-	if err := f.copy(io.MultiWriter(out, sum), in, have); err != nil {
+	if err := f.copy(io.MultiWriter(out, sum), in, have); errs.Is(err, errs.Invalid) {
+		return errors.Join(err, os.Remove(part))
+	} else if err != nil {
 		return err
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); got != s.SHA256 {

@@ -62,6 +62,20 @@ func TestFetchByPath(t *testing.T) {
 	}
 }
 
+func TestOversizedImageIsNotKept(t *testing.T) {
+	content, path := []byte("a disk"), filepath.Join(t.TempDir(), "x.img")
+	if err := os.WriteFile(path, content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f := &Fetcher{Dir: t.TempDir(), MaxBytes: 3}
+	if _, err := f.Ensure(t.Context(), source(path, content)); !errs.Is(err, errs.Invalid) {
+		t.Errorf("got %v, want it refused", err)
+	}
+	if left, err := os.ReadDir(f.Dir); len(left) > 0 || err != nil {
+		t.Errorf("the cache holds %v, %v", left, err)
+	}
+}
+
 // TestFetchResumes: the server cuts the first answer off; the next call asks for the rest.
 func TestFetchResumes(t *testing.T) {
 	content := []byte(strings.Repeat("0123456789", 1000))
