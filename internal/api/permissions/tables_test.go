@@ -158,8 +158,8 @@ var vSphereMethods = map[string]string{
 
 // sourceOf returns a provider's code without comments. EC2's dry runs are left out, since they would justify any row.
 func sourceOf(t *testing.T, kind string) string {
-	top, _ := filepath.Glob("../../server/provider/" + kind + "/*.go")
-	below, _ := filepath.Glob("../../server/provider/" + kind + "/*/*.go")
+	top, _ := filepath.Glob("../../../server/provider/" + kind + "/*.go")
+	below, _ := filepath.Glob("../../../server/provider/" + kind + "/*/*.go")
 	var b strings.Builder
 	for _, name := range append(top, below...) {
 		if strings.HasSuffix(name, "_test.go") || filepath.Base(name) == "check_permissions.go" {

@@ -1,6 +1,8 @@
 // Package job names the units and files of a pool's timers, on which servers and agents must agree.
 package job
 
+import "strings"
+
 // Dir holds the scripts and variables of all timers.
 const Dir = "/usr/local/lib/provisionr/timers"
 
@@ -12,6 +14,12 @@ type Name string
 
 // Backup is the timer of backups that need no turn.
 const Backup Name = "provisionr-backup"
+
+// Of returns the timer whose script a unit runs, if the unit is named like one that does.
+func Of(service string) (Name, bool) {
+	n := Name(strings.TrimSuffix(strings.TrimPrefix(service, prefix), ".service"))
+	return n, n.Service() == service
+}
 
 // Timer returns the unit that has the schedule.
 func (n Name) Timer() string { return prefix + string(n) + ".timer" }
