@@ -17,4 +17,7 @@
 //   - A repair that is undone again and again fails as contested, and is not repeated, unless the machine depends on it for its
 //     safety, its connections or its services. The failure ends by itself.
 //   - Runs never overlap, and each run uses one desired state.
+//
+// Below it, package watch raises the events that reveal drift, vitals follows units over time, and confirm undoes a change that cuts
+// the machine off.
 package converge

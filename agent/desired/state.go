@@ -1,6 +1,8 @@
 // Package desired holds what a machine should be: the decoded components of its desired state.
 //
 // A State is immutable once made. Every resource and every proof of the agent is built from it.
+//
+// Below it, package cache keeps the state on disk, and packages secrets and programs the values and binaries that it refers to.
 package desired
 
 import (

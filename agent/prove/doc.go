@@ -5,7 +5,7 @@
 // belongs to the host.
 //
 // agentv1.Proof_Name lists all proofs. This package runs them, and has those that belong to no resource: the operating system, names,
-// and the probes of peers. Each resource's package has its own [Proof], and package hadoop those of its profile.
+// and the probes of peers. Each resource's package has its own [Proof].
 //
 // A resource's own check can fail a proof, but wherever possible the proof also consults an independent source: dpkg's
 // database, /proc, the kernel's interfaces and routes, a file's hash.
@@ -17,4 +17,6 @@
 // A proof's text changes only when the machine does (measurements are bucketed), so only changes are reported. A full set
 // finishes within [Timeout], except for a slow sshd and a Hadoop installation. In a pool of more than 20 members, each
 // machine probes only its 4 successors in the ring of slots.
+//
+// Below it, package hadoop has the proofs of that profile, and health runs the checks that a pool's owner defines.
 package prove

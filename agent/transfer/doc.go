@@ -1,10 +1,10 @@
-// Package transfer copies the file systems on a slot's kept disks from its holder to a replacement at another provider, with rsync(1).
+// Package transfer copies the file systems on a slot's kept disks from its old machine to a replacement at another provider, with rsync(1).
 //
-// Both agents act on their desired state alone, so a copy goes on without servers, and starts over where it was after any interruption:
+// Both agents act on their desired state alone, so a copy goes on without servers, and resumes after any interruption:
 // rsync compares the two trees. The replacement pulls. For each run of rsync it opens a TLS connection on which each side accepts only the
-// other's key, and the holder attaches a single-use rsync daemon that can only read one of the listed file systems.
+// other's key, and the old machine attaches a single-use rsync daemon that can only read one of the listed file systems.
 //
-// The first pass runs beside the services. The final one is served only once the holder has stopped them and has made the file
+// The first pass runs beside the services. The final one is served only once the old machine has stopped them and has made the file
 // system read-only, and is done only when the copy is on disk and a comparison of all checksums and attributes finds no difference.
 //
 // Between the two, the replacement keeps checking that the data fits, and repeats the first pass now and then. If either fails, that pass is

@@ -30,7 +30,7 @@ const (
 	// reportEvery is the time between two reports of the bytes copied. Each is an entry in the servers' log.
 	reportEvery = 10 * time.Second
 	// A pass that fails is repeated after firstRetry, doubling up to lastRetry. The failure is reported when the pause has reached
-	// reportedRetry, after about 15 s: the restart of the holder's agent, or the last job of a timer, must not end a final pass.
+	// reportedRetry, after about 15 s: the restart of the old machine's agent, or the last job of a timer, must not end a final pass.
 	firstRetry, reportedRetry, lastRetry = time.Second, 16 * time.Second, 30 * time.Second
 	// mendedAfter is how long an attempt must run for the failure of the one before to be withdrawn. With lastRetry it exceeds the time
 	// after which a failure halts a rollout, so that a pass which always fails late does so too.
@@ -41,7 +41,7 @@ const (
 )
 
 // options need rsync 3.1.3. Files are written in place, so that a large one resumes where it stopped and needs no room for a second copy.
-// Times are compared to the nanosecond. The remote shell only connects rsync to descriptor 3, and ends when the holder does.
+// Times are compared to the nanosecond. The remote shell only connects rsync to descriptor 3, and ends when the old machine does.
 var options = []string{
 	"--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--inplace", "--one-file-system", "--delete", "--modify-window=-1",
 	"--blocking-io", "--rsh=sh -c 'exec 2>/dev/null 4<&0; cat <&4 >&3 & exec cat <&3'",
@@ -58,13 +58,13 @@ func (e rsyncError) Error() string { return string(e) }
 type pass struct {
 	Rsync
 	Job
-	// took is the duration of the last attempt. tooMuch has, by path, the bytes on the holder whose copy did not fit.
+	// took is the duration of the last attempt. tooMuch has, by path, the bytes on the old machine whose copy did not fit.
 	took    time.Duration
 	tooMuch map[string]uint64
 
 	mu       sync.Mutex
 	progress *agentv1.CopyProgress
-	// held is the holder's last answer.
+	// held is the old machine's last answer.
 	held answer
 }
 
@@ -178,7 +178,7 @@ func (p *pass) copy(ctx context.Context, path string) error {
 	return p.update(ctx, path)
 }
 
-// verify writes a file system out and compares it with the holder's. It mends differences once: a program may have written to a mapped
+// verify writes a file system out and compares it with the old machine's. It mends differences once: a program may have written to a mapped
 // file, or kept a file's time.
 func (p *pass) verify(ctx context.Context, path string) error {
 	for mended := false; ; mended = true {
@@ -218,7 +218,7 @@ func (p *pass) pull(ctx context.Context, path string, stdout io.Writer, more ...
 	return err
 }
 
-// ask connects to the holder and, if a file system fits, calls read, which may be nil.
+// ask connects to the old machine and, if a file system fits, calls read, which may be nil.
 func (p *pass) ask(ctx context.Context, path string, read func(*tls.Conn) error) error {
 	dialer := tls.Dialer{Config: p.tls(), NetDialer: &net.Dialer{Timeout: handshakeWithin}}
 	dialed, err := dialer.DialContext(ctx, "tcp", p.endpoint(p.Order.GetFrom()))
@@ -234,7 +234,7 @@ func (p *pass) ask(ctx context.Context, path string, read func(*tls.Conn) error)
 	return read(conn)
 }
 
-// greet asks the holder for a file system, and checks that it fits.
+// greet asks the old machine for a file system, and checks that it fits.
 func (p *pass) greet(conn *tls.Conn, asked request) error {
 	var reply answer
 	err := errors.Join(conn.SetDeadline(time.Now().Add(greetWithin)), json.NewEncoder(conn).Encode(asked))
@@ -255,7 +255,7 @@ func (p *pass) greet(conn *tls.Conn, asked request) error {
 	return p.fits(asked.Path, reply)
 }
 
-// unlinkDuplicates leaves each file of a file system its first name only. rsync restores the hard links that the holder still has, but
+// unlinkDuplicates leaves each file of a file system its first name only. rsync restores the hard links that the old machine still has, but
 // would neither break nor report one that has been broken there since an earlier pass.
 func unlinkDuplicates(ctx context.Context, root string) error {
 	var device uint64

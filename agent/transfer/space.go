@@ -32,7 +32,7 @@ func (s shortage) Error() string {
 	return string(s) + ": raise sizeGib in hardware.disks, or delete files on the old machine"
 }
 
-// fits compares what the holder has in a file system with the replacement's room.
+// fits compares what the old machine has in a file system with the replacement's room.
 func (p *pass) fits(path string, has answer) error {
 	switch room, err := p.Filesystems.Usage(path); {
 	case err != nil:
@@ -57,7 +57,7 @@ func (p *pass) measure(ctx context.Context) error {
 }
 
 // watch returns when it is no longer known that a final pass would fit, or ctx ends. A slot may wait days for its turn. Numbers are
-// cheap, but only a copy shows what shared extents take, or the inodes of a holder that reports none.
+// cheap, but only a copy shows what shared extents take, or the inodes of an old machine that reports none.
 func (p *pass) watch(ctx context.Context) {
 	ctx, fail := context.WithCancel(ctx)
 	defer fail()
@@ -120,7 +120,7 @@ var (
 	escaped  = regexp.MustCompile(`\\#[0-3][0-7]{2}`)
 )
 
-// removeOutdated leaves only those files in the copy that the holder has too, as they are.
+// removeOutdated leaves only those files in the copy that the old machine has too, as they are.
 func (p *pass) removeOutdated(ctx context.Context, path string, more []string) error {
 	root, err := os.OpenRoot(filepath.Join(p.Root, path))
 	if err != nil {

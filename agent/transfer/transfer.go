@@ -39,7 +39,7 @@ type Filesystems interface {
 // Rsync does jobs on a real machine.
 type Rsync struct {
 	Filesystems Filesystems
-	// Port is the one that the holder listens on.
+	// Port is the one that the old machine listens on.
 	Port int
 	// Root is the directory that all paths are below. Dir takes temporary files.
 	Root, Dir string

@@ -33,10 +33,10 @@ type request struct {
 	Measure bool `json:"measure,omitempty"`
 }
 
-// answer is the holder's. Unless it has an error or is early, rsync's protocol follows.
+// answer is the old machine's. Unless it has an error or is early, rsync's protocol follows.
 type answer struct {
 	Error string `json:"error,omitempty"`
-	// Early means that the holder has yet to reach the pass.
+	// Early means that the old machine has yet to reach the pass.
 	Early bool `json:"early,omitempty"`
 	// Used is the space in use on each file system, by path.
 	Used map[string]uint64 `json:"used,omitempty"`
