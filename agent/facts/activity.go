@@ -60,7 +60,7 @@ func (a *Activity) Measure(ctx context.Context, h *host.Host, services []*agentv
 	ctx, cancel := context.WithTimeout(ctx, servicesTimeout)
 	defer cancel()
 	for _, s := range services[:min(len(services), maxServices)] {
-		if strings.Contains(s.GetName(), "@.") { // A template has no state.
+		if host.IsTemplate(s.GetName()) { // A template has no state.
 			continue
 		}
 		unit := &agentv1.UnitActivity{Unit: s.GetName(), State: "unknown"}

@@ -40,11 +40,9 @@ func Collect(h *host.Host) *agentv1.Facts {
 	return f
 }
 
+// read returns a file's text, which is empty if the file cannot be read.
 func read(h *host.Host, name string) string {
-	data, err := h.ReadFile(name)
-	if err != nil {
-		return ""
-	}
+	data, _ := h.ReadFile(name)
 	return string(data)
 }
 
@@ -90,11 +88,13 @@ func hostKeys(h *host.Host) []string {
 		if ok, _ := path.Match("ssh_host_*_key.pub", e.Name()); !ok {
 			continue
 		}
+		fields := strings.Fields(read(h, path.Join(dir, e.Name())))
+		if len(fields) < 2 || len(fields[0])+len(fields[1]) > maxKey {
+			continue
+		}
 		// A report that is not UTF-8 cannot be sent, and would be tried again for ever.
-		if fields := strings.Fields(read(h, path.Join(dir, e.Name()))); len(fields) >= 2 && len(fields[0])+len(fields[1]) <= maxKey && utf8.ValidString(fields[0]) {
-			if _, err := base64.StdEncoding.DecodeString(fields[1]); err == nil {
-				keys = append(keys, fields[0]+" "+fields[1])
-			}
+		if _, err := base64.StdEncoding.DecodeString(fields[1]); err == nil && utf8.ValidString(fields[0]) {
+			keys = append(keys, fields[0]+" "+fields[1])
 		}
 	}
 	slices.Sort(keys)
@@ -102,8 +102,5 @@ func hostKeys(h *host.Host) []string {
 }
 
 func clip(s string) string {
-	if len(s) > maxReason {
-		s = s[:maxReason]
-	}
-	return strings.ToValidUTF8(s, "?")
+	return strings.ToValidUTF8(s[:min(len(s), maxReason)], "?")
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -32,5 +31,5 @@ func (s *session) handleRequest(ctx context.Context, ask *agentv1.Ask) error {
 
 // refuse is the default of [Config.Ask].
 func refuse(context.Context, *agentv1.Ask) (*agentv1.Answer, func()) {
-	return &agentv1.Answer{Error: errs.New(errs.Unsupported, "this agent accepts no requests").Error()}, nil
+	return &agentv1.Answer{Error: "this agent accepts no requests"}, nil
 }

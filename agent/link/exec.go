@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -105,13 +106,11 @@ type chunkWriter func(p []byte) error
 
 func (f chunkWriter) Write(p []byte) (int, error) {
 	written := 0
-	for len(p) > 0 {
-		n := min(len(p), maxPiece)
-		if err := f(bytes.Clone(p[:n])); err != nil {
+	for chunk := range slices.Chunk(p, maxPiece) {
+		if err := f(bytes.Clone(chunk)); err != nil {
 			return written, err
 		}
-		written += n
-		p = p[n:]
+		written += len(chunk)
 	}
 	return written, nil
 }

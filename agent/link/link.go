@@ -108,9 +108,7 @@ func (l *Link) Run(ctx context.Context) error {
 			reported = text
 			l.Logger.Warn("no session with a server", "error", err, "hint", errs.HintOf(err), "lasted", lasted.Round(time.Millisecond))
 		}
-		if !times.Sleep(ctx, reconnectDelay(failures, time.Since(lost), err)) {
-			break
-		}
+		times.Sleep(ctx, reconnectDelay(failures, time.Since(lost), err))
 	}
 	return nil
 }

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"github.com/provisionr/provisionr/agent/dns/dnsclient"
-	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
 const (
@@ -102,13 +101,4 @@ func codeText(code dnsmessage.RCode) string {
 		return "REFUSED"
 	}
 	return fmt.Sprintf("RCODE%d", code)
-}
-
-// reverseName returns the name of the PTR record of an address.
-func reverseName(address string) (string, error) {
-	addr, err := netip.ParseAddr(address)
-	if err != nil {
-		return "", err
-	}
-	return zone.ReverseName(addr), nil
 }

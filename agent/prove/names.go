@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/dnsserver/zone"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -75,12 +76,12 @@ func (p *Prover) forward(ctx context.Context, s *desired.State, fqdn, address st
 
 // reverse proves that an address has exactly one name.
 func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address string) Verdict {
-	arpa, err := reverseName(address)
+	addr, err := netip.ParseAddr(address)
 	if err != nil || fqdn == "" {
 		return Unprovable("an address", "none is known yet", "wait until the machine has an address")
 	}
 	list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts && hasOwnNames(s, address) })
-	problems := p.askAll(ctx, list, arpa, typePTR, strings.ToLower(fqdn))
+	problems := p.askAll(ctx, list, zone.ReverseName(addr), typePTR, strings.ToLower(fqdn))
 	if problem := p.programsReverse(ctx, s, address, fqdn); problem != "" {
 		problems = append(problems, "programs: "+problem)
 	}
@@ -218,8 +219,7 @@ func (p *Prover) Agreement(ctx context.Context, s *desired.State) Verdict {
 // cannot decide by itself.
 func (p *Prover) disagree(ctx context.Context, s *desired.State, fqdn, text string) string {
 	address, err := netip.ParseAddr(text)
-	arpa, err2 := reverseName(text)
-	if err != nil || err2 != nil || fqdn == "" {
+	if err != nil || fqdn == "" {
 		return "" // it has no address yet
 	}
 	direct, err := p.Exchange(ctx, p.Stub, fqdn, addressType(address))
@@ -233,7 +233,7 @@ func (p *Prover) disagree(ctx context.Context, s *desired.State, fqdn, text stri
 	if got := JoinAddrs(seen); got != strings.Join(direct, ", ") {
 		return fmt.Sprintf("%s: programs get %s, DNS says %s", fqdn, got, cmp.Or(strings.Join(direct, ", "), "nothing"))
 	}
-	direct, err = p.Exchange(ctx, p.Stub, arpa, typePTR)
+	direct, err = p.Exchange(ctx, p.Stub, zone.ReverseName(address), typePTR)
 	if err != nil {
 		return text + ": DNS has no answer"
 	}
@@ -271,7 +271,7 @@ func (p *Prover) AskAddress(ctx context.Context, s *desired.State, fqdn string, 
 // AskName asks the stub and each of the cluster's servers by itself for the names of the machine's address, and returns what is wrong
 // unless each has only the machine's name.
 func (p *Prover) AskName(ctx context.Context, s *desired.State) (wrong []string, err error) {
-	arpa, err := reverseName(s.Machine.GetAddress())
+	addr, err := netip.ParseAddr(s.Machine.GetAddress())
 	if err != nil {
 		return nil, err
 	}
@@ -279,7 +279,7 @@ func (p *Prover) AskName(ctx context.Context, s *desired.State) (wrong []string,
 	for _, server := range servers[:min(len(servers), maxServers+1)] {
 		// An unreachable server cannot return a second PTR. dns.reverse covers the case that none answers.
 		src := source{servers: []string{server}, mayBeSilent: server != p.Stub}
-		if problem := p.askOne(ctx, src, arpa, typePTR, strings.ToLower(s.Machine.GetFqdn())); problem != "" {
+		if problem := p.askOne(ctx, src, zone.ReverseName(addr), typePTR, strings.ToLower(s.Machine.GetFqdn())); problem != "" {
 			wrong = append(wrong, server+": "+problem)
 		}
 	}

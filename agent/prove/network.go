@@ -12,11 +12,13 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/provisionr/provisionr/agent/desired"
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/internal/times"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // vpnLink is the name of the VPN's interface.
@@ -155,10 +157,7 @@ func ping(ctx context.Context, address netip.Addr, size int) error {
 				if last = err; ctx.Err() != nil {
 					return ctx.Err()
 				}
-				select {
-				case <-ctx.Done():
-				case <-time.After(pingEvery):
-				}
+				times.Sleep(ctx, pingEvery)
 				break
 			}
 			if n >= 8 && buffer[0] == reply && binary.BigEndian.Uint16(buffer[4:]) == id {

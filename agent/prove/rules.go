@@ -66,7 +66,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	return Unprovable(expected, "the machine does not answer", "wait until it is up")
 }
 
-// greeted probes the agent's own port on a peer. It returns mute if another machine's ID is sent.
+// greeted probes the agent's own port on a peer. It returns Mute if another machine's ID is sent.
 func (p *Prover) greeted(ctx context.Context, peer *agentv1.Member, port uint32) Reply {
 	if port == 0 {
 		return Silent
@@ -127,17 +127,22 @@ func Covers(r *agentv1.FirewallRule, port uint32) bool {
 // EgressAllows reports whether the pool's egress rules allow a TCP connection. The ports of the proofs are always allowed.
 func EgressAllows(s *desired.State, to netip.Addr, port uint32) bool {
 	rules := s.Pool.GetFirewall().GetEgress()
-	return len(rules) == 0 || port == ConfirmPort || port == CanaryPort || slices.ContainsFunc(rules, func(r *agentv1.FirewallRule) bool {
-		member := func(m *agentv1.Member) bool { return m.Address == to.String() }
-		return !r.Drop && Covers(r, port) && (within(r, to) ||
-			slices.ContainsFunc(r.Pools, func(pool string) bool { return slices.ContainsFunc(s.Members[pool], member) }) ||
-			slices.ContainsFunc(r.Machines, func(slot string) bool {
-				for _, members := range s.Members {
-					if slices.ContainsFunc(members, func(m *agentv1.Member) bool { return m.Name == slot && member(m) }) {
-						return true
-					}
-				}
-				return false
-			}))
+	if len(rules) == 0 || port == ConfirmPort || port == CanaryPort {
+		return true
+	}
+	return slices.ContainsFunc(rules, func(r *agentv1.FirewallRule) bool {
+		return !r.Drop && Covers(r, port) && (within(r, to) || namesMember(s, r, to.String()))
 	})
+}
+
+// namesMember reports whether a rule names the pool or the slot of a member with the address.
+func namesMember(s *desired.State, r *agentv1.FirewallRule, address string) bool {
+	for pool, members := range s.Members {
+		for _, m := range members {
+			if m.Address == address && (slices.Contains(r.Pools, pool) || slices.Contains(r.Machines, m.Name)) {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/machine/tasklog"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -139,9 +140,7 @@ func (t *Tasks) ReadOutput(ctx context.Context, req *agentv1.ReadOutput) (*agent
 		case over || len(part.Chunks) > 0 || !time.Now().Before(deadline):
 			return part, nil
 		}
-		select {
-		case <-time.After(logInterval):
-		case <-ctx.Done():
+		if !times.Sleep(ctx, logInterval) {
 			return nil, ctx.Err()
 		}
 	}

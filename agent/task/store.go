@@ -8,9 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/agent/host"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
-	"google.golang.org/protobuf/proto"
 )
 
 const (

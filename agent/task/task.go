@@ -13,6 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -80,16 +81,12 @@ func (t *Tasks) Run(ctx context.Context) error {
 		}
 		t.mu.Unlock()
 	}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(pruneInterval):
-		}
+	for times.Sleep(ctx, pruneInterval) {
 		t.mu.Lock()
 		t.prune(t.running)
 		t.mu.Unlock()
 	}
+	return nil
 }
 
 var validID = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,200}$`) })
@@ -103,15 +100,13 @@ func (t *Tasks) Do(ctx context.Context, task *agentv1.Task) (*agentv1.TaskResult
 	if err != nil || known != nil {
 		return known, err
 	}
-	wait := time.NewTimer(task.GetWait().AsDuration())
-	defer wait.Stop()
 	if task.GetCancel() {
 		one.cancel()
 	}
 	select {
 	case <-one.done:
 		return t.read(task.GetId())
-	case <-wait.C:
+	case <-time.After(task.GetWait().AsDuration()):
 		return &agentv1.TaskResult{State: Running}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()

@@ -94,7 +94,7 @@ func (u *Upgrader) Prepare(ctx context.Context, sha []byte, version string) (sta
 		return nil, errs.New(errs.Conflict, "cannot upgrade: an upgrade is being prepared")
 	}
 	defer u.preparing.Unlock()
-	if r, _ := u.read(recordPath); r != nil {
+	if r, _ := readRecord(u.Host, recordPath); r != nil {
 		return nil, errs.New(errs.Conflict, "cannot upgrade: an upgrade to %s is under way", r.Version)
 	}
 	from, err := u.current()
@@ -142,7 +142,7 @@ func (u *Upgrader) arm(ctx context.Context, r *record) error {
 	if err := u.Host.Units.DaemonReload(ctx); err != nil {
 		return err
 	}
-	if err := u.write(recordPath, r); err != nil {
+	if err := writeRecord(u.Host, recordPath, r); err != nil {
 		return err
 	}
 	return u.Timers.Arm(ctx, Watchdog, watchdogAfter, []string{old, "undo", "upgrade"})
@@ -193,7 +193,7 @@ func (u *Upgrader) Connected(ctx context.Context) error {
 		return err
 	}
 	defer release()
-	r, err := u.read(recordPath)
+	r, err := readRecord(u.Host, recordPath)
 	if r == nil || err != nil {
 		return err
 	}
@@ -213,7 +213,7 @@ func (u *Upgrader) Connected(ctx context.Context) error {
 // Left returns the time until a pending upgrade must be rolled back, and whether there is one. The agent must then call Undo itself, in
 // case the watchdog is gone.
 func (u *Upgrader) Left() (time.Duration, bool) {
-	r, err := u.read(recordPath)
+	r, err := readRecord(u.Host, recordPath)
 	if r == nil || err != nil {
 		return 0, false
 	}
@@ -222,7 +222,7 @@ func (u *Upgrader) Left() (time.Duration, bool) {
 
 // Failed returns why the last upgrade was rolled back, or "". Call ClearFailed after reporting it.
 func (u *Upgrader) Failed() (why string, at time.Time) {
-	if r, _ := u.read(failedPath); r != nil {
+	if r, _ := readRecord(u.Host, failedPath); r != nil {
 		return fmt.Sprintf("the upgrade to %s was taken back: %s", r.Version, r.Why), r.Began
 	}
 	return "", time.Time{}
@@ -256,8 +256,7 @@ func rollBack(h *host.Host, why string, wanted func(*record) bool) (bool, error)
 		return false, err
 	}
 	defer release()
-	u := &Upgrader{Config: Config{Host: h}}
-	r, err := u.read(recordPath)
+	r, err := readRecord(h, recordPath)
 	if r == nil || err != nil || !wanted(r) {
 		return false, err
 	}
@@ -265,7 +264,7 @@ func rollBack(h *host.Host, why string, wanted func(*record) bool) (bool, error)
 		return false, fmt.Errorf("cannot roll back the upgrade: %w", err)
 	}
 	r.Why = why
-	return true, errors.Join(u.write(failedPath, r), h.Remove(recordPath), h.Remove(bootPath))
+	return true, errors.Join(writeRecord(h, failedPath, r), h.Remove(recordPath), h.Remove(bootPath))
 }
 
 // relink atomically points the link at a binary in the same directory.
@@ -295,8 +294,8 @@ func relink(h *host.Host, to string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-func (u *Upgrader) read(at string) (*record, error) {
-	data, err := u.Host.ReadFile(at)
+func readRecord(h *host.Host, at string) (*record, error) {
+	data, err := h.ReadFile(at)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -310,13 +309,13 @@ func (u *Upgrader) read(at string) (*record, error) {
 	return r, nil
 }
 
-func (u *Upgrader) write(at string, r *record) error {
-	if err := u.Host.MkdirAll(dir, 0o700); err != nil {
+func writeRecord(h *host.Host, at string, r *record) error {
+	if err := h.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	data, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	return u.Host.WriteFile(at, data, host.Attributes{Mode: 0o600})
+	return h.WriteFile(at, data, host.Attributes{Mode: 0o600})
 }

@@ -5,22 +5,12 @@ import (
 	"net"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
 // Bootstrap is the configuration that cloud-init writes for the agent, as JSON with mode 0600.
-type Bootstrap struct {
-	ClusterID string `json:"cluster_id"`
-	MachineID string `json:"machine_id"`
-	// Attempt counts the launches of the machine; the token is bound to it.
-	Attempt uint32 `json:"attempt"`
-	// Token is the one-time token; empty once it was used.
-	Token string `json:"token"`
-	// CAPins are base64 SHA-256 sums of the authorities' public keys (RFC 7469, section 2.4).
-	CAPins []string `json:"ca_pins"`
-	// AgentEndpoints are host:port of the servers' port for agents.
-	AgentEndpoints []string `json:"agent_endpoints"`
-}
+type Bootstrap = cloudinit.Bootstrap
 
 // ParseBootstrap reads a bootstrap file. Unknown fields are ignored, for files written by newer servers.
 func ParseBootstrap(data []byte) (*Bootstrap, error) {
@@ -50,8 +40,8 @@ func checkEndpoints(endpoints []string) error {
 }
 
 // scrub blanks the token in the bootstrap file and keeps the other fields.
-func scrub(h host.Host, path string) error {
-	data, err := h.ReadFile(path)
+func scrub(h host.Host) error {
+	data, err := h.ReadFile(cloudinit.BootstrapPath)
 	if err != nil {
 		return errs.New(errs.Internal, "cannot scrub the join token: %w", err)
 	}
@@ -67,7 +57,7 @@ func scrub(h host.Host, path string) error {
 	if err != nil {
 		return errs.New(errs.Internal, "cannot scrub the join token: %w", err)
 	}
-	if err := h.WriteFile(path, append(data, '\n'), host.Attributes{Mode: 0o600}); err != nil {
+	if err := h.WriteFile(cloudinit.BootstrapPath, append(data, '\n'), host.Attributes{Mode: 0o600}); err != nil {
 		return errs.New(errs.Internal, "cannot scrub the join token: %w", err)
 	}
 	return nil

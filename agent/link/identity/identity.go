@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -30,8 +31,6 @@ const (
 // Config of an Identity.
 type Config struct {
 	Host host.Host
-	// Bootstrap is the path of the bootstrap file below the host's root. Default: /etc/provisionr/bootstrap.json.
-	Bootstrap string
 	// Dir is the directory of key, certificate and trust below the host's root. Default: /var/lib/provisionr-agent/identity.
 	Dir string
 	// Logger is required.
@@ -70,12 +69,11 @@ func Open(c Config) (*Identity, error) {
 	if c.Logger == nil {
 		return nil, errs.New(errs.Internal, "cannot open identity: a logger is required")
 	}
-	c.Bootstrap = cmp.Or(c.Bootstrap, "/etc/provisionr/bootstrap.json")
 	c.Dir = cmp.Or(c.Dir, "/var/lib/provisionr-agent/identity")
-	data, err := c.Host.ReadFile(c.Bootstrap)
+	data, err := c.Host.ReadFile(cloudinit.BootstrapPath)
 	if err != nil {
 		return nil, errs.New(errs.NotFound, "cannot read bootstrap file: %w", err).
-			WithHint("cloud-init writes %s at first boot; see /var/log/cloud-init-output.log", c.Bootstrap)
+			WithHint("cloud-init writes %s at first boot; see /var/log/cloud-init-output.log", cloudinit.BootstrapPath)
 	}
 	b, err := ParseBootstrap(data)
 	if err != nil {
@@ -91,7 +89,7 @@ func Open(c Config) (*Identity, error) {
 	if !i.Joined() {
 		return i, nil
 	}
-	return i, scrub(c.Host, c.Bootstrap)
+	return i, scrub(c.Host)
 }
 
 func (i *Identity) dir() string { return filepath.Join(i.config.Host.Root, i.config.Dir) }
@@ -190,13 +188,10 @@ func (i *Identity) Accept(r *agentv1.JoinResponse, sent time.Time) error {
 	defer i.mu.Unlock()
 	roots := r.Trust.GetRoots()
 	next := i.state
-	switch {
-	case r.Trust == nil || r.Trust.Version < i.state.TrustVersion:
+	if r.Trust == nil || r.Trust.Version < i.state.TrustVersion {
 		roots = pki.EncodeCerts(i.store.Roots()...)
-	default:
-		if err := i.applyTrust(&next, r.Trust); err != nil {
-			return err
-		}
+	} else if err := i.applyTrust(&next, r.Trust); err != nil {
+		return err
 	}
 	if err := i.store.Put(r.Certificate, roots); err != nil {
 		return err
@@ -207,7 +202,7 @@ func (i *Identity) Accept(r *agentv1.JoinResponse, sent time.Time) error {
 	}
 	// A resumed TLS session would still present the old certificate.
 	i.sessions = tls.NewLRUClientSessionCache(maxEndpoints)
-	return scrub(i.config.Host, i.config.Bootstrap)
+	return scrub(i.config.Host)
 }
 
 // SetTrust saves and then uses a trust bundle, unless the current one is at least as new.

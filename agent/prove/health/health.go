@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -74,10 +75,8 @@ func (x *Examiner) runWithRetries(ctx context.Context, address string, c *agentv
 		if holds || attempt >= c.GetRetries() {
 			return outcome
 		}
-		select {
-		case <-ctx.Done():
+		if !times.Sleep(ctx, pause) {
 			return outcome
-		case <-time.After(pause):
 		}
 	}
 }
