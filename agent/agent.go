@@ -34,6 +34,7 @@ import (
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/machine/roster"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -241,10 +242,12 @@ func (a *Agent) wire(boot string) (err error) {
 		return err
 	}
 	if c.Parts.Watcher != nil {
-		a.watcher, err = c.Parts.Watcher(a.touch, a.missed)
+		if a.watcher, err = c.Parts.Watcher(a.touch, a.missed); err != nil {
+			return err
+		}
 		a.status.sources = a.watcher.Status
 	}
-	return err
+	return nil
 }
 
 // noCommands refuses every command.
@@ -352,7 +355,7 @@ func (a *Agent) setDesired(s *desired.State) {
 		}
 	}
 	if same {
-		a.runner.Hold(s.Wait)
+		a.runner.SetWait(s.Wait)
 		return
 	}
 	a.config.Logger.Info("new desired state", "generation", s.PoolGeneration)
@@ -392,8 +395,13 @@ func (a *Agent) connected(server string) {
 	}
 	a.reporter.connected()
 	a.reportFacts(true)
+	notify(a.linked)
+}
+
+// notify signals a channel that has room for one signal, unless one is pending.
+func notify(c chan<- struct{}) {
 	select {
-	case a.linked <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -459,29 +467,38 @@ func (a *Agent) verify(ctx context.Context) {
 
 // serveNames runs the DNS stub and restarts it after a failure. Convergence does not depend on it.
 func (a *Agent) serveNames(ctx context.Context) error {
-	if a.config.Parts.Stub == nil {
-		return nil
+	if a.config.Parts.Stub != nil {
+		a.supervise(ctx, "name service", a.config.Parts.Stub.Run)
 	}
-	return a.supervise(ctx, "name service", a.config.Parts.Stub.Run)
+	return nil
+}
+
+// startService supervises a service in the background. stop ends it and waits for it.
+func (a *Agent) startService(ctx context.Context, name string, serve func(context.Context) error) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { a.supervise(ctx, name, serve) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 // supervise runs a service until ctx ends, and restarts it after failures with a back-off from 1 s to 60 s.
-func (a *Agent) supervise(ctx context.Context, name string, serve func(context.Context) error) error {
+func (a *Agent) supervise(ctx context.Context, name string, serve func(context.Context) error) {
 	retry := time.Second
 	for {
 		began := time.Now()
 		err := serve(ctx)
 		if ctx.Err() != nil {
-			return nil
+			return
 		}
 		if time.Since(began) > time.Minute {
 			retry = time.Second
 		}
 		a.config.Logger.Error("a service of the agent ended", "service", name, "error", err, "retry", retry)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(retry):
+		if !times.Sleep(ctx, retry) {
+			return
 		}
 		retry = min(2*retry, time.Minute)
 	}

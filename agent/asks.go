@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/agent/facts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -112,10 +113,7 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		return answer, nil
 	}
 	return answer, func() {
-		select {
-		case <-ctx.Done(): // the session ended
-		case <-time.After(grace):
-		}
+		times.Sleep(ctx, grace)
 		// The action may end the session, so only the agent's shutdown cancels it.
 		life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()
@@ -141,6 +139,37 @@ func (a *Agent) measure(ctx context.Context, m *agentv1.Measure) *agentv1.Measur
 		services = s.Pool.GetServices()
 	}
 	return a.activity.Measure(ctx, a.config.Host, services)
+}
+
+// examine runs health checks for a server.
+func (a *Agent) examine(ctx context.Context, e *agentv1.Examine) (*agentv1.Examination, error) {
+	s := a.state.Load()
+	switch {
+	case a.config.Parts.Examine == nil:
+		return nil, errs.New(errs.Unsupported, "cannot run checks on this machine: it does not run commands")
+	case s == nil:
+		return nil, errs.New(errs.Unavailable, "cannot run checks: the machine has no desired state yet")
+	}
+	return a.config.Parts.Examine(ctx, s, e)
+}
+
+func (a *Agent) listUpdates(ctx context.Context, q *agentv1.ListUpdates) (*agentv1.UpdateList, error) {
+	s, updates := a.state.Load(), a.config.Parts.Updates
+	if updates == nil {
+		return nil, errs.New(errs.Unsupported, "a simulated machine has no packages")
+	}
+	if s == nil {
+		return nil, errs.New(errs.Unavailable, "its agent has no desired state yet")
+	}
+	return updates.List(ctx, s.Machine.GetOs().GetDistribution(), q)
+}
+
+// countUpdates returns nil before the first run has ended, which it should not slow down.
+func (a *Agent) countUpdates(ctx context.Context) *agentv1.UpdateList {
+	if a.config.Parts.Updates == nil || a.lastRun.Load() == nil {
+		return nil
+	}
+	return a.config.Parts.Updates.Count(ctx, a.state.Load().Machine.GetOs().GetDistribution())
 }
 
 // probe connects to a peer's ports and, unless told not to, reads their greetings.
@@ -195,6 +224,7 @@ func reach(ctx context.Context, address string, port uint32, connectOnly bool) *
 	return r
 }
 
+// check compares the machine with a state. Like setPlan, it turns a panic into an error.
 func (a *Agent) check(ctx context.Context, s *desired.State) (run *converge.Run, err error) {
 	defer recoverAsError(&err)
 	return converge.Check(ctx, a.config.Parts.Resources(s, a.config.Host))

@@ -20,10 +20,7 @@ import (
 // Check compares the machine once with its cached desired state, changes nothing, and prints the differences and its CPU time.
 // It reports whether the machine matches. It is safe to call while an agent is running.
 func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
-	before, err := cpuTime()
-	if err != nil {
-		return false, err
-	}
+	before := cpuTime()
 	state, err := cached(h)
 	if err != nil {
 		return false, err
@@ -32,10 +29,7 @@ func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	after, err := cpuTime()
-	if err != nil {
-		return false, err
-	}
+	after := cpuTime()
 	differ, failed := 0, 0
 	for _, o := range run.Outcomes {
 		switch {
@@ -86,19 +80,13 @@ func Repeat(ctx context.Context, h *host.Host, times int, out io.Writer) error {
 		if _, err := converge.Check(ctx, resources()); err != nil { // warm-up
 			return err
 		}
-		before, err := cpuTime()
-		if err != nil {
-			return err
-		}
+		before := cpuTime()
 		for range times {
 			if _, err := converge.Check(ctx, resources()); err != nil {
 				return err
 			}
 		}
-		after, err := cpuTime()
-		if err != nil {
-			return err
-		}
+		after := cpuTime()
 		mean := (after - before) / time.Duration(max(times, 1))
 		_, err = fmt.Fprintf(out, "%d checks %s: %.3f ms of CPU each\n", times, what, mean.Seconds()*1e3)
 		return err
@@ -110,14 +98,12 @@ func Repeat(ctx context.Context, h *host.Host, times int, out io.Writer) error {
 }
 
 // cpuTime returns the user and system time of this process and its finished children (getrusage(2)).
-func cpuTime() (time.Duration, error) {
+func cpuTime() time.Duration {
 	var sum time.Duration
 	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var u syscall.Rusage
-		if err := syscall.Getrusage(who, &u); err != nil {
-			return 0, errs.New(errs.Internal, "cannot measure CPU time: %w", err)
-		}
+		_ = syscall.Getrusage(who, &u) // It fails only for invalid arguments.
 		sum += time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
-	return sum, nil
+	return sum
 }

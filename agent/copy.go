@@ -37,24 +37,16 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 	if c.order = order; order == nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background())
 	converged := make(chan struct{})
 	job := transfer.Job{Order: order, Address: address, Certificate: a.identity.Certificate, Converged: converged, Report: a.reporter.copied}
-	var running sync.WaitGroup
-	running.Go(func() {
-		// Its only end is that of its context.
-		_ = a.supervise(ctx, "copy of kept disks", func(ctx context.Context) error {
-			err := a.config.Parts.Copy(ctx, job)
-			if err == nil {
-				<-ctx.Done()
-			}
-			return err
-		})
+	c.converged = sync.OnceFunc(func() { close(converged) })
+	c.stop = a.startService(context.Background(), "copy of kept disks", func(ctx context.Context) error {
+		err := a.config.Parts.Copy(ctx, job)
+		if err == nil {
+			<-ctx.Done()
+		}
+		return err
 	})
-	c.converged, c.stop = sync.OnceFunc(func() { close(converged) }), func() {
-		cancel()
-		running.Wait()
-	}
 }
 
 // matches notes that the machine has converged to a state, which may be nil.
@@ -81,13 +73,4 @@ func besideCopy(s *desired.State) *desired.State {
 	pool.Downloads = slices.DeleteFunc(pool.Downloads, func(d *agentv1.Download) bool { return copied(d.Path) })
 	pool.Certificates = slices.DeleteFunc(pool.Certificates, func(c *agentv1.Certificate) bool { return copied(c.Path) })
 	return &beside
-}
-
-// copied reports the progress of a copy, or that there is none, at once and with every later status.
-func (r *reporter) copied(progress *agentv1.CopyProgress) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	next := proto.CloneOf(r.status)
-	next.Copy = progress
-	r.put(next, nil, nil)
 }

@@ -45,22 +45,22 @@ func (a *Agent) setHold(hold *agentv1.Hold) {
 	left := time.Until(hold.GetUntil().AsTime().Add(a.identity.Skew()))
 	if hold == nil || left <= 0 {
 		h.lapsed = hold.GetRun()
-		a.enforce(nil)
+		a.applyHold(nil)
 		return
 	}
-	a.enforce(hold)
+	a.applyHold(hold)
 	h.timer = time.AfterFunc(left, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.hold == hold {
 			h.lapsed = hold.GetRun()
-			a.enforce(nil)
+			a.applyHold(nil)
 		}
 	})
 }
 
-// enforce tells the agent's parts of a hold, which may be nil. The caller holds the lock.
-func (a *Agent) enforce(hold *agentv1.Hold) {
+// applyHold tells the agent's parts of a hold, which may be nil. The caller holds the lock.
+func (a *Agent) applyHold(hold *agentv1.Hold) {
 	h := &a.holding
 	switch {
 	case hold == nil && h.hold == nil:

@@ -36,10 +36,7 @@ func (l *listener) change(with func()) {
 // move switches the listener to the machine's address.
 func (l *listener) move(m *agentv1.MachineComponent) {
 	l.change(func() { l.machine = m })
-	select {
-	case l.moved <- struct{}{}:
-	default:
-	}
+	notify(l.moved)
 }
 
 // began and ended record whether the port is open.
@@ -85,21 +82,11 @@ func (a *Agent) listen(l *listener) func(context.Context) error {
 			}
 			stop()
 			address, stop = m.Address, func() {}
-			if address == "" {
-				continue
-			}
-			serving, cancel := context.WithCancel(ctx)
-			var done sync.WaitGroup
-			done.Go(func() {
-				// Its only end is that of its context.
-				_ = a.supervise(serving, l.name, func(ctx context.Context) error {
+			if address != "" {
+				stop = a.startService(ctx, l.name, func(ctx context.Context) error {
 					defer l.ended()
 					return l.serve(ctx, m.Address, m.MachineId)
 				})
-			})
-			stop = func() {
-				cancel()
-				done.Wait()
 			}
 		}
 	}

@@ -73,12 +73,8 @@ func newProofs(p Prover, state *atomic.Pointer[desired.State], settled func() mo
 // requestRound asks for a new set soon: something may have changed.
 func (p *proofs) requestRound() {
 	p.requested.Store(true)
-	for _, c := range []chan struct{}{p.wake, p.recheck} {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
-	}
+	notify(p.wake)
+	notify(p.recheck)
 }
 
 // stateToProve returns the desired state and the current moment, whose hash is empty until the machine has settled in that state.

@@ -127,32 +127,36 @@ func firstFailure(run *converge.Run) *agentv1.Failure {
 	return nil
 }
 
-// unsettled withdraws the claim that the proofs are of a settled machine.
-func (r *reporter) unsettled() {
+// amend reports the last status with an edit.
+func (r *reporter) amend(edit func(*agentv1.Report)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := proto.CloneOf(r.status)
-	next.ProvenHash = []byte{}
+	edit(next)
 	r.put(next, nil, nil)
+}
+
+// unsettled withdraws the claim that the proofs are of a settled machine.
+func (r *reporter) unsettled() {
+	r.amend(func(next *agentv1.Report) { next.ProvenHash = []byte{} })
 }
 
 // failed reports a desired state that cannot be run.
 func (r *reporter) failed(err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	next := proto.CloneOf(r.status)
-	next.Converged, next.Failed, next.Message = false, true, clip(err.Error())
-	next.Failure = (&converge.Outcome{Resource: "agent", Err: err}).Failure()
-	r.put(next, nil, nil)
+	r.amend(func(next *agentv1.Report) {
+		next.Converged, next.Failed, next.Message = false, true, clip(err.Error())
+		next.Failure = (&converge.Outcome{Resource: "agent", Err: err}).Failure()
+	})
 }
 
 // reclaimed reports the cloud's notice at once, and with every later status.
 func (r *reporter) reclaimed(notice *agentv1.Reclaim) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	next := proto.CloneOf(r.status)
-	next.Reclaim = notice
-	r.put(next, nil, nil)
+	r.amend(func(next *agentv1.Report) { next.Reclaim = notice })
+}
+
+// copied reports the progress of a copy, or that there is none, at once and with every later status.
+func (r *reporter) copied(progress *agentv1.CopyProgress) {
+	r.amend(func(next *agentv1.Report) { next.Copy = progress })
 }
 
 // connected makes the next report include all proofs, because the servers may have lost acknowledged ones in a restore.

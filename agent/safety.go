@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"sync"
@@ -116,16 +115,6 @@ func (a *Agent) reportFailedUpgrade(ctx context.Context) {
 	if err := a.upgrader.ClearFailed(); err != nil {
 		a.config.Logger.Warn("cannot forget the failed upgrade", "error", err)
 	}
-}
-
-// watch runs the watcher, if there is one, and the monitor of units that it feeds.
-func (a *Agent) watch(ctx context.Context) error {
-	if a.watcher == nil {
-		return nil
-	}
-	monitored := make(chan error)
-	go func() { monitored <- a.vitals.Run(ctx) }()
-	return errors.Join(a.watcher.Run(ctx), <-monitored)
 }
 
 // Undo rolls back an unconfirmed "change" or "upgrade", or both if what is empty. With "boot", it rolls back an upgrade that a

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge/watch"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/firewall"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -303,4 +304,18 @@ func oneLine(s string) string {
 		}
 		return c
 	}, s)
+}
+
+// PrintCounters writes the traffic that each firewall rule has matched since it was loaded, if the firewall is on.
+func PrintCounters(h *host.Host, out io.Writer) error {
+	counters, err := firewall.Counters(h)
+	if err != nil || len(counters) == 0 {
+		return err
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "\nFIREWALL\tPACKETS\tBYTES")
+	for _, c := range counters {
+		fmt.Fprintf(w, "%s\t%d\t%d\n", c.Name, c.Packets, c.Bytes)
+	}
+	return w.Flush()
 }

@@ -2,6 +2,8 @@ package agent
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -14,6 +16,16 @@ type watched struct {
 	mu       sync.Mutex
 	triggers []converge.Trigger
 	parts    []string
+}
+
+// watch runs the watcher, if there is one, and the monitor of units that it feeds.
+func (a *Agent) watch(ctx context.Context) error {
+	if a.watcher == nil {
+		return nil
+	}
+	monitored := make(chan error)
+	go func() { monitored <- a.vitals.Run(ctx) }()
+	return errors.Join(a.watcher.Run(ctx), <-monitored)
 }
 
 // watchResources replaces the resources' triggers.

@@ -37,7 +37,8 @@ type graph struct {
 }
 
 func newGraph(resources []Resource) (*graph, error) {
-	g := &graph{names: make([]string, len(resources)), before: make([][]int, len(resources)), needs: make([][]int, len(resources)), named: make([][]int, len(resources))}
+	n := len(resources)
+	g := &graph{names: make([]string, n), before: make([][]int, n), needs: make([][]int, n), named: make([][]int, n)}
 	byName := make(map[string]int, len(resources))
 	byKind := make(map[string][]int)
 	for i, r := range resources {
@@ -78,6 +79,22 @@ func newGraph(resources []Resource) (*graph, error) {
 	}
 	g.precede(resources, byKind)
 	return g, nil
+}
+
+// precede adds the edges of the resources that implement Preceding.
+func (g *graph) precede(resources []Resource, byKind map[string][]int) {
+	for i, r := range resources {
+		first, ok := r.(Preceding)
+		if !ok {
+			continue
+		}
+		for _, kind := range first.Before() {
+			for _, j := range byKind[kind] {
+				g.before[j] = append(slices.Clip(g.before[j]), i) // It may share its array with needs.
+				g.needs[j], g.named[j] = append(g.needs[j], i), append(g.named[j], i)
+			}
+		}
+	}
 }
 
 // cycle returns a cycle among the resources that could not be placed.

@@ -21,6 +21,12 @@ type Ordered interface {
 	After() []string
 }
 
+// Preceding is implemented by resources that come before others which cannot know of them.
+type Preceding interface {
+	// Before returns kinds. Their resources are treated as if After named this one.
+	Before() []string
+}
+
 // Following is implemented by resources whose order is known only once their predecessors are in place, such as packaged units.
 type Following interface {
 	// Follows returns the names of resources that are converged before this one is applied, except where that would close a cycle.
@@ -40,6 +46,12 @@ type Interrupting interface {
 	// Interrupts describes what Apply would interrupt and why, such as "restart zookeeper.service: /etc/zookeeper/conf/zoo.cfg
 	// changes", or returns "". It is called only after Check found a difference, and changes nothing.
 	Interrupts(ctx context.Context) (string, error)
+}
+
+// Baselined is implemented by resources that must know what the machine was like before a desired state changes it.
+type Baselined interface {
+	// Baseline records that. A Runner calls it before the first run of a plan; a preview does not.
+	Baseline() error
 }
 
 // Lengthy is implemented by resources whose Apply may need more than the usual time.

@@ -181,7 +181,7 @@ func (w *worker) visit(ctx context.Context, s *pass, i int) {
 // convergeUnlessBlocked converges one resource, unless a predecessor blocks it.
 func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outcome {
 	r, last, o := s.resources[i], &s.last[i], Outcome{Resource: s.graph.names[i]}
-	held := func(why error) {
+	leave := func(why error) {
 		// The check may fail only because the predecessor is missing.
 		if diff, err := w.check(ctx, i, r); err != nil || !diff.Empty() {
 			o.Diff, o.Err = bounded(diff.Text), why
@@ -190,9 +190,9 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 	if w.held && !w.exempt(o.Resource) {
 		w.inspect(ctx, s, i, &o)
 	} else if cause := s.blocker(ctx, i); cause >= 0 && w.apply {
-		held(blocked(&s.run.Outcomes[cause]))
+		leave(blocked(&s.run.Outcomes[cause]))
 	} else if with := s.waitsWith(ctx, i); with >= 0 {
-		held(fmt.Errorf("%w with %s", ErrTurn, s.graph.names[with]))
+		leave(fmt.Errorf("%w with %s", ErrTurn, s.graph.names[with]))
 	} else {
 		w.checkAndRepair(ctx, s, i, &o)
 		s.waitIfMissing(i, &o)
@@ -293,7 +293,7 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 			return
 		}
 	}
-	if w.wait && w.hold(ctx, i, r, o) {
+	if w.wait && w.postpone(ctx, i, r, o) {
 		return
 	}
 	w.now(o.Resource)
@@ -339,7 +339,7 @@ func guard(ctx context.Context, timeout time.Duration, f func(context.Context) e
 			err = fmt.Errorf("defect: %v\n%s", p, bounded(string(debug.Stack())))
 		}
 	}()
-	if err = f(ctx); err != nil && errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
+	if err = f(ctx); errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
 		err = fmt.Errorf("not done within %s: %w", timeout, err)
 	}
 	return err

@@ -21,8 +21,6 @@ type Confirmer interface {
 type Config struct {
 	// Interval is the time between full checks, with 10% jitter. Default: 60 s.
 	Interval time.Duration
-	// FirstRetry and LastRetry bound the back-off of a failed resource. Default: 1 s and 60 s.
-	FirstRetry, LastRetry time.Duration
 	// Done is called after each run, before the next one starts. Required.
 	Done func(Report)
 	// Now is called with the name of a resource when its Apply starts. Default: nothing.
@@ -42,7 +40,7 @@ type Plan struct {
 	Epoch any
 	// Audit reports differences without applying them.
 	Audit bool
-	// Wait is the initial value for [Runner.Hold].
+	// Wait is the initial value for [Runner.SetWait].
 	Wait bool
 }
 
@@ -103,12 +101,6 @@ func New(c Config) (*Runner, error) {
 	if c.Interval <= 0 {
 		c.Interval = time.Minute
 	}
-	if c.FirstRetry <= 0 {
-		c.FirstRetry = time.Second
-	}
-	if c.LastRetry <= 0 {
-		c.LastRetry = time.Minute
-	}
 	if c.Now == nil {
 		c.Now = func(string) {}
 	}
@@ -125,7 +117,6 @@ func (r *Runner) Set(desired Plan) error {
 		return err
 	}
 	p.indexTriggers()
-	p.schedule.first, p.schedule.last = r.config.FirstRetry, r.config.LastRetry
 	r.mu.Lock()
 	r.plan = p
 	r.mu.Unlock()
@@ -133,9 +124,9 @@ func (r *Runner) Set(desired Plan) error {
 	return nil
 }
 
-// Hold sets whether the machine is waiting for its turn. While it waits, changes that would interrupt a service are deferred; they
+// SetWait sets whether the machine is waiting for its turn. While it waits, changes that would interrupt a service are deferred; they
 // start as soon as the wait ends. A run in progress is not affected, since half a change is worse than a whole one.
-func (r *Runner) Hold(wait bool) {
+func (r *Runner) SetWait(wait bool) {
 	r.mu.Lock()
 	freed := r.plan != nil && r.plan.wait && !wait
 	if r.plan != nil {
@@ -342,6 +333,19 @@ func (r *Runner) Run(ctx context.Context) error {
 			timer.Reset(time.Until(r.plan.schedule.next()))
 		}
 		r.mu.Unlock()
+	}
+}
+
+func (r *Runner) takeBaselines(p *plan) {
+	if p.runs > 0 {
+		return
+	}
+	for _, resource := range p.resources {
+		if b, ok := resource.(Baselined); ok {
+			if err := b.Baseline(); err != nil {
+				r.config.Logger.Error("cannot record the state before a change", "resource", resource.Name(), "error", err)
+			}
+		}
 	}
 }
 

@@ -8,6 +8,9 @@ import (
 const (
 	// settleTime delays a check after an event, so that a burst, such as an editor's save, causes only one.
 	settleTime = 100 * time.Millisecond
+	// firstRetry and lastRetry bound the back-off of a failed resource.
+	firstRetry = time.Second
+	lastRetry  = time.Minute
 	// pendingRetry is the interval at which a resource that waits for another machine is checked.
 	pendingRetry = 500 * time.Millisecond
 	// After relapses repairs, each within relapseWindow of the last, checks are delayed by slowFirst, doubling up to slowLast. That
@@ -24,8 +27,7 @@ const (
 
 // schedule says when each resource of a plan is due. It only decides; its owner holds a lock.
 type schedule struct {
-	first, last time.Duration // bounds of the back-off
-	places      []place
+	places []place
 	// full is the time of the next full check, and missed that of the last one caused by lost events.
 	full, missed time.Time
 }
@@ -103,7 +105,9 @@ func (s *schedule) pick(now time.Time) []bool {
 	for i := range s.places {
 		p := &s.places[i]
 		at := p.at()
-		if (at.IsZero() || now.Before(at)) && (!full || !p.retry.IsZero()) {
+		due := !at.IsZero() && !now.Before(at)
+		inFull := full && p.retry.IsZero()
+		if !due && !inFull {
 			continue
 		}
 		if picked == nil {
@@ -132,7 +136,7 @@ func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) {
 	case errors.Is(o.Err, ErrPending):
 		p.retry, p.wait = now.Add(pendingRetry), 0
 	case o.Err != nil:
-		p.wait = min(max(2*p.wait, s.first), s.last)
+		p.wait = min(max(2*p.wait, firstRetry), lastRetry)
 		p.retry = now.Add(p.wait)
 	default:
 		p.retry, p.wait = time.Time{}, 0

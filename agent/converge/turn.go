@@ -49,9 +49,9 @@ func foresee(ctx context.Context, r Resource) (what string, err error) {
 	return bounded(what), err
 }
 
-// hold applies the harmless part of a change and defers the rest if it would interrupt a service. It returns false if the caller
+// postpone applies the harmless part of a change and defers the rest if it would interrupt a service. It returns false if the caller
 // should apply the resource.
-func (w *worker) hold(ctx context.Context, i int, r Resource, o *Outcome) (done bool) {
+func (w *worker) postpone(ctx context.Context, i int, r Resource, o *Outcome) (done bool) {
 	if part, ok := r.(Divisible); ok {
 		w.now(o.Resource)
 		if o.Err = guard(ctx, applyTimeout, part.ApplyRest); o.Err != nil {

@@ -84,11 +84,11 @@ func TestATurnTakesEffectAtOnceInBothDirections(t *testing.T) {
 		conf := serving{heard: spoiled("file/a"), up: &up}
 		g.hold(t, conf)
 		begin := time.Now()
-		g.Hold(false)
+		g.SetWait(false)
 		if r := g.last(); conf.times() != 1 || r.Run.Err() != nil || r.First || time.Since(begin) != 0 {
 			t.Errorf("with a turn: %d changes, %v", conf.times(), r.Run.Err())
 		}
-		g.Hold(true)
+		g.SetWait(true)
 		conf.spoil()
 		g.Touch(conf.trigger())
 		time.Sleep(time.Second)
@@ -96,7 +96,7 @@ func TestATurnTakesEffectAtOnceInBothDirections(t *testing.T) {
 			t.Errorf("without one: %d changes, %v", conf.times(), r.Run.Err())
 		}
 		// It was right before, however long it waited.
-		g.Hold(false)
+		g.SetWait(false)
 		if r := g.last(); len(r.Changes) != 1 || !r.Changes[0].Drift {
 			t.Errorf("the repair: %v", r.Changes)
 		}
@@ -110,7 +110,7 @@ func TestWhatFollowsFromATurnIsNoDrift(t *testing.T) {
 		conf, service := serving{heard: spoiled("file/a"), up: &up}, newHeard("service/db", "file")
 		conf.touches = service.spoil
 		g.hold(t, conf, service)
-		g.Hold(false)
+		g.SetWait(false)
 		if r := g.last(); len(r.Changes) != 2 || r.Changes[0].Drift || r.Changes[1].Drift {
 			t.Errorf("changes %v", r.Changes)
 		}
@@ -166,7 +166,7 @@ func TestWhatComesWithAChangeWaitsWithIt(t *testing.T) {
 		}
 		missing.fail(nil)
 		broken.fail(nil)
-		g.Hold(false)
+		g.SetWait(false)
 		if r := g.last(); r.Run.Err() != nil {
 			t.Error(r.Run.Err())
 		}

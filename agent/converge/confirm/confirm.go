@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/port"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -107,7 +108,7 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 		// A new undo record would replace the pending one, and would restore a half-changed machine.
 		return left
 	}
-	if rejection, ok := v.Rejected[r.Name()]; ok && rejection.Fingerprint == guard.Fingerprint && time.Now().Before(rejection.Until) && time.Until(rejection.Until) <= rejectedFor {
+	if rejection := v.Rejected[r.Name()]; rejection.Fingerprint == guard.Fingerprint && rejection.inForce() {
 		return rolledBack(rejection.Why, rejection.Until)
 	}
 	if !c.Linked() {
@@ -208,7 +209,7 @@ func (c *Confirmer) markConfirmed(ctx context.Context, p *Pending) error {
 	return nil
 }
 
-// abort undoes the change, even while the agent is stopping. A nil verdict allows an immediate retry.
+// abort undoes the change, even while the agent is stopping. A nil rejection allows an immediate retry.
 func (c *Confirmer) abort(ctx context.Context, p *Pending, rejection *Rejected) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
@@ -296,32 +297,33 @@ func (c *Confirmer) required(r converge.Guarded, before map[uint16][]*agentv1.Re
 }
 
 // awaitReachable probes over new connections until all required ports are reachable. It returns "", or on timeout the reason.
-func (c *Confirmer) awaitReachable(ctx context.Context, required map[uint16]*agentv1.Reach, inbound []uint16) (missing string) {
+func (c *Confirmer) awaitReachable(ctx context.Context, required map[uint16]*agentv1.Reach, inbound []uint16) string {
 	ctx, cancel := context.WithTimeout(ctx, c.Within)
 	defer cancel()
 	for {
-		missing = ""
-		now, err := c.probePorts(ctx, inbound)
-		if err != nil {
-			missing = "no server could be reached: " + err.Error()
-		}
-		for _, port := range slices.Sorted(maps.Keys(required)) {
-			if by := required[port]; err == nil && missing == "" && len(now[port]) == 0 {
-				missing = fmt.Sprintf("port %d could not be reached, which %s at %s did before", port, by.Observer, by.Address)
-				if by.Port != uint32(port) {
-					missing = fmt.Sprintf("port %d could not be reached, although %s at %s reaches port %d", port, by.Observer, by.Address, by.Port)
-				}
-			}
-		}
-		if missing == "" {
-			return ""
-		}
-		select {
-		case <-ctx.Done():
+		missing := c.unreachable(ctx, required, inbound)
+		if missing == "" || !times.Sleep(ctx, pause) {
 			return missing
-		case <-time.After(pause):
 		}
 	}
+}
+
+// unreachable probes once. It describes the lowest required port that is not reachable, or returns "".
+func (c *Confirmer) unreachable(ctx context.Context, required map[uint16]*agentv1.Reach, inbound []uint16) string {
+	now, err := c.probePorts(ctx, inbound)
+	if err != nil {
+		return "no server could be reached: " + err.Error()
+	}
+	for _, port := range slices.Sorted(maps.Keys(required)) {
+		switch by := required[port]; {
+		case len(now[port]) > 0:
+		case by.Port == uint32(port):
+			return fmt.Sprintf("port %d could not be reached, which %s at %s did before", port, by.Observer, by.Address)
+		default:
+			return fmt.Sprintf("port %d could not be reached, although %s at %s reaches port %d", port, by.Observer, by.Address, by.Port)
+		}
+	}
+	return ""
 }
 
 // Status is the state of confirmations, as shown to operators.

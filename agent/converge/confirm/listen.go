@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
 )
 
 const (
@@ -60,10 +62,7 @@ func serve(ctx context.Context, l net.Listener, machineID string) error {
 			}
 			return nil
 		case errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ECONNABORTED):
-			select {
-			case <-ctx.Done():
-			case <-time.After(pause / 10):
-			}
+			times.Sleep(ctx, pause/10)
 			continue
 		case err != nil:
 			return fmt.Errorf("cannot accept callers: %w", err)

@@ -45,6 +45,12 @@ type Rejected struct {
 	Until time.Time `json:"until"`
 }
 
+// inForce reports whether the rejection still holds. One that ends later than any can was made by a clock that has since been set back.
+func (r Rejected) inForce() bool {
+	left := time.Until(r.Until)
+	return left > 0 && left <= rejectedFor
+}
+
 // records are the files of a host. The caller holds the lock while it changes them.
 type records struct{ host *host.Host }
 
@@ -126,19 +132,16 @@ func (r records) recordVerdict(p *Pending, rejected *Rejected) error {
 
 // restore puts a file back as it was. Modes are those of chmod(2).
 func restore(h *host.Host, f converge.SavedFile) error {
+	if f.Absent {
+		return h.Remove(f.Path)
+	}
 	root, err := h.Open()
 	if err != nil {
 		return err
 	}
 	defer root.Close()
 	name := path.Clean("/" + f.Path)[1:]
-	switch {
-	case f.Absent:
-		if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		return nil
-	case f.Link != "":
+	if f.Link != "" {
 		temp := name + ".undo"
 		if err := root.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -167,9 +168,9 @@ func (m *Monitor) judge(ctx context.Context, family []member, now time.Time) Sta
 		if kind != fine && (s.Failure == nil || Graver(kind, s.Failure.Kind)) {
 			s.Failure = m.describe(ctx, one, kind)
 		}
-		s.due = earliest(s.due, until)
+		s.due = times.Earliest(s.due, until)
 		if one.Populated && one.Sub == "exited" {
-			s.due = earliest(s.due, now.Add(pollEvery))
+			s.due = times.Earliest(s.due, now.Add(pollEvery))
 		}
 	}
 	s.Shaky = s.Shaky && (s.Failure == nil || s.Failure.Kind == jobFailed)
@@ -232,12 +233,4 @@ func serves(family []member) bool {
 // wraps reports whether an active unit has no process of its own.
 func (m member) wraps() bool {
 	return path.Ext(m.name) != ".service" || m.Sub == "exited" && !m.Populated
-}
-
-// earliest ignores a zero time.
-func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
 }

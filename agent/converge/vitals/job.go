@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	jobs "github.com/provisionr/provisionr/internal/machine/job"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -35,7 +36,7 @@ func (m *Monitor) judgeRun(s *Status, one member, now time.Time) {
 	switch next := m.nextStart(name, one.Changed.Add(grace)); {
 	case next.IsZero():
 	case now.Before(next):
-		s.due = earliest(s.due, next)
+		s.due = times.Earliest(s.due, next)
 	case s.Failure == nil:
 		s.Failure = &converge.Failure{
 			Kind:  jobFailed,

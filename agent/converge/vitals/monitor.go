@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -153,7 +154,7 @@ func (m *Monitor) round(ctx context.Context) (next time.Time) {
 				m.last[name] = s
 			}
 		}
-		next = earliest(next, m.last[name].due)
+		next = times.Earliest(next, m.last[name].due)
 	}
 	return next
 }

@@ -47,8 +47,6 @@ type tables struct {
 	names []string
 }
 
-func newTables() *tables { return &tables{} }
-
 func (w *tables) set(names []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

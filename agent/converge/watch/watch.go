@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 )
 
 const (
@@ -78,7 +79,7 @@ func New(c Config) (*Watcher, error) {
 		c.Root = "/"
 	}
 	w := &Watcher{config: c, states: make(map[converge.TriggerKind]*state), sources: map[converge.TriggerKind]source{
-		converge.OnFile: newFiles(c.Root), converge.OnUnit: newUnits(connectBus), converge.OnFirewall: newTables(), converge.OnNetwork: &network{},
+		converge.OnFile: newFiles(c.Root), converge.OnUnit: newUnits(connectBus), converge.OnFirewall: &tables{}, converge.OnNetwork: &network{},
 	}}
 	for kind := range w.sources {
 		w.states[kind] = &state{Status: Status{Source: string(kind)}, needed: make(chan struct{}, 1)}
@@ -162,10 +163,8 @@ func (w *Watcher) superviseSource(ctx context.Context, kind converge.TriggerKind
 			reported = text
 			w.config.Logger.Warn("an event source stopped; its drift is found only by the full check", "source", kind, "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !times.Sleep(ctx, retry) {
 			return
-		case <-time.After(retry):
 		}
 		retry = min(2*retry, lastRetry)
 	}

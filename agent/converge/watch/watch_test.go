@@ -252,7 +252,7 @@ func TestKernelParameter(t *testing.T) {
 
 func TestTables(t *testing.T) {
 	ns := namespace(t)
-	w := newTables()
+	w := &tables{}
 	w.set([]string{"inet/ours", "inet/last"})
 	command(t, "nft", "add table inet ours; add chain inet ours c; add set inet ours s { type ipv4_addr; }")
 	e := hear(t, here{w, ns})
