@@ -150,6 +150,10 @@ To block all of a user's certificates and tokens, delete the user or disable it 
 }
 
 func runIssue(ctx context.Context, c *session.Client, s render.Streams, f issueFlags, user string) error {
+	if filepath.Base(user) == "ca" {
+		return errs.New(errs.Invalid, "cannot issue a certificate for user %s: ca.pem is the file of the cluster's CA", user).
+			WithHint("create a user with another name")
+	}
 	key, err := pki.NewKey()
 	if err != nil {
 		return err
