@@ -144,7 +144,9 @@ func replaceFile(name string, mode fs.FileMode, write func(io.Writer) error) err
 	if target, err := filepath.EvalSymlinks(name); err == nil {
 		name = target
 	}
-	if info, err := os.Stat(name); err == nil {
+	info, err := os.Stat(name)
+	exists := err == nil
+	if exists {
 		if mode = info.Mode(); !mode.IsRegular() {
 			return errs.New(errs.Invalid, "cannot write %s: it is not a regular file", name)
 		}
@@ -157,6 +159,9 @@ func replaceFile(name string, mode fs.FileMode, write func(io.Writer) error) err
 	defer temp.Close()
 	if err := write(temp); err != nil {
 		return err
+	}
+	if exists {
+		_ = temp.Chmod(mode.Perm()) // Undoes the umask. A file system without modes may refuse.
 	}
 	if err = temp.Sync(); err == nil {
 		err = os.Rename(temp.Name(), name)

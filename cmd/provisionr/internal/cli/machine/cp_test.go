@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/provisionr/provisionr/internal/api/filecopy"
@@ -49,5 +50,21 @@ func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {
 			t.Fatalf("%s: %v\n%s", tt.step, err, out)
 		}
 		check(tt.step, tt.want)
+	}
+}
+
+func TestUmaskAppliesOnlyToANewFile(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0o022))
+	name := t.TempDir() + "/file"
+	for _, want := range []os.FileMode{0o755, 0o664} {
+		if err := replaceFile(name, 0o777, func(io.Writer) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if info, err := os.Stat(name); err != nil || info.Mode() != want {
+			t.Errorf("got %v, %v; want mode %v", info, err, want)
+		}
+		if err := os.Chmod(name, 0o664); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
