@@ -168,12 +168,23 @@ func stopProcess(ctx context.Context, file, data string) error {
 		} else if err != nil {
 			return errs.New(errs.Internal, "cannot stop process %d: %w", pid, err)
 		}
-		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-		if n, _ := unix.Poll(poll, int(stopTimeout.Milliseconds())); n > 0 || ctx.Err() != nil {
+		if exitsWithin(ctx, fd, stopTimeout) || ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
 	return errs.New(errs.Timeout, "process %d did not exit", pid)
+}
+
+// exitsWithin reports whether the process of a pidfd exits in time. Any signal interrupts poll(2), even with SA_RESTART.
+func exitsWithin(ctx context.Context, pidfd int, timeout time.Duration) bool {
+	deadline := time.Now().Add(timeout)
+	poll := []unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}
+	for {
+		n, err := unix.Poll(poll, int(max(0, time.Until(deadline).Milliseconds())))
+		if !errors.Is(err, unix.EINTR) || ctx.Err() != nil {
+			return n > 0
+		}
+	}
 }
 
 // runsCluster reports whether a process serves the data directory, and has not merely reused the process ID.

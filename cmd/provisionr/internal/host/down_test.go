@@ -6,9 +6,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"testing"
 	"testing/fstest"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -100,5 +104,21 @@ func TestDownSeesMountsThroughALink(t *testing.T) {
 	}
 	if got := mountIn("tmpfs "+data+"/s1/disk tmpfs rw 0 0\n", link); got != data+"/s1/disk" {
 		t.Errorf("found the mount point %q", got)
+	}
+}
+
+func TestSignalDoesNotShortenTheWaitForAnExit(t *testing.T) {
+	fd, err := unix.PidfdOpen(os.Getpid(), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	const timeout = 200 * time.Millisecond
+	thread, start := unix.Gettid(), time.Now()
+	defer time.AfterFunc(timeout/10, func() { _ = unix.Tgkill(os.Getpid(), thread, unix.SIGURG) }).Stop()
+	if exitsWithin(t.Context(), fd, timeout) || time.Since(start) < timeout/2 {
+		t.Errorf("the wait ended after %s, want %s", time.Since(start), timeout)
 	}
 }
