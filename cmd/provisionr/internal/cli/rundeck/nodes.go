@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/url"
 	"time"
@@ -102,6 +103,10 @@ func httpClient(c contexts.Connection) (*http.Client, error) {
 	}
 	config, err := pki.ClientTLS(identity)
 	transport := &http.Transport{TLSClientConfig: config, Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	if c.Dial != nil {
+		transport.Proxy = nil // As with gRPC, tunnels take the place of a proxy.
+		transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) { return c.Dial(ctx, address) }
+	}
 	return &http.Client{Transport: transport, Timeout: serverTimeout}, err
 }
 
