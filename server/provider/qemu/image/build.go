@@ -107,7 +107,16 @@ func (b *Builder) build(ctx context.Context, dir string, release rootfs.Release)
 	if err := errors.Join(os.Remove(raw), copyFile(kernel, filepath.Join(dir, "vmlinuz")), files.Sync(disk)); err != nil {
 		return err
 	}
-	return errors.Join(files.Sync(dir), os.RemoveAll(trees))
+	return errors.Join(files.Sync(dir), b.discard(trees))
+}
+
+// discard deletes the source trees. It moves them away first, because a partly deleted tree would count as a finished one.
+func (b *Builder) discard(trees string) error {
+	aside := filepath.Join(b.Dir, buildPrefix+"trees")
+	if err := errors.Join(os.Rename(trees, aside), files.Sync(b.Dir)); err != nil {
+		return err
+	}
+	return os.RemoveAll(aside)
 }
 
 func copyFile(from, to string) error {
