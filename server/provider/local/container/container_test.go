@@ -39,3 +39,15 @@ func TestBoundingSet(t *testing.T) {
 		t.Errorf("set %q", set)
 	}
 }
+
+func TestOnlyTheFirstBootIsRecordedAsOff(t *testing.T) {
+	k := &keeper{spec: Spec{Lower: "/x", Seed: map[string][]byte{"user-data": nil}}, self: process.Process{PID: 6}}
+	init := process.Process{PID: 7}
+	if got := k.state(init); got != (State{Process: init}) {
+		t.Errorf("first boot: %+v", got)
+	}
+	k.spec.Seed = nil
+	if got := k.state(init); got != (State{Process: init, Keeper: k.self, Lower: "/x", On: true}) {
+		t.Errorf("later boot: %+v", got)
+	}
+}

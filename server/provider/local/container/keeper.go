@@ -131,21 +131,30 @@ func (k *keeper) boot() (*innerProcess, error) {
 	if err != nil {
 		return nil, errors.Join(err, child.kill())
 	}
-	if err := writeRecord(k.dir, State{Process: init}); err != nil {
+	if err := writeRecord(k.dir, k.state(init)); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot record init: %w", err), child.kill())
 	}
 	if err := child.release(k.spec); err != nil {
-		return nil, err
+		// A machine whose init cannot be executed stays off.
+		return nil, errors.Join(err, writeRecord(k.dir, State{Process: init}))
 	}
 	// Now the machine has its seed, and can be started again.
 	k.spec.Seed = nil
-	if err := writeRecord(k.dir, State{Process: init, Keeper: k.self, Lower: k.spec.Lower, On: true}); err != nil {
+	if err := writeRecord(k.dir, k.state(init)); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot record init: %w", err), child.kill())
 	}
 	// A host that is itself a container may not allow it.
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-900"), 0)
 	debug.FreeOSMemory()
 	return child, nil
+}
+
+// state returns the record of a machine that boots or runs. One that has its seed stays on throughout, so that it is revived after a crash.
+func (k *keeper) state(init process.Process) State {
+	if k.spec.Seed != nil {
+		return State{Process: init}
+	}
+	return State{Process: init, Keeper: k.self, Lower: k.spec.Lower, On: true}
 }
 
 // supervise waits for init to exit, and boots the machine again after a reboot. In a PID namespace reboot(2) ends init with SIGHUP for a

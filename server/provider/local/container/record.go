@@ -17,7 +17,7 @@ const recordFile = "init.json"
 type State struct {
 	// Process is the machine's init.
 	process.Process
-	// Keeper is the parent of init. Keeper, Lower and On are set once init has been executed.
+	// Keeper is the parent of init. Keeper, Lower and On are set once init has been executed for the first time.
 	Keeper process.Process
 	// Lower is the root file system below the machine's own layer.
 	Lower string
