@@ -215,3 +215,10 @@ func TestFollow(t *testing.T) {
 		t.Errorf("lines %q, tail %q", lines, tail)
 	}
 }
+
+func TestCredentialsStayOnTheHost(t *testing.T) {
+	sources := parse("sources.list", "deb https://ann:word@mirror/debian bookworm main\n")
+	if text := render(sources); !strings.Contains(text, "URIs: http://mirror/debian\n") {
+		t.Errorf("got %q", text)
+	}
+}

@@ -131,6 +131,7 @@ func render(sources []Source) string {
 	for _, s := range sources {
 		u := *s.URL
 		u.Scheme = "http"
+		u.User = nil // Credentials are the host's, and the proxy passes none on.
 		fmt.Fprintf(&b, "Types: deb\nURIs: %s\nSuites: %s\nComponents: %s\nSigned-By: /usr/share/keyrings/debian-archive-keyring.gpg\n\n",
 			u.String(), strings.Join(s.Suites, " "), strings.Join(s.Components, " "))
 	}
