@@ -3,6 +3,7 @@ package openstack
 import (
 	"context"
 	"errors"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -129,7 +130,10 @@ func (p *Provider) login(ctx context.Context) (*session, error) {
 		roles, err := result.ExtractRoles()
 		s.admin = err == nil && slices.ContainsFunc(roles, func(r tokens.Role) bool { return r.Name == "admin" })
 	}
-	return s, s.negotiate(ctx)
+	if err := s.negotiate(ctx); err != nil {
+		return nil, err
+	}
+	return s, nil
 }
 
 func (p *Provider) httpClient(a access) http.Client {
@@ -150,12 +154,21 @@ func (p *Provider) httpClient(a access) http.Client {
 
 // negotiate chooses the compute API's microversion.
 func (s *session) negotiate(ctx context.Context) error {
+	// gophercloud reports a failed request as an API without microversions. Only this hook sees the cause.
+	var cause error
+	s.compute.RetryFunc = func(_ context.Context, _, _ string, _ *gophercloud.RequestOpts, err error, _ uint) error {
+		cause = err
+		return err
+	}
 	supported, err := utils.GetSupportedMicroversions(ctx, s.compute)
+	s.compute.RetryFunc = nil
 	if err != nil {
-		if kind := provider.KindOf(fail(err, "")); kind == provider.NotFound || kind == provider.Invalid {
-			return nil // an API without microversions
+		failure := fail(cause, "asking for the versions of the compute API")
+		_, unanswered := errors.AsType[net.Error](cause)
+		if unanswered || code(cause) >= http.StatusInternalServerError || provider.KindOf(failure) == provider.RateLimited {
+			return failure
 		}
-		return fail(err, "asking for the versions of the compute API")
+		return nil // an API without microversions
 	}
 	minor := min(supported.MaxMinor, wantedMinor)
 	if supported.MaxMajor != 2 || minor < supported.MinMinor {
