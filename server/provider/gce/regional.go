@@ -48,7 +48,8 @@ func regional[T any](ctx context.Context, p connected, what string,
 
 // scopesOf reads all pages of a list, or fails.
 func scopesOf[T any](p connected, what string, next func(token string) (page[T], error)) (all []inScope[T], _ error) {
-	for token := ""; ; {
+	token := ""
+	for range maxPages {
 		of, err := next(token)
 		err = cmp.Or(err, p.checkComplete(what, of.unreachables, of.warning))
 		slices.SortFunc(of.scopes, func(a, b inScope[T]) int { return cmp.Compare(a.zone, b.zone) })
@@ -64,6 +65,7 @@ func scopesOf[T any](p connected, what string, next func(token string) (page[T],
 			return all, nil
 		}
 	}
+	return nil, provider.Errorf(provider.Unknown, "gce: the list of %s has more than %d pages", what, maxPages)
 }
 
 // val returns what an optional field points to, or the zero value.
