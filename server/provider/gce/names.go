@@ -4,7 +4,9 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -80,11 +82,11 @@ func labelKey(s string) string {
 	return s
 }
 
-// usersLabels converts the labels of a manifest.
+// usersLabels converts the labels of a manifest. Of keys that become the same, the last in sorted order wins.
 func usersLabels(given map[string]string) map[string]string {
 	all := map[string]string{}
-	for key, value := range given {
-		all[labelKey(key)] = labelValue(value)
+	for _, key := range slices.Sorted(maps.Keys(given)) {
+		all[labelKey(key)] = labelValue(given[key])
 	}
 	return all
 }
