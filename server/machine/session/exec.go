@@ -51,6 +51,9 @@ func (h *Hub) Exec(ctx context.Context, machineID, slot string, req *provisionrv
 			s.cancelCommand(id)
 			return context.Cause(ctx)
 		case <-x.ended:
+			if len(x.output) > 0 {
+				continue // The exit status may be among what has arrived.
+			}
 			return errs.New(errs.Unavailable, "the session of %s ended while the command ran; whether it finished is unknown", slot)
 		case out := <-x.output:
 			response, last := responseOf(slot, out)

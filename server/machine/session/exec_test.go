@@ -6,6 +6,7 @@ import (
 	"time"
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func TestUnreadOutputStallsASessionOnlyOnce(t *testing.T) {
@@ -28,6 +29,29 @@ func TestUnreadOutputStallsASessionOnlyOnce(t *testing.T) {
 		}
 		if last := <-x.output; last.GetError() == "" {
 			t.Errorf("the output ends with %v, want an error", last)
+		}
+	})
+}
+
+func TestExitStatusOutlivesTheSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &session{waiting: map[string]*exchange{}, out: newOutbox(nil)}
+		h := &Hub{sessions: map[string]*session{"m-1": s}}
+		read, done := make(chan struct{}), make(chan error)
+		go func() {
+			done <- h.Exec(t.Context(), "m-1", "web-1", nil, func(*provisionrv1.ExecResponse) error { <-read; return nil })
+		}()
+		synctest.Wait()
+		for id := range s.waiting {
+			for range maxOutput - 1 {
+				s.deliver(t.Context(), &agentv1.ExecOutput{Id: id})
+			}
+			s.deliver(t.Context(), &agentv1.ExecOutput{Id: id, Event: &agentv1.ExecOutput_Exit{}})
+		}
+		s.endExchanges()
+		close(read)
+		if err := <-done; err != nil {
+			t.Error(err)
 		}
 	})
 }
