@@ -51,6 +51,8 @@ func (w *Warner) Run(ctx context.Context) error {
 		warnings := expiryWarnings(w.Store.Read(), w.Authorities(), time.Now())
 		if members, err := w.Members(ctx); err == nil {
 			warnings = append(warnings, memberWarnings(members, time.Now())...)
+		} else if ctx.Err() == nil {
+			w.Logger.Warn("cannot check the servers for problems", "err", err)
 		}
 		for _, found := range slices.Concat(warnings, overdueWarnings(w.Store.Read()), w.targetWarnings(time.Now())) {
 			w.Raise(ctx, found.reason, found.message)

@@ -2,6 +2,8 @@ package notify
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -74,6 +76,23 @@ func TestDataKeyFaultIsToldOnce(t *testing.T) {
 		leads(t, store, to)
 		if want := []string{"provisionr: no key\n"}; !slices.Equal(to.texts, want) {
 			t.Errorf("got %q, want %q", to.texts, want)
+		}
+	})
+}
+
+func TestFailedCheckOfServersIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), warningInterval+time.Second)
+		defer cancel()
+		w := &Warner{
+			Sender:      sender(state.New()),
+			Authorities: func() []*provisionrv1.AuthorityStatus { return nil },
+			Members:     func(context.Context) ([]*provisionrv1.MemberStatus, error) { return nil, errors.New("no answer") },
+		}
+		var log strings.Builder
+		w.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		if err := w.Run(ctx); !strings.Contains(log.String(), "no answer") {
+			t.Errorf("log %q, %v", log.String(), err)
 		}
 	})
 }
