@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -52,6 +53,8 @@ func (s *rolloutService) AdoptImage(ctx context.Context, req *provisionrv1.Adopt
 		id := req.RequestId
 		if resp.Changed {
 			id = newID() // An ID stands for one command. A repeated request finds the later pins made.
+			// The first pin has changed the version that If-Match names.
+			ctx = call.WithoutConditions(ctx)
 		}
 		if resp.Version, err = s.write(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_PinImage{PinImage: pin}}); err != nil {
 			return nil, err

@@ -5,10 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/metadata"
+
+	"github.com/provisionr/provisionr/internal/api/etag"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
@@ -232,4 +236,20 @@ func TestPlanNamesDataThatDoesNotFollow(t *testing.T) {
 	sameLines(t, "kept only at the new provider",
 		containing(losses("provider: west, hardware: {disks: [{sizeGib: 1, keep: true}, {sizeGib: 1, keep: true}]}"), "db-"),
 		"what is in /wal on db-1, db-2 does not move: the new kept disk starts empty")
+}
+
+func TestConditionalAdoptionPinsAllOrNothing(t *testing.T) {
+	c, _, _ := twoClouds(t)
+	c.commit(c.poolWith("db", "providers: [east, west]"))
+	api := provisionrv1.NewRolloutServiceClient(c.as(operator))
+	current := etag.Of(c.store.Read().Pool("db").GetMetadata().GetVersion())
+	req := &provisionrv1.AdoptImageRequest{Pool: "db"}
+	_, err := api.AdoptImage(ifMatchOutdated(t), req)
+	if pins := c.store.Read().Pool("db").GetImages(); !errs.Is(errs.FromRPC(err), errs.Stale) || len(pins) != 0 {
+		t.Errorf("outdated: got %v, %v; want no pin", pins, err)
+	}
+	_, err = api.AdoptImage(metadata.AppendToOutgoingContext(t.Context(), call.IfMatch, current), req)
+	if pins := c.store.Read().Pool("db").GetImages(); err != nil || len(pins) != 2 {
+		t.Errorf("current: got %v, %v; want two pins", pins, err)
+	}
 }

@@ -49,6 +49,11 @@ func WithVersion(ctx context.Context, v *provisionrv1.Version) context.Context {
 	return context.WithValue(ctx, conditionsKey{}, &conditions{precondition: &raftlogv1.Precondition{Versions: []*provisionrv1.Version{v}}})
 }
 
+// WithoutConditions returns a context for the further writes of a call whose first write has met its conditions.
+func WithoutConditions(ctx context.Context) context.Context {
+	return context.WithValue(ctx, conditionsKey{}, nil)
+}
+
 // conditionally calls a handler under the conditions in the call's headers.
 func (chain *Chain) conditionally(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
 	c, err := readConditions(ctx, method, req)
