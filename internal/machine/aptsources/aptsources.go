@@ -46,6 +46,7 @@ func Parse(path, text string) []Entry {
 	}
 	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "#")
+		line = strings.ReplaceAll(line, "\t", " ")
 		kind, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		if kind != "deb" && kind != "deb-src" {
 			continue
