@@ -22,6 +22,10 @@ type part struct {
 // renderApt renders a repository's source without the parts that other sources cover. It reuses the key of the first source for the same
 // archive and suite, because apt rejects all sources if the keys differ.
 func (r *sources) renderApt(w *wanted, others []aptsources.Entry) {
+	if len(w.repo.Uris) == 0 || len(w.repo.Suites) == 0 {
+		w.err = errs.New(errs.Invalid, "apt needs both uris and suites").WithHint("add them to the repository, for example suites: [bookworm]")
+		return
+	}
 	var parts []part
 	whole := true
 	for _, uri := range w.repo.Uris {

@@ -323,3 +323,12 @@ func TestMirrorDiffHidesPrivateSources(t *testing.T) {
 		t.Errorf("%q, %v", d.Text, err)
 	}
 }
+
+func TestAptRepositoryWithoutSuitesIsRefused(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	repos := []*agentv1.Repository{{Name: "a", Uris: []string{"https://a.example/deb"}, SignedBy: "key"}}
+	r := repo.New(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Repositories: repos}}, &h)[0]
+	if err := r.Apply(t.Context()); !errs.Is(err, errs.Invalid) {
+		t.Errorf("got %v, want it invalid", err)
+	}
+}
