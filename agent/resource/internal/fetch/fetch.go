@@ -110,12 +110,8 @@ func status(resp *http.Response) error {
 	return errs.New(kind, "the server answers %s", resp.Status)
 }
 
-// transfer requests the bytes from offset onwards and passes the response to f. It cancels a stalled request.
+// transfer requests the bytes from offset onwards and passes f the response of the first route that gets one.
 func (c *Client) transfer(ctx context.Context, u string, offset int64, validator string, f func(*http.Response) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	stalled := time.AfterFunc(c.silence, func() { cancel(fmt.Errorf("no data received for %s", c.silence)) })
-	defer stalled.Stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u, nil)
 	if err != nil {
 		return withoutURL(err)
@@ -126,9 +122,26 @@ func (c *Client) transfer(ctx context.Context, u string, offset int64, validator
 			req.Header.Set("If-Range", validator)
 		}
 	}
-	resp, err := c.send(req, stalled)
+	var failed []error
+	for _, route := range c.routes {
+		answered, err := c.send(route, req, f)
+		if answered {
+			return err
+		}
+		failed = append(failed, err)
+	}
+	return errors.Join(failed...)
+}
+
+// send makes a request by one route and passes the response, if there is one, to f. It cancels a stalled request.
+func (c *Client) send(route *http.Client, req *http.Request, f func(*http.Response) error) (answered bool, _ error) {
+	ctx, cancel := context.WithCancelCause(req.Context())
+	defer cancel(nil)
+	stalled := time.AfterFunc(c.silence, func() { cancel(fmt.Errorf("no data received for %s", c.silence)) })
+	defer stalled.Stop()
+	resp, err := route.Do(req.WithContext(ctx))
 	if err != nil {
-		return err
+		return false, withoutURL(err)
 	}
 	defer resp.Body.Close()
 	body := resp.Body
@@ -140,21 +153,7 @@ func (c *Client) transfer(ctx context.Context, u string, offset int64, validator
 		}
 		return n, err
 	}))
-	return f(resp)
-}
-
-// send returns the response of the first route that gets one. Each has the whole time until the request counts as stalled.
-func (c *Client) send(req *http.Request, stalled *time.Timer) (*http.Response, error) {
-	var failed []error
-	for _, route := range c.routes {
-		stalled.Reset(c.silence)
-		resp, err := route.Do(req)
-		if err == nil {
-			return resp, nil
-		}
-		failed = append(failed, withoutURL(err))
-	}
-	return nil, errors.Join(failed...)
+	return true, f(resp)
 }
 
 type readerFunc func([]byte) (int, error)

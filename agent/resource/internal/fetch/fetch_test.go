@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -237,4 +238,28 @@ func TestRedirectWithASpaceInItsQuery(t *testing.T) {
 	if _, err := c.Bytes(t.Context(), []string{s.URL}, sum[:], 100); err != nil {
 		t.Error(err)
 	}
+}
+
+type transportFunc func(*http.Request) (*http.Response, error)
+
+func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func TestStalledRouteLeavesTheNextItsTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		answersAfter := func(delay time.Duration) *http.Client {
+			return &http.Client{Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
+				select {
+				case <-r.Context().Done():
+					return nil, r.Context().Err()
+				case <-time.After(delay):
+					return httptest.NewRecorder().Result(), nil
+				}
+			})}
+		}
+		c := &Client{silence: silence, routes: []*http.Client{answersAfter(time.Hour), answersAfter(silence / 2)}}
+		sum := sha256.Sum256(nil)
+		if _, err := c.Bytes(t.Context(), []string{"http://files.example/x"}, sum[:], 1); err != nil {
+			t.Error(err)
+		}
+	})
 }
