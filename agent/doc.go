@@ -7,6 +7,9 @@
 // drains while a server is reachable. Nothing blocks on a server: without one, the machine still converges, proves its
 // assumptions and resolves names.
 //
+// Files named after a feature mostly connect it. Spot notices are read in facts/reclaim, the hardware for templates in facts/hardware,
+// and pending updates in resource/pkg.
+//
 // An idle agent runs a full check and writes its status file once a minute. It repeats its proofs every five minutes, and
 // more often while one of them does not hold.
 package agent

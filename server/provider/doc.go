@@ -4,6 +4,8 @@
 // absent: only a complete List without it, or a successful Terminate, does. A provider waits for its [Limiter] before each API call.
 // It does not retry a call that may have taken effect; it returns Unknown and the caller retries.
 //
+// The conformance suite of every provider is in e2e/support/providertest.
+//
 // As a room, with the packages below it, it owns the contract with clouds and hosts, the rules that they share, and one package for each
 // of them.
 //

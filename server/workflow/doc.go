@@ -4,6 +4,8 @@
 // record, the state, the time and the outcomes of operations to the next change of the record and the operations that should be in
 // flight. The leader's [Loop] commits the change and executes the operations. A new leader therefore continues at the same step.
 //
+// [state.MayAnswer] decides who may approve.
+//
 // Invariants:
 //   - An operation is derived from the committed record only, and its id is the same under every leader. Receivers deduplicate by
 //     that id. Where they cannot, or a result is lost, the run pauses instead of repeating the operation.

@@ -20,7 +20,7 @@
 //   - In a baked image the units of new packages are not enabled, so that they do not start at its first boot either (image.go).
 //   - Every command has a timeout, which kills its process group.
 //
-// [Updates] is no resource: it tells a server which updates are pending.
+// [Updates] is no resource: it tells a server which updates are pending, and which packages are older than a version (inventory.go).
 //
 // # Power cuts
 //
