@@ -2,6 +2,7 @@ package desired
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -21,6 +22,9 @@ type Changes struct {
 	Shared bool
 	// Names is set if that is only because members have changed.
 	Names bool
+	// Pools narrows Shared down to the machines whose state [State.Reads] one of them, unless Everyone is set.
+	Pools    map[string]bool
+	Everyone bool
 
 	// all means that nothing compiled is known to be valid. Otherwise the membership is, except in these slots.
 	all bool
@@ -56,7 +60,11 @@ func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 	if (tables&state.TableZones != 0 || d.claims6) && !d.all {
 		d.all = !slices.Equal(dnszone.Origins(before), dnszone.Origins(after))
 	}
-	others := d.all || len(d.pools) > 0 || tables&state.TableSecrets != 0
+	d.Pools, d.Everyone = maps.Clone(d.pools), d.all || tables&state.TableSecrets != 0
+	for slot := range d.slots {
+		d.Pools[slot.pool] = true
+	}
+	others := d.Everyone || len(d.pools) > 0
 	d.Shared, d.Names = others || len(d.slots) > 0, !others && len(d.slots) > 0
 	return d.Changes
 }

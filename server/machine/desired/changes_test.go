@@ -165,6 +165,7 @@ func TestKeptStatesEqualFreshOnes(t *testing.T) {
 		w, store := writer{rand.New(rand.NewPCG(seed, 0)), t}, state.New()
 		kept := &Compiler{Newest: seed%2 == 1}
 		last, lastStates := store.Read(), map[string]string{}
+		compiled := map[string]*State{}
 		for step := range 1000 {
 			written := store
 			if w.IntN(10) == 0 {
@@ -177,10 +178,12 @@ func TestKeptStatesEqualFreshOnes(t *testing.T) {
 				for _, index := range someIndexes {
 					id := machineID(pool, index)
 					want := everything(fresh, s, id)
-					if !changes.Shared && !changes.Machines[id] && want != lastStates[id] {
+					shared := changes.Everyone || changes.Shared && compiled[id].Reads(changes.Pools)
+					if !shared && !changes.Machines[id] && want != lastStates[id] {
 						t.Fatalf("seed %d, step %d: %s has changed unnoticed", seed, step, id)
 					}
 					lastStates[id] = want
+					compiled[id], _ = fresh.Compile(s, id)
 					if w.IntN(4) == 0 {
 						continue // Not every machine is compiled in every snapshot.
 					}

@@ -40,6 +40,8 @@ type common struct {
 	narrow bool
 	// ring is the machines' own pool, if each depends on its neighbours there and not on all members.
 	ring *roster.Roster
+	// readsAny is set if they may change with a pool that has no roster here: through a role, a VPN or a repository of backups.
+	readsAny bool
 
 	differences differences
 }
@@ -75,6 +77,11 @@ func appendWanted(to []byte, p roster.Part) []byte {
 
 // Hash returns the hash of the desired state in lower case hexadecimal, as agents' reports are recorded.
 func (c *State) Hash() string { return c.hash }
+
+// Reads reports whether the state may change with one of some pools, or with their members. A nil state may.
+func (c *State) Reads(pools map[string]bool) bool {
+	return c == nil || c.common.readsAny || slices.ContainsFunc(c.common.rosters, func(r *roster.Roster) bool { return pools[r.Pool] })
+}
 
 func (c *State) rawHash() []byte {
 	raw, _ := hex.DecodeString(c.hash)

@@ -161,6 +161,7 @@ func (v *view) compile(machineID string) (*State, error) {
 // common joins a pool's component with the membership and the VPN nodes that its machines need.
 func (v *view) common(pool *provisionrv1.Pool, in networks, cached *cachedPool) (*common, error) {
 	c := &common{settings: []roster.Part{cached.part}, narrow: v.s.FeatureLevel() >= state.LevelMembers}
+	c.readsAny = len(cached.refers.roles) > 0 || pool.GetSpec().GetVpn() != nil || pool.GetSpec().GetBackups() != nil
 	name := pool.GetMetadata().GetName()
 	if v.s.Vpn(pool.GetSpec().GetVpn().GetName()) != nil {
 		nodes, err := v.vpn(pool, in.own)

@@ -32,7 +32,7 @@ func (h *Hub) push(ctx context.Context) {
 	defer rest.Stop()
 	checks := time.Tick(times.ChoreInterval)
 	changed := h.watch()
-	p := pusher{Hub: h, last: h.cfg.State.Read(), recent: map[string]bool{}}
+	p := pusher{Hub: h, last: h.cfg.State.Read(), recent: map[string]bool{}, owed: map[string]bool{}}
 	var due <-chan time.Time // Set to rest.C once something has changed.
 	for {
 		select {
@@ -49,7 +49,7 @@ func (h *Hub) push(ctx context.Context) {
 			start := time.Now()
 			p.serveChanged(start)
 			rest.Reset(h.restAfter(time.Since(start)))
-			if p.owed {
+			if len(p.owed) > 0 {
 				changed, due = nil, rest.C
 			}
 		}
@@ -73,8 +73,8 @@ type pusher struct {
 	// last is the snapshot that all current sessions have, except those of the machines in recent, which began with a later one.
 	last   *state.Snapshot
 	recent map[string]bool
-	// owed is set if sessions lack a change of members, which waits until paid has passed.
-	owed bool
+	// owed holds the pools whose change of members waits until paid has passed.
+	owed map[string]bool
 	paid time.Time
 	// compared is the state of the last check.
 	compared state.Mark
@@ -89,11 +89,27 @@ func (p *pusher) check() {
 	p.checks.Do(func() {
 		p.serveChanged(time.Now())
 		p.compared = p.last.Mark()
-		if differ := p.compiler.Check(p.last); len(differ) > 0 {
+		sessions := p.served()
+		if differ := append(p.overlooked(sessions), p.compiler.Check(p.last)...); len(differ) > 0 {
 			p.cfg.Differs(differ)
 		}
-		p.offer(p.last, slices.DeleteFunc(p.all(), func(s *session) bool { return !s.current }))
+		p.offer(p.last, sessions)
 	})
+}
+
+// served returns the sessions that have been offered their first state.
+func (p *pusher) served() []*session {
+	return slices.DeleteFunc(p.all(), func(s *session) bool { return !s.current })
+}
+
+// overlooked returns the machines whose sessions lack a change that no pass would bring them.
+func (p *pusher) overlooked(sessions []*session) (machines []string) {
+	for _, s := range sessions {
+		if now, err := p.compiler.Compile(p.last, s.machine); err == nil && !s.compiled.Reads(p.owed) && now.Outdates(s.compiled) {
+			machines = append(machines, s.machine)
+		}
+	}
+	return machines
 }
 
 // serveNew offers their first desired state to the sessions that this server has caught up with.
@@ -110,23 +126,28 @@ func (p *pusher) serveNew() {
 func (p *pusher) serveChanged(now time.Time) int {
 	snapshot := p.cfg.State.Read()
 	changes := p.compiler.Changes(p.last, snapshot)
-	p.owed = p.owed || changes.Shared
-	everyone := changes.Shared && !changes.Names || p.owed && !now.Before(p.paid)
+	maps.Copy(p.owed, changes.Pools)
+	// A change that has been undone since is no difference to the last snapshot, but a recent session may have seen it.
+	maps.Copy(changes.Machines, p.recent)
+	shared := changes.Shared && !changes.Names || len(p.owed) > 0 && !now.Before(p.paid)
 	var sessions []*session
-	if everyone {
-		sessions, p.owed = p.all(), false
+	var round time.Duration
+	if shared {
+		sessions = p.served()
+		round = time.Duration(len(sessions)) * namesEvery
+		sessions = slices.DeleteFunc(sessions, func(s *session) bool {
+			return !changes.Everyone && !changes.Machines[s.machine] && !s.compiled.Reads(p.owed)
+		})
+		clear(p.owed)
 	} else {
-		// A change that has been undone since is no difference to the last snapshot, but a recent session may have seen it.
-		maps.Copy(changes.Machines, p.recent)
 		for id := range changes.Machines {
 			sessions = append(sessions, p.find(id))
 		}
 	}
 	sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s == nil || !s.current })
 	p.last, p.recent = snapshot, map[string]bool{}
-	if sent := p.offer(snapshot, sessions); everyone {
+	if sent := p.offer(snapshot, sessions); shared {
 		// Rounds that could not wait are not made up for: at most one is owed.
-		round := time.Duration(len(sessions)) * namesEvery
 		p.paid = now.Add(min(max(p.paid.Sub(now), -namesBurst*round)+time.Duration(sent)*namesEvery, round))
 	}
 	return len(sessions)
@@ -147,7 +168,7 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 			continue
 		}
 		compiled, err := h.compiler.Compile(snapshot, s.machine)
-		if err != nil {
+		if s.compiled = compiled; err != nil {
 			h.cfg.Logger.Error("cannot compile desired state", "machine", s.machine, "error", err)
 			continue
 		}

@@ -28,6 +28,8 @@ func TestOldAgentGetsOnlyWhatItUnderstands(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		// The hub's own loop may not have come to the session yet, and only that loop may make offers to it.
+		s = &session{machine: s.machine, level: s.level, out: newOutbox(nil)}
 		m.offer(m.log.store.Read(), []*session{s})
 		stored := m.log.store.Read().Machine(a.id).GetStatus().GetAgent().GetLevel()
 		if got, want := s.out.started(), level == fsm.Level; got != want || stored != level {
@@ -58,7 +60,7 @@ func pusherOf(t *testing.T) (*log, *pusher, []*session) {
 		sessions = append(sessions, &session{machine: l.launch(t, "zk", i+1), out: newOutbox(nil)})
 		h.enter(sessions[i], time.Now())
 	}
-	p := &pusher{Hub: h, last: l.store.Read(), recent: map[string]bool{}}
+	p := &pusher{Hub: h, last: l.store.Read(), recent: map[string]bool{}, owed: map[string]bool{}}
 	h.release(sessions[:2])
 	p.serveNew()
 	p.serveChanged(time.Now())
@@ -75,6 +77,29 @@ func TestOnlyAffectedSessionsAreVisited(t *testing.T) {
 	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
 	if got := p.serveChanged(time.Now()); got != 2 {
 		t.Errorf("a ready member: %d sessions were visited, want the 2 that are current", got)
+	}
+}
+
+func TestOtherPoolsAreNotVisited(t *testing.T) {
+	l, p, _ := pusherOf(t)
+	l.must(t, apply(poolObject("other", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+	l.launch(t, "other", 1)
+	if got := p.serveChanged(time.Now()); got != 0 {
+		t.Errorf("%d sessions were visited, want 0", got)
+	}
+}
+
+func TestOverlookedSessionIsNamed(t *testing.T) {
+	l, p, sessions := pusherOf(t)
+	p.paid = time.Now().Add(time.Hour)
+	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	p.serveChanged(time.Now())
+	if got := p.overlooked(sessions[:2]); len(got) > 0 {
+		t.Errorf("%v only wait for the next pass", got)
+	}
+	clear(p.owed)
+	if got := p.overlooked(sessions[:2]); len(got) != 1 || got[0] != sessions[1].machine {
+		t.Errorf("got %v, want the peer", got)
 	}
 }
 
@@ -97,10 +122,10 @@ func TestChangesOfMembersArePaced(t *testing.T) {
 	now := time.Now()
 	p.paid = now.Add(time.Second)
 	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
-	if got := p.serveChanged(now); got != 1 || !p.owed {
+	if got := p.serveChanged(now); got != 1 || !p.owed["zk"] {
 		t.Errorf("%d sessions were visited, want only the machine's own", got)
 	}
-	if got := p.serveChanged(p.paid); got != 2 || p.owed {
+	if got := p.serveChanged(p.paid); got != 2 || len(p.owed) > 0 {
 		t.Errorf("later, %d sessions were visited, want both", got)
 	}
 }

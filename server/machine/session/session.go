@@ -17,6 +17,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
 // helloTimeout is how long a stream may be open without a Hello.
@@ -37,6 +38,8 @@ type session struct {
 	level uint32
 	// current is set once this server has everything that was committed before the session began. Only push uses it.
 	current bool
+	// compiled is the state that push compiled last, or nil.
+	compiled *desired.State
 	// last is the time of the agent's latest message, in Unix nanoseconds.
 	last atomic.Int64
 	end  context.CancelCauseFunc
