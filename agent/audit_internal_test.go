@@ -11,6 +11,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Safeguard: An approval to end audit mode covers only the losses that it named.
 func TestAuditEndsOnlyWithAllLossesAccepted(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, cloudinit.AuditPath, "")

@@ -99,6 +99,7 @@ func bareMetal(b *bare) string {
 	return pool
 }
 
+// Safeguard: An adopted machine's losses are named before enforcement, and leaving restores its settings.
 func TestAdoptServerInUse(t *testing.T) {
 	t.Parallel()
 	b := prepareBare(t, "t-lived", "m-livedaaaaaaaaaaa")
@@ -282,6 +283,7 @@ func TestAdoptOneByOne(t *testing.T) {
 }
 
 // TestAdoptedByRelease: a machine that version 0.3.0 adopted and renamed can leave once its agent is upgraded.
+// Safeguard: A machine that an earlier release adopted can still leave.
 func TestAdoptedByRelease(t *testing.T) {
 	t.Parallel()
 	b := prepareBare(t, "t-former", "m-formeraaaaaaaaaa")

@@ -14,6 +14,7 @@ import (
 
 // TestDemo is what the README promises of `make demo` and `make demo-down`. In between, it changes the demo's ensemble.
 // It is not parallel: it compares times, which the changing load of other tests would distort.
+// Safeguard: A change that needs restarts keeps a real ensemble in service.
 func TestDemo(t *testing.T) {
 	d := &dev{t: t, dir: t.TempDir()}
 	run := func(name string, args ...string) string {

@@ -79,6 +79,7 @@ func TestClusterUpKilled(t *testing.T) {
 	}
 }
 
+// Safeguard: Nothing is installed on the listed hosts unless they can reach each other.
 func TestClusterChanges(t *testing.T) {
 	t.Parallel()
 	r := newRack(t, "t-changes", 5)
@@ -165,6 +166,7 @@ func TestClusterChanges(t *testing.T) {
 }
 
 // TestClusterUpgrade begins with the last release, in its package's places and set up by its own commands.
+// Safeguard: An upgrade restarts servers one at a time, and only while all are healthy.
 func TestClusterUpgrade(t *testing.T) {
 	last := version.Earlier[len(version.Earlier)-1]
 	r := newRack(t, "t-upgrade", 4)

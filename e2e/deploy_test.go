@@ -124,6 +124,7 @@ func (r *rack) wantServers(hosts ...int) {
 	}
 }
 
+// Safeguard: Taking a cluster down is refused while pools have machines, and deletes no data.
 func TestClusterUp(t *testing.T) {
 	t.Parallel()
 	r := newRack(t, "t-up", 3)

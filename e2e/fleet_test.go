@@ -28,6 +28,7 @@ spec:
 `
 
 // TestFleet follows a pool of single-job machines from empty to expired.
+// Safeguard: A machine that has to leave finishes its job first.
 func TestFleet(t *testing.T) {
 	t.Parallel()
 	var down atomic.Bool

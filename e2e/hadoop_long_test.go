@@ -18,6 +18,7 @@ const (
 )
 
 // TestHadoopLife takes a master and three workers through everything that docs/hadoop.md describes. A file of 300 MB must survive it.
+// Safeguard: Replicated data survives the removal of a worker.
 func TestHadoopLife(t *testing.T) {
 	h := startHadoop(t, "--servers", "3")
 	h.edit("maxUnavailable: 1", "maxUnavailable: 1, silentAfter: 40s")

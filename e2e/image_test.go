@@ -25,6 +25,7 @@ spec:
     - {path: /etc/password, secret: password}
 `
 
+// Safeguard: Machines from one baked image share no identity.
 func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 	t.Parallel()
 	const secret = "only-the-pool-knows-this"

@@ -45,6 +45,7 @@ spec:
 
 // TestLockout changes what machines are reached by, each time so that nobody reaches them any more: they come back by
 // themselves, say what was undone, and take the next change that is right.
+// Safeguard: A change that cuts a machine off is undone.
 func TestLockout(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)

@@ -53,6 +53,7 @@ func TestEnsembleMoves(t *testing.T) {
 
 // TestMoveThroughVpn lets nothing but WireGuard pass between two networks. The move halts and keeps the old machines, and goes on by
 // itself once the Vpn joins the networks.
+// Safeguard: A move halts and keeps the old machines while the path between the networks is broken.
 func TestMoveThroughVpn(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)

@@ -17,6 +17,7 @@ type tofu struct {
 	program, config string
 }
 
+// Safeguard: OpenTofu takes over no existing object, warns of lost machines, and keeps an omitted size and a zone's records.
 func TestOpenTofu(t *testing.T)  { liveWith(t, "tofu", "opentofu=1.11.5") }
 func TestTerraform(t *testing.T) { liveWith(t, "terraform", "terraform=1.15.5") }
 

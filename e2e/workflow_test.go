@@ -50,6 +50,7 @@ touch /run/first-boot`
 
 // TestWorkflows runs the built-in workflows and the Rundeck integration on two machines. changeEnsemble covers zookeeper-restart,
 // except with -short.
+// Safeguard: Commands for a node and the values of options reach no shell on Rundeck's host.
 func TestWorkflows(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)

@@ -16,6 +16,7 @@ import (
 )
 
 // A voter with an empty log could elect a leader that lacks acknowledged writes.
+// Safeguard: A server that joins again under its old name has no vote until it has caught up.
 func TestEmptyServerInheritsNoVote(t *testing.T) {
 	t.Parallel()
 	for name, recordDeleted := range map[string]bool{"the same token again": false, "after an interrupted removal": true} {
@@ -44,6 +45,7 @@ func TestEmptyServerInheritsNoVote(t *testing.T) {
 	}
 }
 
+// Safeguard: A server that has its identity but no log refuses to start, since its vote could lose acknowledged writes.
 func TestServerWithoutItsLogDoesNotStart(t *testing.T) {
 	c := newTrio(t)
 	a := c.join("a")
@@ -89,6 +91,7 @@ func TestRemovedServerCannotReturn(t *testing.T) {
 	}
 }
 
+// Safeguard: A server is not removed if the remaining voters would have no healthy majority.
 func TestRemovalThatCostsTheMajorityIsRefused(t *testing.T) {
 	c := newTrio(t)
 	a, _, down := c.join("a"), c.join("b"), c.join("c")

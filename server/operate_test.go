@@ -28,6 +28,7 @@ func TestNonVotingMember(t *testing.T) {
 	}
 }
 
+// Safeguard: A dead server that is removed automatically loses its copy of the data key.
 func TestDeadMemberIsRemoved(t *testing.T) {
 	c := newTrio(t)
 	a := c.join("a")

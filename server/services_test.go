@@ -14,6 +14,7 @@ import (
 )
 
 // TestServiceCertificatesGiveNoAccess: every port refuses a service's certificate, and the bundle of services verifies no server.
+// Safeguard: A service's certificate gives no access to the cluster.
 func TestServiceCertificatesGiveNoAccess(t *testing.T) {
 	a := newTrio(t).join("a")
 	must := func(err error) {

@@ -12,6 +12,7 @@ type refused struct{ serving }
 
 func (refused) Vet(context.Context) error { return &converge.Refusal{Subject: "service/db"} }
 
+// Safeguard: A change that a validate command refuses interrupts no service.
 func TestRefusedChangeAsksForNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up := true

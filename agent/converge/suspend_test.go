@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 )
 
+// Safeguard: The agent repairs no drift until a hold ends.
 func TestDriftOfAHeldMachineIsSeenAndRepairedAfterwards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, db := start(t), newHeard("service/db")

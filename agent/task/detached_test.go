@@ -66,6 +66,7 @@ func fifo(t *testing.T) string {
 // orphan leaves its parent, process group and session, and prints its ID.
 const orphan = `(setsid sh -c 'echo $$; exec sleep 60' &)`
 
+// Safeguard: All processes of a cancelled command get SIGTERM and time to clean up.
 func TestCancelEndsOrphansAndLetsTrapsRun(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	x := supervised(t, h)
@@ -76,6 +77,7 @@ func TestCancelEndsOrphansAndLetsTrapsRun(t *testing.T) {
 	}
 }
 
+// Safeguard: A restart of the agent ends no command of a workflow.
 func TestACommandOutlivesItsAgent(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	first, gate := supervised(t, h), fifo(t)
@@ -93,6 +95,7 @@ func TestACommandOutlivesItsAgent(t *testing.T) {
 	}
 }
 
+// Safeguard: A command is not retried or undone while one of its processes is left.
 func TestTheScopeOfAKilledSupervisorIsStopped(t *testing.T) {
 	h, _, units := hosttest.New(t)
 	units.Set(scope("a"), host.Unit{Load: "loaded", Active: "active"})

@@ -55,6 +55,7 @@ func TestAPromptIsReadableWhileTheCommandRuns(t *testing.T) {
 	}
 }
 
+// Safeguard: A secret in a command's output is masked before it reaches the machine's disk.
 func TestSecretsAreMaskedOnDisk(t *testing.T) {
 	x := tasks(t, t.TempDir())
 	if err := x.host.MkdirAll(secrets.Dir, 0o700); err != nil {
@@ -120,6 +121,7 @@ func TestAFullDiskFailsNoCommand(t *testing.T) {
 	whole(t, x, "a")
 }
 
+// Safeguard: The logs of commands on a machine are limited in age, number and size.
 func TestOldLogsAreDeleted(t *testing.T) {
 	x := tasks(t, t.TempDir())
 	do(t, x, shell("old", "true"))

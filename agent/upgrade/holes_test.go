@@ -17,6 +17,7 @@ import (
 const dropIn = "/etc/systemd/system/" + unit + ".d/50-provisionr-upgrade.conf"
 
 // TestBootTakesTheUpgradeBack: the watchdog does not outlive a boot, and a program that crashes at once can do nothing about it.
+// Safeguard: A machine returns to its old agent if it reboots before the new one has connected.
 func TestBootTakesTheUpgradeBack(t *testing.T) {
 	w := newWorld(t)
 	w.begin()

@@ -135,6 +135,7 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
+// Safeguard: A machine returns to its old agent if the new one does not connect.
 func TestBadAgentIsTakenBack(t *testing.T) {
 	w := newWorld(t)
 	w.begin()

@@ -83,6 +83,7 @@ func signers(t *testing.T, keyset, data *zone.Zone, name string, typ zone.Type) 
 
 // TestRollover: at every moment of a rollover whose steps keep their distance, a resolver validates with anything that it
 // may still remember, however late the server was that it asked.
+// Safeguard: A signed zone stays valid for resolvers throughout a key rollover.
 func TestRollover(t *testing.T) {
 	table := newRollover(t).trust(t)
 	rapid.Check(t, func(t *rapid.T) {

@@ -25,6 +25,7 @@ var (
 	pairs = flag.Int("pairs", 0, "pairs of manifests (default 300, or 25 with -short)")
 )
 
+// Safeguard: An apply does what its plan showed.
 func TestWhatIsApprovedHappens(t *testing.T) {
 	if *pairs == 0 {
 		*pairs = map[bool]int{false: 300, true: 25}[testing.Short()]

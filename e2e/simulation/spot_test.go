@@ -45,6 +45,7 @@ const drainTakes = 20 * time.Second
 
 // TestSpot reclaims the machines of a pool with kept disks and of one without. Each that has been in its pool's shared name must be out of
 // it on every server, and must have finished beforeLeaving, when its instance ends.
+// Safeguard: A reclaimed machine leaves the shared names before it ends.
 func TestSpot(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, *seed)
 	defer allowAbandonedFutures()

@@ -45,6 +45,7 @@ func withRole(role string) []*provisionrv1.Object {
 	return o
 }
 
+// Safeguard: A provider that has machines cannot get a role or endpoint that leads to another account.
 func TestProviderStaysInItsAccount(t *testing.T) {
 	c, cloud := withMachine(t)
 	api := provisionrv1.NewManifestServiceClient(c.as(admin))
@@ -99,6 +100,7 @@ func TestAnotherAccountIsNotAuditedButCanBeLost(t *testing.T) {
 	c.ok(err)
 }
 
+// Safeguard: Without --abandon, a provider is not deleted if resources could be left behind.
 func TestDeleteProviderAbandonsNothing(t *testing.T) {
 	down := provider.Errorf(provider.Unknown, "connection refused")
 	disks := []*provisionrv1.KeptDisk{{Id: "vol-1", Slot: "db-1"}}

@@ -52,6 +52,7 @@ func (c *cluster) fingerprint(req *provisionrv1.PlanRequest) string {
 	return resp.Fingerprint
 }
 
+// Safeguard: A confirmed change is refused if its fields or losses differ at the commit.
 func TestChangeAfterApprovalIsRefused(t *testing.T) {
 	for name, approve := range approvals {
 		for _, when := range []string{"before the request", "before the commit"} {

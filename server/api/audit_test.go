@@ -54,6 +54,7 @@ func TestAudit(t *testing.T) {
 }
 
 // TestKeptDisksAreListedAndDeleted goes by the name that the audit has for a disk.
+// Safeguard: A kept disk cannot be deleted while a machine has it.
 func TestKeptDisksAreListedAndDeleted(t *testing.T) {
 	c := newCluster(t)
 	c.cloud("amazon", &fakeCloud{disks: []*provisionrv1.KeptDisk{

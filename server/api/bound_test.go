@@ -52,6 +52,7 @@ func TestOwners(t *testing.T) {
 }
 
 // Machines are never looked for where they are not.
+// Safeguard: A provider that has machines cannot be pointed to where they would seem gone.
 func TestProviderWithMachinesStays(t *testing.T) {
 	c := newCluster(t)
 	c.cloud("amazon", &fakeCloud{offer: twoChoices()})

@@ -135,6 +135,7 @@ func TestConsoleEditsAPoolOnce(t *testing.T) {
 	c.hasSize("web", 1)
 }
 
+// Safeguard: The console refuses an edit if the pool has changed meanwhile.
 func TestConsoleKeepsTheTextWhenSomeoneElseWasFaster(t *testing.T) {
 	for _, when := range []string{"typing", "reading the plan", "applying"} {
 		c, browser, race := editing(t)
@@ -155,6 +156,7 @@ func TestConsoleKeepsTheTextWhenSomeoneElseWasFaster(t *testing.T) {
 	}
 }
 
+// Safeguard: The console plans again before it acts, and refuses if the losses have changed.
 func TestConsoleShowsANewLossBeforeItApplies(t *testing.T) {
 	c, browser, _ := editing(t)
 	c.commit(pool("web", 4))
@@ -180,6 +182,7 @@ func TestConsoleCreatesPoolsFromEveryExample(t *testing.T) {
 	}
 }
 
+// Safeguard: The console refuses a new pool whose name is taken.
 func TestConsoleNeverCreatesOverAPool(t *testing.T) {
 	c, browser, race := editing(t)
 	c.tab(browser, "/new?provider=local&example=starter&name=web").shows("pool web exists already", "Continue")
@@ -244,6 +247,7 @@ func TestConsoleEditsWithinTheCallersRights(t *testing.T) {
 	c.hasSize("web", 5)
 }
 
+// Safeguard: The console deletes a pool only after its losses were shown and its name was typed.
 func TestConsoleDeletesOnlyWhatWasShownAndNamed(t *testing.T) {
 	c, browser, _ := editing(t)
 	page := c.tab(browser, "/pools/web/delete").shows("machines web-[1-3] are deleted", "creates it again", "Delete pool")

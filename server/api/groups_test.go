@@ -53,6 +53,7 @@ func containing(lines []string, text string) []string {
 
 var remoteDesktop = provider.FirewallRule{Protocol: "tcp", First: 3389, Last: 3389, From: netip.MustParsePrefix("0.0.0.0/0")}
 
+// Safeguard: A rule that was added to a firewall group by hand is shown before it is removed.
 func TestHandMadeRuleShowsInPlanAndAudit(t *testing.T) {
 	c, cloud := withGroups(t, admitting("web", "80", "10.0.0.0/8"))
 	if got := c.changes(admitting("web", "80", "10.0.0.0/8"))[0]; len(got.Provider)+len(got.Warnings) > 0 {

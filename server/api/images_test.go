@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Safeguard: Pinning a newer image replaces no machine.
 func TestImageIsAdoptedOnRequest(t *testing.T) {
 	c, cloud := withGroups(t, poolAt("web", 1, "amazon"))
 	api := provisionrv1.NewRolloutServiceClient(c.as(operator))

@@ -12,6 +12,7 @@ import (
 )
 
 // Deleting the record of a launched machine would delete the machine.
+// Safeguard: The servers do not let a machine leave that they launched.
 func TestLaunchedMachineCannotLeave(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("web", 1))

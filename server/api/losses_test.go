@@ -12,6 +12,7 @@ import (
 )
 
 // TestPlanLeadsWithLosses: what a manifest takes away by leaving it out is said line by line.
+// Safeguard: The plan begins with what a manifest removes by leaving it out.
 func TestPlanLeadsWithLosses(t *testing.T) {
 	const one = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIM43Q66yFck4ooM6HG69XtPToNA0ORsGky8x0goRcfQX one"
 	const two = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIDhOZLYmkgyhSaqkPun0nhjNOlKR2tufdWhrhzuJtycv two"
@@ -55,6 +56,7 @@ func TestPlanLeadsWithLosses(t *testing.T) {
 }
 
 // TestPlanRefusesWhatApplyRefuses: both say the same.
+// Safeguard: A forbidden change to something in use is already refused by the plan.
 func TestPlanRefusesWhatApplyRefuses(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("web", 1))
@@ -70,6 +72,7 @@ func TestPlanRefusesWhatApplyRefuses(t *testing.T) {
 	}
 }
 
+// Safeguard: The plan lists new ssh keys and privileges as losses.
 func TestPlanNamesNewWaysIn(t *testing.T) {
 	c := newCluster(t)
 	c.commit(c.poolWith("web", "users: [{name: bob, shell: /usr/sbin/nologin}]"))

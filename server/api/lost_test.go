@@ -30,6 +30,7 @@ func onHost3(t *testing.T) (c *cluster, machine string, cloud *fakeCloud) {
 }
 
 // TestRemoveOwner: a member is not removed with machines that only it can reach, unless they are given up.
+// Safeguard: A server that alone reaches some machines is removed only if they are explicitly abandoned.
 func TestRemoveOwner(t *testing.T) {
 	c, machine, _ := onHost3(t)
 	remove := func(abandon bool) error {
@@ -51,6 +52,7 @@ func TestRemoveOwner(t *testing.T) {
 	c.commit(simAt("a"))
 }
 
+// Safeguard: A provider cannot be declared lost while it answers, even with one instance of a listing that then fails.
 func TestLoseProvider(t *testing.T) {
 	c, machine, cloud := onHost3(t)
 	lose := func(dry bool) (*provisionrv1.LoseProviderResponse, error) {

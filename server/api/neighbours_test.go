@@ -49,6 +49,7 @@ func shop(t *testing.T) *cluster {
 	return c
 }
 
+// Safeguard: The plan lists newly admitted ports and sources as losses.
 func TestPlanComparesWhatFirewallsAdmit(t *testing.T) {
 	c := shop(t)
 	losses := func(rules string) []string {
@@ -60,11 +61,13 @@ func TestPlanComparesWhatFirewallsAdmit(t *testing.T) {
 		"tcp 5433 is opened to pool:web", "tcp 5432 is no longer open to pool:web")
 }
 
+// Safeguard: The plan lists what a new role opens in other pools.
 func TestPlanNamesWhatARoleOpensInOtherPools(t *testing.T) {
 	c := shop(t)
 	sameLines(t, "losses", c.planned(applying(c.poolWith("intern", "roles: [app]"))).Losses, "pool db: tcp 5432 is opened to pool:intern")
 }
 
+// Safeguard: The plan of a move names the ports of other pools that admit only the old network.
 func TestPlanNamesWhatAMoveLeavesBehind(t *testing.T) {
 	c := shop(t)
 	c.commit(c.objectWith("Network", "other", "provider: local, cidr: 10.77.0.0/24, managed: true"))
@@ -83,6 +86,7 @@ func TestPlanNamesEffectsOnOtherPools(t *testing.T) {
 	sameLines(t, "a change in place", c.planned(applying(c.poolWith("web", "roles: [app], timezone: UTC"))).Effects)
 }
 
+// Safeguard: The plan of a pool's deletion names what other pools lose.
 func TestPlanOfADeletionNamesWhoRefersToThePool(t *testing.T) {
 	sameLines(t, "losses", shop(t).planned(deleting("Pool", "web")).Losses,
 		"machine web-1 is deleted, with its disks",

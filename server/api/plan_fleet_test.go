@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Safeguard: The plan lists a new or shorter ttl or machineTtl as a loss.
 func TestPlanNamesLaterDeletions(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("ci", 3))
@@ -32,6 +33,7 @@ func TestPlanNamesLaterDeletions(t *testing.T) {
 	}
 }
 
+// Safeguard: An undo never brings an earlier ttl back.
 func TestUndoBringsNoTTLBack(t *testing.T) {
 	c := newCluster(t)
 	first := pool("ci", 0)
@@ -46,6 +48,7 @@ func TestUndoBringsNoTTLBack(t *testing.T) {
 	}
 }
 
+// Safeguard: The plan lists the removal of a setting that protects data as a loss.
 func TestDataProtectionIsNotDroppedSilently(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("db", 3))

@@ -205,6 +205,7 @@ func (c *cluster) upgrade(selector string, timeout time.Duration) (out []string,
 	}
 }
 
+// Safeguard: Agents are upgraded one machine of each pool at a time, and no more after a failure.
 func TestUpgradeAgents(t *testing.T) {
 	c := newCluster(t)
 	c.commit(small("web", 4, nil))

@@ -8,6 +8,7 @@ import (
 
 const webJSON = `{"objects": [{"pool": {"metadata": {"name": "web"}, "spec": {%s "os": {"distribution": "debian", "release": "12"}}}}]}`
 
+// Safeguard: A manifest without a size does not scale its pool to 0.
 func TestSizeNotGiven(t *testing.T) {
 	c := newRESTCaller(t)
 	for fields, want := range map[string]uint32{
@@ -21,6 +22,7 @@ func TestSizeNotGiven(t *testing.T) {
 	}
 }
 
+// Safeguard: A request to scale without a size is refused.
 func TestScaleNeedsASize(t *testing.T) {
 	c := newRESTCaller(t)
 	c.commit(pool("web", 2))
@@ -30,6 +32,7 @@ func TestScaleNeedsASize(t *testing.T) {
 	c.expect(200, `POST /v1/pools/web:scale {"size": 0}`)
 }
 
+// Safeguard: An empty list in JSON is refused if, and only if, it would lift a restriction of the pool.
 func TestEmptyListsAreRefusedOnlyIfTheyLiftARestriction(t *testing.T) {
 	c := newRESTCaller(t)
 	const (
@@ -59,6 +62,7 @@ func TestEmptyListsAreRefusedOnlyIfTheyLiftARestriction(t *testing.T) {
 	}
 }
 
+// Safeguard: Sending a pool back as it was read changes nothing, in spite of its empty lists.
 func TestPoolCanBeSentBackAsItWasRead(t *testing.T) {
 	c := newRESTCaller(t)
 	c.expect(200, "POST /v1/apply "+fmt.Sprintf(webJSON, `"size": 0, "rollout": {},`))

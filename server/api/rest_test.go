@@ -92,6 +92,7 @@ func TestEventsAreSelectedBeforeTheLimit(t *testing.T) {
 	}
 }
 
+// Safeguard: With If-Match, a write fails if the object has changed.
 func TestIfMatch(t *testing.T) {
 	c := newRESTCaller(t)
 	apply := "POST /v1/apply " + fmt.Sprintf(webYAML, "size: 1")
@@ -109,6 +110,7 @@ func TestIfMatch(t *testing.T) {
 	}
 }
 
+// Safeguard: A route that cannot honor If-Match or Idempotency-Key refuses them.
 func TestConditionsThatCannotBeKeptAreRefused(t *testing.T) {
 	c := newRESTCaller(t)
 	c.expect(400, "POST /v1/rollouts:pause {}", "If-Match: *")
@@ -118,6 +120,7 @@ func TestConditionsThatCannotBeKeptAreRefused(t *testing.T) {
 	c.expect(200, "GET /v1/tokens", "Idempotency-Key: k", `If-None-Match: "1.1.1"`)
 }
 
+// Safeguard: With an Idempotency-Key, a repeated request changes nothing.
 func TestIdempotencyKey(t *testing.T) {
 	for _, write := range []string{`POST /v1/pools/web:scale {"size": %d}`, "POST /v1/apply " + fmt.Sprintf(webYAML, "size: %d")} {
 		c := newRESTCaller(t)
@@ -147,6 +150,7 @@ func TestErrorsAreProblemDetails(t *testing.T) {
 	c.expect(400, "DELETE /v1/pools/%ff")
 }
 
+// Safeguard: Writing one DNS record leaves the zone's other records as they are.
 func TestOneRecordLeavesTheOthers(t *testing.T) {
 	c := newRESTCaller(t)
 	c.commit(pool("web", 1))

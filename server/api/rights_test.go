@@ -100,6 +100,7 @@ func callAbout(ctx context.Context, conn *grpc.ClientConn, m protoreflect.Method
 	return ""
 }
 
+// Safeguard: A grant covers only a fixed list of API methods.
 func TestEveryMethodWithEveryCaller(t *testing.T) {
 	c := newTenants(t)
 	// Most handlers stop at their first read, so that allowed calls neither block nor change much.
@@ -216,6 +217,7 @@ func TestWatchShowsOnlyGrantedPoolsAndEndsWithTheGrant(t *testing.T) {
 	}
 }
 
+// Safeguard: A grant reaches neither other pools nor secrets that its pool does not already use.
 func TestGrantDoesNotReachBeyondItsPool(t *testing.T) {
 	c := newTenants(t)
 	for _, name := range []string{"own", "foreign"} {

@@ -184,6 +184,7 @@ func TestWaitingApplyLearnsOfARollback(t *testing.T) {
 	}
 }
 
+// Safeguard: Applying at once affects only the machines that do not have the generation yet.
 func TestSteerRollout(t *testing.T) {
 	c, machines := rolling(t, true)
 	api, ctx := provisionrv1.NewRolloutServiceClient(c.as(operator)), t.Context()
@@ -259,6 +260,7 @@ func TestSecondUndoIsNoRedo(t *testing.T) {
 	}
 }
 
+// Safeguard: An undo keeps the pool's size.
 func TestUndoRollout(t *testing.T) {
 	c, _ := rolling(t, false)
 	api, ctx := provisionrv1.NewRolloutServiceClient(c.as(operator)), t.Context()
@@ -321,6 +323,7 @@ func TestReplaceMachine(t *testing.T) {
 }
 
 // TestRemoveMachine has the machine go that a person names, who is told before what goes with it; and a plan says who is next.
+// Safeguard: Removing a machine takes the one that was named, and first says what is lost with it.
 func TestRemoveMachine(t *testing.T) {
 	c, _ := rolling(t, false)
 	api, ctx := provisionrv1.NewMachineServiceClient(c.as(operator)), t.Context()
@@ -399,6 +402,7 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 	}
 }
 
+// Safeguard: An apply with --at-once is refused while all pools are paused.
 func TestAtOnceGetsPastNoFreeze(t *testing.T) {
 	c, machines := rolling(t, false)
 	api := provisionrv1.NewRolloutServiceClient(c.as(operator))

@@ -140,6 +140,7 @@ func TestSecretsAtATime(t *testing.T) {
 	}
 }
 
+// Safeguard: When a server is removed, secrets are encrypted again with a key that it never had.
 func TestSecretsOutliveTheRemovalOfAMember(t *testing.T) {
 	c := newCluster(t)
 	c.ok(c.setSecret("db", "v"))
@@ -269,6 +270,7 @@ func TestSettingTheSameValueChangesNothing(t *testing.T) {
 	}
 }
 
+// Safeguard: An undo restores a secret's earlier value.
 func TestUndoTakesASecretBack(t *testing.T) {
 	c, machines, _ := rotating(t)
 	api := provisionrv1.NewRolloutServiceClient(c.as(operator))

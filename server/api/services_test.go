@@ -24,6 +24,7 @@ import (
 	"github.com/provisionr/provisionr/server/api/fanout"
 )
 
+// Safeguard: The plan names the machines that a change replaces.
 func TestPlanAndApply(t *testing.T) {
 	c := newCluster(t)
 	api := provisionrv1.NewManifestServiceClient(c.as(operator))

@@ -33,6 +33,7 @@ func TestDryRunPlansEachStepAfterTheEarlierOnes(t *testing.T) {
 	}
 }
 
+// Safeguard: A request for approval reveals no command's output to viewers.
 func TestViewersDoNotSeePlans(t *testing.T) {
 	c := newCluster(t)
 	c.user("ops", operator)

@@ -16,6 +16,7 @@ import (
 const patching = `{"objects": [{"workflow": {"metadata": {"name": "patch"}, "spec": {"steps": [
 	{"name": "patch", "machines": {"pool": "web", "waves": ["1"], "steps": [{"run": ["true"]}]}}, {"name": "ask", "approve": {"notStarter": true}}]}}}]}`
 
+// Safeguard: A dry run shows what a workflow would run.
 func TestWorkflowsOverREST(t *testing.T) {
 	c := newCluster(t)
 	c.user("ops", operator)

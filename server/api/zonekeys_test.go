@@ -113,6 +113,7 @@ func TestNoZoneKeys(t *testing.T) {
 	}
 }
 
+// Safeguard: The plan warns that turning DNSSEC off breaks a zone whose parent has a DS record.
 func TestPlanWarnsOfZones(t *testing.T) {
 	c := newCluster(t)
 	zone := func(spec *provisionrv1.ZoneSpec) *provisionrv1.Object {

@@ -11,6 +11,7 @@ import (
 
 // TestDeadMemberPolicy feeds hourly probes to a policy of 90 minutes. A probe has one letter for each of the members a, b, ...:
 // V is a voter, N a non-voter and F a voter with a full disk. Lower case means unreachable.
+// Safeguard: A dead voter is removed automatically only if three healthy voters remain.
 func TestDeadMemberPolicy(t *testing.T) {
 	for name, test := range map[string]struct{ probes, want string }{
 		"replaced":               {"vVV vVV vVVV", "a"},

@@ -9,6 +9,7 @@ import (
 )
 
 // TestUnfinishedStart: only the log of a start that never ended is removed, never a cluster's.
+// Safeguard: A log without an identity is kept, unless it is that of an unfinished bootstrap.
 func TestUnfinishedStart(t *testing.T) {
 	for _, test := range []struct {
 		name            string

@@ -56,6 +56,7 @@ func (k *keyed) signs() {
 	}
 }
 
+// Safeguard: A data key is dropped only when nothing is still encrypted with it.
 func TestOverlappingRotationsLoseNoAuthority(t *testing.T) {
 	seeds := uint64(30)
 	if testing.Short() {
@@ -82,6 +83,7 @@ func TestOverlappingRotationsLoseNoAuthority(t *testing.T) {
 	}
 }
 
+// Safeguard: A late step of a rotation does not bring back a retired authority.
 func TestLateResealDoesNotTrustARetiredAuthorityAgain(t *testing.T) {
 	k := newSharedKey(t)
 	late := k.plan(k.cas["a"].Evict("c"))
@@ -126,6 +128,7 @@ func TestLostAuthorityBlocksNoRemoval(t *testing.T) {
 	k.signs()
 }
 
+// Safeguard: Only a retired authority is deleted to make room for a new one.
 func TestRetiredAuthoritiesMakeRoom(t *testing.T) {
 	k := newSharedKey(t)
 	for range 70 {

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Safeguard: A rotation keeps the old authority until the machines have certificates of the new one.
 func TestRotationWaitsForReadyMachines(t *testing.T) {
 	store := state.New()
 	tx := store.Begin()

@@ -22,6 +22,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Safeguard: Opening a link to the console changes nothing.
 func TestEveryPageEscapesTextAndChangesNothing(t *testing.T) {
 	f := newFixture(t)
 	for _, pattern := range slices.AppendSeq(slices.Collect(maps.Keys(pages())), maps.Keys(actions())) {
@@ -53,6 +54,7 @@ func TestEveryPageShowsEmptyLists(t *testing.T) {
 	expect(t, f.send("GET", "/"), http.StatusOK, `href="/new">New pool</a></p>`)
 }
 
+// Safeguard: The console refuses a form from another origin.
 func TestActionsNeedASessionAndTheSameOrigin(t *testing.T) {
 	f := newFixture(t)
 	for pattern := range actions() {
@@ -64,6 +66,7 @@ func TestActionsNeedASessionAndTheSameOrigin(t *testing.T) {
 	}
 }
 
+// Safeguard: The console refuses a form that is out of date.
 func TestStaleOrIncompleteFormsChangeNothing(t *testing.T) {
 	f := newFixture(t)
 	expect(t, f.send("POST", "/pools/web/scale?size="), http.StatusBadRequest, "size must be")
@@ -93,6 +96,7 @@ func TestPagesWorkWithoutALeader(t *testing.T) {
 	}
 }
 
+// Safeguard: The console shows an action's losses before it is confirmed.
 func TestConfirmationsShowAndCountEverything(t *testing.T) {
 	f := newFixture(t)
 	f.answer = func(_, resp any) error {

@@ -118,6 +118,7 @@ func (f *fixture) submitExec(target string, form url.Values) (w *httptest.Respon
 	return w, location
 }
 
+// Safeguard: Reloading a page of the console does not repeat a command.
 func TestACommandRunsOnceAndItsOutputIsGrouped(t *testing.T) {
 	f, runs := newFixture(t).withMachines(3), 0
 	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
@@ -145,6 +146,7 @@ func TestACommandRunsOnceAndItsOutputIsGrouped(t *testing.T) {
 	expect(t, f.send("GET", strings.Replace(location, "web", "db", 1)), http.StatusOK, "is not here")
 }
 
+// Safeguard: Lines that are pasted into the console's command form stay separate lines.
 func TestLinesRunAsAScript(t *testing.T) {
 	f, got := newFixture(t).withMachines(1), ""
 	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, _ func(*provisionrv1.ExecResponse)) {
@@ -164,6 +166,7 @@ func TestTextParametersTakeLines(t *testing.T) {
 	}
 }
 
+// Safeguard: The console runs no command if the machines that its form named have changed.
 func TestBadCommandFormsRunNothing(t *testing.T) {
 	f := newFixture(t).withMachines(3)
 	f.exec = func(context.Context, *provisionrv1.ExecRequest, func(*provisionrv1.ExecResponse)) {

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Safeguard: The plan lists a new or shorter spot.returnAfter as a loss.
 func TestPlanNamesTheReturnToSpot(t *testing.T) {
 	pool := func(after *durationpb.Duration, keep bool) *provisionrv1.Pool {
 		return &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{

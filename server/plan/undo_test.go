@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Safeguard: An undo names what it cannot take back.
 func TestNotUndone(t *testing.T) {
 	const patch, newer = `packages {name: "patch"}`, `packages {name: "patch" version: "2"}`
 	const command = `commands {name: "c" run_on: "/in"} files {path: "/in" template: "{{ .Vars.v }}"}`

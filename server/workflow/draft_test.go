@@ -42,6 +42,7 @@ func (w *world) resize(size uint32) {
 	w.must(w.DoAs(admin("eve"), &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: "web", Size: size}}}))
 }
 
+// Safeguard: A run does what the plan showed to its approver.
 func TestWhatIsPlannedRuns(t *testing.T) {
 	inWorld(t, 3, func(w *world) {
 		w.launch(ask, onWeb(`waves: ["1"], steps: [{run: ["stop-{{ .Machine.Name }}"]}, {run: ["mark-{{ .Run }}"]}]`))
@@ -81,6 +82,7 @@ func TestUnknownOutputIsNeverShownAsKnown(t *testing.T) {
 	})
 }
 
+// Safeguard: A request for approval reveals no command's output to viewers.
 func TestOnlyThePlanHoldsOutput(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		w.launch(`{name: a, tell: '{{ "confi" }}dential'}`, `{name: ask, approve: {message: 'Use {{ output "a" }}?'}}`,
@@ -111,6 +113,7 @@ func TestEditedWorkflowVoidsAnswers(t *testing.T) {
 	})
 }
 
+// Safeguard: A step that would differ from the approved plan asks again.
 func TestStepAsksAgainIfItChangedAfterTheApproval(t *testing.T) {
 	for name, test := range map[string]struct {
 		step   string

@@ -27,6 +27,7 @@ func (w *world) holdsOf(slot string) (story []string) {
 	return story
 }
 
+// Safeguard: A command in waves starts only once its hold is in force.
 func TestWhenARunHolds(t *testing.T) {
 	for name, c := range map[string]struct {
 		fields string
@@ -118,6 +119,7 @@ func TestRolloutGoesAroundAHeldMachine(t *testing.T) {
 	})
 }
 
+// Safeguard: A held machine is not replaced, even if it is off.
 func TestHeldMachineIsKeptWhileItIsOffAndForAWhileAfter(t *testing.T) {
 	inWorld(t, 2, func(w *world) {
 		id := w.id("web-1")
@@ -133,6 +135,7 @@ func TestHeldMachineIsKeptWhileItIsOffAndForAWhileAfter(t *testing.T) {
 	})
 }
 
+// Safeguard: A held machine is not scaled away.
 func TestShrinkingSparesAHeldMachine(t *testing.T) {
 	inWorld(t, 2, func(w *world) {
 		id := w.id("web-2")

@@ -23,6 +23,7 @@ const (
 
 // TestKills injects each kind of fault at each of a run's first 40 commits, which are more than it needs when undisturbed, and further
 // faults at random. A person approves, and retries whatever pauses the run once the pool is ready.
+// Safeguard: A workflow's command starts at most once per attempt, even across a crash.
 func TestKills(t *testing.T) {
 	stride := 1
 	if testing.Short() {

@@ -22,6 +22,7 @@ func (w *world) printsOnWeb(stdout, stderr string) string {
 	return onWeb(`steps: [{run: [make]}]`)
 }
 
+// Safeguard: No step gets a fragment of an output in place of the whole.
 func TestWhatAStepPassesOn(t *testing.T) {
 	const whole, keyed = `{name: use, tell: '{{ output "work" }}'}`, `{name: use, tell: '{{$v:=output "work.image"}}{{$v}}'}`
 	const script = `{name: use, machines: {pool: web, steps: [{script: "got $OUTPUT_work"}]}}`

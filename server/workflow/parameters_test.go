@@ -23,6 +23,7 @@ func (w *world) startWithPassword() string {
 
 const takesPassword = "parameters: [{name: password, type: secret}], "
 
+// Safeguard: A secret parameter leaves the state when its run ends.
 func TestASecretParameterReachesChildrenAndEndsWithItsRun(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		w.install("child", takesPassword+"steps: ["+onWeb(`steps: [{run: [echo, $PARAM_password]}]`)+"]")
@@ -36,6 +37,7 @@ func TestASecretParameterReachesChildrenAndEndsWithItsRun(t *testing.T) {
 	})
 }
 
+// Safeguard: Only a run and those that it calls can use its secret parameters.
 func TestOtherRunsCannotReadASecretParameter(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		w.install("flow", takesPassword+"steps: [{name: wait, wait: {for: 1h}}]")

@@ -23,6 +23,7 @@ func TestLeaderGoesLast(t *testing.T) {
 	})
 }
 
+// Safeguard: By default, a step in waves stops at its first failure.
 func TestFailureStopsTheRestOfItsWave(t *testing.T) {
 	inWorld(t, 3, func(w *world) {
 		w.fail("web-1 change")

@@ -165,6 +165,7 @@ type choosy struct{ change }
 
 func (c choosy) Admits(port uint16, source netip.Addr) bool { return c.admits(port, source) }
 
+// Safeguard: A change that cuts a machine off is undone.
 func TestConfirm(t *testing.T) {
 	tests := []struct {
 		name    string
@@ -276,6 +277,7 @@ func TestWhomTheRulesKeepOutNeedNotConfirm(t *testing.T) {
 
 // TestCrashAnywhere ends the agent at every step of a change for the worse. What starts next finds the machine as it was, or
 // brings it there: the watchdog or the agent.
+// Safeguard: A change that cuts a machine off is undone even if the agent crashes.
 func TestCrashAnywhere(t *testing.T) {
 	for _, by := range []string{"watchdog", "agent", "both"} {
 		for _, to := range []string{"closed", "open"} {

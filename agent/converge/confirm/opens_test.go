@@ -20,6 +20,7 @@ func (o opener) Guard() converge.Guard {
 	return converge.Guard{Fingerprint: "same", Inbound: []uint16{22, o.port}, Opens: o.port}
 }
 
+// Safeguard: A change of the ssh port is undone if the new port does not answer.
 func TestANewPortMustBeReachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -12,6 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Safeguard: A failed dump makes no snapshot that could displace good ones.
 func TestFailedDumpMakesNoSnapshot(t *testing.T) {
 	r := newRig(t)
 	r.After, r.Dump = "echo >>$D/after", "{ head -c 3M /dev/urandom; echo lost the server >&2; false; } | cat"
@@ -22,6 +23,7 @@ func TestFailedDumpMakesNoSnapshot(t *testing.T) {
 	r.prints("wc -l <after", "2")
 }
 
+// Safeguard: A path without data makes no snapshot that could displace good ones.
 func TestPathWithoutDataMakesNoSnapshot(t *testing.T) {
 	r := newRig(t)
 	r.State.Pool.Filesystems = []*agentv1.Filesystem{{Path: r.dir}}
@@ -32,6 +34,7 @@ func TestPathWithoutDataMakesNoSnapshot(t *testing.T) {
 	r.hasSnapshots(0)
 }
 
+// Safeguard: A machine's data is replaced by a snapshot only on request.
 func TestMachineWithDataIsNeverRestoredUnasked(t *testing.T) {
 	r := newRig(t)
 	r.StartFrom, r.Repository = "other", "/proc/none"

@@ -26,6 +26,7 @@ func (r *rig) interrupt(at stage) {
 	}
 }
 
+// Safeguard: The agent finishes a restore that a crash interrupted.
 func TestAgentFinishesAnInterruptedRestore(t *testing.T) {
 	for _, kind := range []string{"directory", "mount point", "dump", "dump on a mount point"} {
 		t.Run(kind, func(t *testing.T) {
@@ -96,6 +97,7 @@ func TestDumpWithoutPathsIsLoadedIntoRunningServices(t *testing.T) {
 	}
 }
 
+// Safeguard: A snapshot is verified before it replaces a machine's data.
 func TestDamagedSnapshotReplacesNothing(t *testing.T) {
 	r := newRig(t)
 	r.sh("head -c 1M /dev/urandom >data/big")

@@ -82,6 +82,7 @@ func TestSnapshotThatLacksFilesDoesNotCount(t *testing.T) {
 	}
 }
 
+// Safeguard: A pool deletes only its own snapshots.
 func TestOnlyOwnSnapshotsAgeOut(t *testing.T) {
 	r := newRig(t)
 	r.do("run")

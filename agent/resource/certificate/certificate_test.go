@@ -103,6 +103,7 @@ func (m *machine) verdict() prove.Verdict {
 
 func (m *machine) proven() bool { return m.verdict().State == agentv1.ProofState_PROOF_STATE_PROVEN }
 
+// Safeguard: Renewing a certificate keeps its key.
 func TestRenewalKeepsTheKey(t *testing.T) {
 	for name, change := range map[string]func(*machine){
 		"half-life": func(*machine) { time.Sleep(lifetime / 2) },
@@ -126,6 +127,7 @@ func TestRenewalKeepsTheKey(t *testing.T) {
 	}
 }
 
+// Safeguard: A certificate's files are repaired without showing the key in a diff.
 func TestDriftIsRepairedWithoutAServer(t *testing.T) {
 	m := newMachine(t)
 	m.converge()
@@ -194,6 +196,7 @@ func TestARestartWaitsButModesDoNot(t *testing.T) {
 	}
 }
 
+// Safeguard: Removing a certificate keeps or restores the other files of its directory.
 func TestRemovalLeavesWhatIsNotOurs(t *testing.T) {
 	m := newMachine(t)
 	hosttest.Write(t, m.host, dir+"/key.pem", "original")

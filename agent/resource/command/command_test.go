@@ -112,6 +112,7 @@ func TestRunsAgainWhenInputsChange(t *testing.T) {
 	m.want(c, "", "xxx")
 }
 
+// Safeguard: Without runOn, a script does not run again on data that it left half-way.
 func TestHalfDoneIsNeitherDoneNorOverwritten(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs; touch made; echo no space >&2; false; echo unreached", Creates: "/made"}
@@ -130,12 +131,14 @@ func TestSuccessWithoutEffectIsNotRepeated(t *testing.T) {
 	m.want(c, "", "x")
 }
 
+// Safeguard: A test that gives no answer starts no script.
 func TestAGuardWithoutAnswerStartsNothing(t *testing.T) {
 	for _, test := range []string{"/no/such/program", "/etc", "kill -9 $$"} {
 		newMachine(t).want(&agentv1.Command{Run: "printf x >>runs", Test: test}, "its test cannot run", "")
 	}
 }
 
+// Safeguard: A test whose service is not up starts no script.
 func TestATestIsNotBelievedWhileItsServiceStarts(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs; touch made", Test: "test -e made"}

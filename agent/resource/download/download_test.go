@@ -275,6 +275,7 @@ func pipe(t *testing.T, program string, in []byte) []byte {
 	return r.Stdout
 }
 
+// Safeguard: An archive does not replace a directory of files that the agent did not unpack.
 func TestForeignDirectory(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	archive := tarOf(t, honest...)
@@ -288,6 +289,7 @@ func TestForeignDirectory(t *testing.T) {
 	}
 }
 
+// Safeguard: An archive cannot write outside its directory.
 func TestEvilArchives(t *testing.T) {
 	for name, members := range map[string][]member{
 		"absolute":            {{name: "/etc/passwd", content: "x"}},

@@ -137,6 +137,7 @@ func TestStripNamesWhatItLeavesOut(t *testing.T) {
 	}
 }
 
+// Safeguard: The agent never writes, repairs or removes through a link in an archive.
 func TestLinksAreNeverFollowed(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, "opt/outside/a", "theirs")

@@ -72,6 +72,7 @@ func TestTheFileOfBeforeIsKept(t *testing.T) {
 	}
 }
 
+// Safeguard: Removing a download from the manifest deletes only what the agent put there.
 func TestWhatLeavesTheManifest(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	archive := tarOf(t, honest...)
@@ -127,6 +128,7 @@ func TestListedFilesInAnArchiveAreNotDrift(t *testing.T) {
 	}
 }
 
+// Safeguard: The agent does not replace a directory that contains a service's initialized data.
 func TestDataInAnArchiveIsKept(t *testing.T) {
 	const mount = "40 1 254:16 / /opt/app/my\\040data rw - ext4 /dev/vdb rw\n"
 	for name, c := range map[string]struct {
@@ -151,6 +153,7 @@ func TestDataInAnArchiveIsKept(t *testing.T) {
 	}
 }
 
+// Safeguard: Files that others added to an unpacked archive survive its replacement.
 func TestReplacingAnArchiveLosesNoAddedFile(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	pool := &agentv1.PoolComponent{Files: []*agentv1.File{{Path: "/opt/app/lib"}, {Path: "/opt/app/var/data"}}}

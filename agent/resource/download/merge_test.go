@@ -105,6 +105,7 @@ func TestRepairTouchesOnlyWhatDiffers(t *testing.T) {
 	wantAside(t, h, "conf=rewritten")
 }
 
+// Safeguard: An added file at a path that an archive needs is moved aside, not overwritten.
 func TestNewVersionMovesOnlyWhatIsInItsWay(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	settle(t, release(t, &h, "bin/run=1", "old/a=a", "seed=empty", "was-dir/a=a", "was-file=a"))
@@ -117,6 +118,7 @@ func TestNewVersionMovesOnlyWhatIsInItsWay(t *testing.T) {
 	wantAside(t, h, "taken=written", "was-dir/mine=written")
 }
 
+// Safeguard: A crash during the replacement of an archive loses no added file.
 func TestInterruptedExchangeIsFinished(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	settle(t, release(t, &h, "a=1", "b=1", "old=1"))

@@ -48,6 +48,7 @@ func TestValidateSeesAllChangesOnce(t *testing.T) {
 	}
 }
 
+// Safeguard: Files that a validate command refuses are never put in place.
 func TestRefusedFilesAreNotWritten(t *testing.T) {
 	h, _ := validating(t)
 	hosttest.Write(t, *h, conf, "good")

@@ -92,6 +92,7 @@ func TestKinds(t *testing.T) {
 	}
 }
 
+// Safeguard: A directory that is not empty is neither replaced nor removed.
 func TestNothingElseIsReplaced(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	accounts(t, h.Root)

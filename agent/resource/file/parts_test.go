@@ -52,6 +52,7 @@ func settles(t *testing.T, h *host.Host, want string, files ...*agentv1.File) {
 	}
 }
 
+// Safeguard: Removing a managed line or block keeps the other lines, and restores those that it replaced.
 func TestOnlyOurPartsLeaveAFile(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, conf, "port 1\n")
@@ -82,6 +83,7 @@ func TestDiffOfPartsHidesAPrivateFile(t *testing.T) {
 	}
 }
 
+// Safeguard: A file with ifMissing that a program has rewritten is neither overwritten nor removed.
 func TestWhatAProgramWroteSurvivesIfMissing(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, conf, "shipped")

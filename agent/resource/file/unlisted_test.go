@@ -16,6 +16,7 @@ import (
 )
 
 // What leaves the manifest leaves the machine: what was there before comes back.
+// Safeguard: An overwritten file's original is restored when its entry leaves the manifest.
 func TestWhatLeavesTheManifest(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	accounts(t, h.Root)

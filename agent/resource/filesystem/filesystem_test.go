@@ -87,6 +87,7 @@ func TestMadeAndMounted(t *testing.T) {
 	}
 }
 
+// Safeguard: The agent formats only a blank disk, and never the system disk.
 func TestNothingIsOverwritten(t *testing.T) {
 	gpt := map[int64]string{512: "EFI PART"}
 	for _, c := range []struct {
@@ -166,6 +167,7 @@ func TestWhatACrashLeftIsFinished(t *testing.T) {
 	}
 }
 
+// Safeguard: An existing file system of the wanted type and label is mounted as it is.
 func TestADiskThatOutlivedItsMachineKeepsItsData(t *testing.T) {
 	m := newMachine(t)
 	m.disk("vdb", "", 8)

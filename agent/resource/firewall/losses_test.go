@@ -15,6 +15,7 @@ func socketLine(local, state string) string {
 	return "0: " + local + " 00000000:0000 " + state + " 00000000:00000000 00:00000000 00000000 0 0 4711 1\n"
 }
 
+// Safeguard: Ending audit mode names the ports that will be closed.
 func TestLossesNameClosedPorts(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, "/proc/net/tcp", socketLine("00000000:0050", "0A")+socketLine("00000000:0051", "0A")+socketLine("0700000A:0052", "0A")+

@@ -61,6 +61,7 @@ func TestConverge(t *testing.T) {
 	}
 }
 
+// Safeguard: The group with ID 0 is never removed.
 func TestRefused(t *testing.T) {
 	h, commands, _ := hosttest.New(t)
 	on := filepath.Join(h.Root, "etc/group")

@@ -121,6 +121,7 @@ func TestBadConfig(t *testing.T) {
 	}
 }
 
+// Safeguard: A route of the manifest never displaces one that the machine had before.
 func TestOnlyAReplacedRouteIsTakenBack(t *testing.T) {
 	if !hosttest.InNamespace(t) {
 		return

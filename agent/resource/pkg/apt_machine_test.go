@@ -51,6 +51,7 @@ func TestDefaultReleaseInLowerCase(t *testing.T) {
 	}
 }
 
+// Safeguard: A mistyped package name changes no other package.
 func TestMistypedNameChangesNoOtherPackage(t *testing.T) {
 	h := withArchives(t)
 	mistype := func(name string) {
@@ -102,6 +103,7 @@ func (c traced) Run(ctx context.Context, cmd host.Command) (host.Result, error) 
 
 // TestAdoptedMachineSyncs shows that dpkg syncs what it unpacks unless the machine is in its first boot, whatever the image says, and
 // its database always.
+// Safeguard: Only on a new machine that has never served does dpkg skip syncing files.
 func TestAdoptedMachineSyncs(t *testing.T) {
 	for _, adopted := range []bool{true, false} {
 		h, log := withArchives(t), filepath.Join(t.TempDir(), "calls")

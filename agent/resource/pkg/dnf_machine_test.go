@@ -155,6 +155,7 @@ func TestDnf(t *testing.T) {
 }
 
 // TestDnfRemovesNothingForAnInstallThatFails also where the package that is removed would have to go first.
+// Safeguard: With dnf, an installation that fails removes nothing.
 func TestDnfRemovesNothingForAnInstallThatFails(t *testing.T) {
 	a := newArchive(t)
 	a.build([2]string{"one", "1.0"}, [2]string{"two", "1.0"})
@@ -197,6 +198,7 @@ func TestDnfRefusesOtherKey(t *testing.T) {
 	}
 }
 
+// Safeguard: A package that the pool lists is never removed as a side effect.
 func TestDnfKeepsWantedDependents(t *testing.T) {
 	a := newArchive(t)
 	a.build([2]string{"lib", "1.0"})

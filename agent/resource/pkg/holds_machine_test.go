@@ -94,6 +94,7 @@ func TestHoldsOutliveChanges(t *testing.T) {
 
 // TestNothingThatIsWantedIsRemoved: the real apt-get lets a package take the place of another, or of what needs it, only where
 // the pool does not want that one.
+// Safeguard: A package that the pool lists is never removed as a side effect.
 func TestNothingThatIsWantedIsRemoved(t *testing.T) {
 	h := hosttest.Debian(t)
 	a := hosttest.NewArchive(t, h.Root+"/archive")

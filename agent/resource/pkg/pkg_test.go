@@ -245,6 +245,7 @@ func TestUpdateOnlyWhenNeeded(t *testing.T) {
 }
 
 // A package that is in no repository does not keep back what protects the machine.
+// Safeguard: A package that fails to install does not block those that the machine's protection needs.
 func TestWhatIsImpliedComesAlone(t *testing.T) {
 	m := newMachine(t)
 	m.commands.On("apt-get", func(call hosttest.Call) (host.Result, error) {

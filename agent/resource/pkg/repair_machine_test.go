@@ -29,6 +29,7 @@ func (w watched) Run(ctx context.Context, c host.Command) (host.Result, error) {
 
 // TestPowerCut shows that what a power cut took from the files of a first transaction is brought back: files emptied or filled with
 // zeros, a configuration file lost, and a package that dpkg had only unpacked.
+// Safeguard: Packages that a power cut damaged during the first boot are installed again.
 func TestPowerCut(t *testing.T) {
 	h, s := fresh(t), tenPackages()
 	hosttest.Write(t, *h, cloudinit.FirstBootPath, "")

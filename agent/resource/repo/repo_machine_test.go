@@ -114,6 +114,7 @@ func TestAFurtherComponent(t *testing.T) {
 }
 
 // TestRefusedSources shows that what apt does not read does not get in place, so that apt reads the others still.
+// Safeguard: The package manager tries a repository before it is put in place.
 func TestRefusedSources(t *testing.T) {
 	b := newBox(t)
 	hosttest.Write(t, b.Host, systemSource, deb822+"Signed-By: "+systemKey+"\n")
@@ -145,6 +146,7 @@ func TestRefusedSources(t *testing.T) {
 }
 
 // TestAMirrorThatWouldBlindApt shows that the system's sources stay as they are where apt could read none of them afterwards.
+// Safeguard: A mirror is refused if apt could no longer read its sources.
 func TestAMirrorThatWouldBlindApt(t *testing.T) {
 	b := newBox(t)
 	hosttest.Write(t, b.Host, systemSource, deb822+"Signed-By: "+systemKey+"\n")

@@ -252,6 +252,7 @@ func TestOneKeyForOneArchive(t *testing.T) {
 	}
 }
 
+// Safeguard: Sources that a mirror rewrote are restored when the mirror is removed.
 func TestMirrors(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	scripted(&h)

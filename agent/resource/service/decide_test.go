@@ -21,6 +21,7 @@ func everySituation(yield func(situation) bool) {
 	}
 }
 
+// Safeguard: A working service is restarted only for a change, and only in a turn.
 func TestWhatServesIsRestartedOnlyForAChangeInATurn(t *testing.T) {
 	for u := range everySituation {
 		todo := decide(u)

@@ -79,6 +79,7 @@ func (r *rig) succeeds(jobs string) {
 	}
 }
 
+// Safeguard: A service that rejects its new files gets the previous ones back.
 func TestRejectedChangeIsTakenBack(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*rig)
@@ -136,6 +137,7 @@ func TestAcceptedFilesAreKeptAgainstDrift(t *testing.T) {
 	r.rejects("reload web")
 }
 
+// Safeguard: Previous files are not restored once a command has run.
 func TestNoFallBackPastACommand(t *testing.T) {
 	r := servingPicky(t)
 	r.pool.Commands = []*agentv1.Command{{Name: "migrate", Before: []string{"web.service"}}}

@@ -60,6 +60,7 @@ func TestWhatATimerStartsIsNotInterrupted(t *testing.T) {
 	}
 }
 
+// Safeguard: A unit file that the agent replaced is restored when the service leaves the manifest.
 func TestTheAdministratorsUnitComesBack(t *testing.T) {
 	h, _, u := hosttest.New(t)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})

@@ -75,6 +75,7 @@ func TestRemovalOfALinkOutOfItsDirectoryReloads(t *testing.T) {
 	r.run("reload web")
 }
 
+// Safeguard: A unit that cannot reload is never restarted instead.
 func TestUnitThatCannotReloadFailsAndIsNotRestarted(t *testing.T) {
 	r := newRig(t, &agentv1.Service{Name: "web.service", ReloadOn: []string{"/etc/site"}})
 	r.edit("web.service", func(d *host.Detail) { d.CanReload = false })
@@ -86,6 +87,7 @@ func TestUnitThatCannotReloadFailsAndIsNotRestarted(t *testing.T) {
 	}
 }
 
+// Safeguard: A service whose reload fails is left running.
 func TestFailedReloadOfAPartIsExplainedAndTriedAgain(t *testing.T) {
 	r := serving(t)
 	r.edit("web.service", func(d *host.Detail) { d.ReloadsToo = []string{"idle.service", "part.service"} })

@@ -37,6 +37,7 @@ func startup(h *host.Host, index uint32, servers *record, want *agentv1.Service)
 	}, h)[2:]
 }
 
+// Safeguard: An initialize command runs only on a missing or empty path, and never while its service runs.
 func TestInitialize(t *testing.T) {
 	for name, c := range map[string]struct {
 		existing, writes              string

@@ -149,6 +149,7 @@ func TestTriggers(t *testing.T) {
 	}
 }
 
+// Safeguard: The agent removes only the unit files that it wrote, and stops only units that it alone defined.
 func TestWhatLeftIsRemoved(t *testing.T) {
 	h, _, u := hosttest.New(t)
 	const header = "# Managed by provisionr-agent.\n"

@@ -8,6 +8,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Safeguard: Ending audit mode names the logins that will be lost.
 func TestLostLogins(t *testing.T) {
 	const (
 		base      = "pubkeyauthentication yes\nusepam yes\nauthorizedkeysfile %h/keys\npermitrootlogin without-password\n"

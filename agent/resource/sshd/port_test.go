@@ -21,6 +21,7 @@ func (m *machine) move(number uint32, silent error) (*listening, converge.Resour
 	return both, all[2]
 }
 
+// Safeguard: The old ssh port stays open until the new one answers.
 func TestSshdListensOnBothPortsWhileItMoves(t *testing.T) {
 	m := newMachine(t)
 	for _, c := range []struct {
@@ -42,6 +43,7 @@ func TestSshdListensOnBothPortsWhileItMoves(t *testing.T) {
 	}
 }
 
+// Safeguard: A change of the ssh port is undone if the new port does not answer.
 func TestSshdStaysIfTheNewPortIsSilent(t *testing.T) {
 	m := newMachine(t)
 	both, _ := m.move(2222, errors.New("refused"))

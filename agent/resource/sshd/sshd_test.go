@@ -160,6 +160,7 @@ func TestDropInsAreMadeToCount(t *testing.T) {
 }
 
 // One setting that sshd refuses costs neither the others nor the ways in that are closed.
+// Safeguard: A setting that sshd refuses does not keep the others from applying.
 func TestASettingThatSshdRefusesIsLeftOut(t *testing.T) {
 	m := newMachine(t)
 	taken := false

@@ -111,6 +111,7 @@ func TestFile(t *testing.T) {
 	}
 }
 
+// Safeguard: A swap file never overwrites another kind of file.
 func TestWhatIsNoSwapFileIsLeftAlone(t *testing.T) {
 	m := newMachine(t, "swapfile.swap")
 	m.write("swapfile", "precious")

@@ -56,6 +56,7 @@ func TestKeysOfBeforeStay(t *testing.T) {
 	}
 }
 
+// Safeguard: An unlisted account loses only the keys that the agent gave it.
 func TestAnAccountThatIsNoLongerListedLosesOurKeysOnly(t *testing.T) {
 	m := withBob(t)
 	users := []*agentv1.User{{Name: "bob", SshKeys: []string{"ssh-ed25519 OURS"}}, {Name: "ada", SshKeys: []string{"ssh-ed25519 OURS"}}}

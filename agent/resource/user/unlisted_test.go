@@ -49,6 +49,7 @@ func (m *machine) gone(name string) string {
 	return said
 }
 
+// Safeguard: An unlisted account is deleted only if the agent created it, and a home directory with data stays.
 func TestAnAccountOfOursGoes(t *testing.T) {
 	for _, c := range []struct{ name, file, says string }{
 		{"nothing of its own", ".profile", "account ada is not listed any more: it is removed"},
@@ -71,6 +72,7 @@ func TestAnAccountOfOursGoes(t *testing.T) {
 	}
 }
 
+// Safeguard: An unlisted account stays while a service runs as it.
 func TestAnAccountThatServesStays(t *testing.T) {
 	for group, serves := range map[string]bool{
 		"0::/system.slice/shop.service": true, "0::/system.slice/ssh.service": false, "0::/user.slice/user-1.slice/user@1.service/a.service": false,

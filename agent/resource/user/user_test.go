@@ -154,6 +154,7 @@ func TestChange(t *testing.T) {
 	}
 }
 
+// Safeguard: An account that is marked absent keeps its home directory, and root is never removed.
 func TestAbsent(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/sudoers.d/provisionr-bob", "x")

@@ -73,6 +73,7 @@ func TestLimitsOfSources(t *testing.T) {
 	}
 }
 
+// Safeguard: Servers never read the path in a file's source.
 func TestSourceIsRefusedWithoutAReader(t *testing.T) {
 	_, err := spec.ParseAll([]spec.Source{pool("a", onDebian+`files: [{path: /a, source: compose.go}]`)}, spec.Options{})
 	if want := "spec.files[0].source: cannot be read here"; err == nil || !strings.Contains(err.Error(), want) {

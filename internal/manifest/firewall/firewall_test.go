@@ -57,6 +57,7 @@ func admits(w World, rules []Allow, p Packet) bool {
 
 // TestCloudNeverWider makes up firewalls and packets: what the cloud lets in the policy allows, and what it keeps out all the
 // same it has named, from none of the cluster's own machines.
+// Safeguard: A cloud's firewall group does not admit what the pool's rules drop.
 func TestCloudNeverWider(t *testing.T) {
 	sources := []string{"any", "network", "self", "vpn", "pool:db", "pool:far", "pool:new", "pool:nosuch", "role:data", "machine:web-1", "machine:db-1",
 		"10.88.0.20", "10.88.0.0/28", "10.0.0.0/8", "192.0.2.0/24", "2001:db8::/32", "2001:db8:1::10"}

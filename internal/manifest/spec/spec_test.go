@@ -252,6 +252,7 @@ func FuzzParse(f *testing.F) {
 }
 
 // TestSizeNotGiven: leaving the size out is not the same as 0, in a manifest that is read and in one that is written.
+// Safeguard: A manifest without a size does not scale its pool to 0.
 func TestSizeNotGiven(t *testing.T) {
 	for size, keep := range map[string]bool{"": true, "\n  size: 0": false, "\n  size: 2": false} {
 		objects, err := spec.Parse("web.yaml", []byte("apiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: web}\nspec:\n  os: {distribution: debian, release: \"12\"}"+size))

@@ -41,6 +41,7 @@ func wantOutcomes(t *testing.T, trail *Trail, caller string, limit uint32, want 
 	}
 }
 
+// Safeguard: Audit records are deleted only by age.
 func TestRetention(t *testing.T) {
 	withTrail(t, func(t *testing.T, trail *Trail) {
 		for _, outcome := range []string{"a", "b", "c", "d"} {
@@ -55,6 +56,7 @@ func TestRetention(t *testing.T) {
 	})
 }
 
+// Safeguard: One caller's flood of calls displaces no audit record of another.
 func TestOneCallerDisplacesNoOther(t *testing.T) {
 	withTrail(t, func(t *testing.T, trail *Trail) {
 		trail.Append(byAnn("before"))

@@ -90,6 +90,7 @@ func (s *scripted) outcome(r *rig, says script) string {
 }
 
 // The tokens follow Microsoft's "ID token claims reference" and "Optional claims reference".
+// Safeguard: An address that the issuer has not marked as verified matches no user.
 func TestEntraTokens(t *testing.T) {
 	const ann = "ann@example.com"
 	issuer := startScripted(t)
@@ -128,6 +129,7 @@ func TestIssuerUnderAnotherName(t *testing.T) {
 	}
 }
 
+// Safeguard: A failing UserInfo endpoint lets nobody become another user or get past a disabled one.
 func TestUserInfo(t *testing.T) {
 	const ann, refused = "ann@example.com", "unavailable: "
 	issuer, sre := startScripted(t), []string{"sre"}

@@ -208,6 +208,7 @@ func TestSessionHasTheLimitsOfItsToken(t *testing.T) {
 	}
 }
 
+// Safeguard: A sign-in deletes only expired sessions and, at the limit, the same caller's that expires first.
 func TestSessionsDoNotAccumulate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, OIDC{})

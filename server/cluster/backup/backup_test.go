@@ -72,6 +72,7 @@ func (s truncating) put(ctx context.Context, name string, data []byte) error {
 	return s.store.put(ctx, name, data[:len(data)-1])
 }
 
+// Safeguard: Old backups are deleted only after a new one was read back and verified.
 func TestDamagedBackupsDisplaceNoGoodOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := hourly(t.TempDir())
@@ -118,6 +119,7 @@ func localS3(t *testing.T) string {
 	return "s3://backups/prod?endpoint=" + server.URL
 }
 
+// Safeguard: A server deletes only its own backups.
 func TestOnlyOwnSurplusBackupsAreDeleted(t *testing.T) {
 	t.Run("directory", func(t *testing.T) { checkRetention(t, t.TempDir()) })
 	t.Run("s3", func(t *testing.T) { checkRetention(t, localS3(t)) })

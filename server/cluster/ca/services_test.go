@@ -48,6 +48,7 @@ func TestServicesAuthorityIsNotProvisionrs(t *testing.T) {
 	}
 }
 
+// Safeguard: A rotation keeps the old authority until the machines have certificates of the new one.
 func TestServicesAuthorityIsTrustedBeforeItSignsAndAfter(t *testing.T) {
 	c, a := withServices(t)
 	old := state.ServiceAuthorities(c.Authorities())[0].Root

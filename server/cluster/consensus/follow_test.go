@@ -131,6 +131,7 @@ func TestEntriesAfterASnapshotCanBeSentTwice(t *testing.T) {
 	})
 }
 
+// Safeguard: A leader's snapshot that is older than a server's state does not take it back.
 func TestOldSnapshotDoesNotTakeTheStateBack(t *testing.T) {
 	follow(t, func(s *script) {
 		h := history{1, 1, 1, 1, 1}
@@ -141,6 +142,7 @@ func TestOldSnapshotDoesNotTakeTheStateBack(t *testing.T) {
 	})
 }
 
+// Safeguard: Installing a snapshot leaves no uncommitted entry that the server could pass on as a leader.
 func TestSnapshotReplacesAConflictingLog(t *testing.T) {
 	for length := range uint64(4) {
 		for _, restart := range []bool{false, true} {
@@ -163,6 +165,7 @@ func TestSnapshotReplacesAConflictingLog(t *testing.T) {
 	}
 }
 
+// Safeguard: Installing a snapshot deletes only the log entries up to it, and only once it is on disk.
 func TestInterruptedInstallationIsFinished(t *testing.T) {
 	follow(t, func(s *script) {
 		s.send(history{1, 1, 1}, 0, 3, 1)
@@ -231,6 +234,7 @@ func TestLateRequestOfADeposedLeaderStopsNobody(t *testing.T) {
 	})
 }
 
+// Safeguard: Recovery continues after the newest snapshot, and so loses nothing that it holds.
 func TestRecoveryContinuesAfterTheNewestSnapshot(t *testing.T) {
 	follow(t, func(s *script) {
 		// The state of a restored backup is older than the snapshot that brings it.

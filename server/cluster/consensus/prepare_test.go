@@ -111,6 +111,7 @@ func TestPrepare(t *testing.T) {
 }
 
 // TestRefusedSnapshots: what this cluster could not go on from is refused before it replaces anything.
+// Safeguard: A snapshot of another cluster, or one that no current server can decrypt, is not restored.
 func TestRefusedSnapshots(t *testing.T) {
 	now := stateOf(t, map[string]string{"a": "key a", "b": "key b"}, "a", "b")
 	other := stateOf(t, map[string]string{"a": "key a"}, "a")
@@ -167,6 +168,7 @@ func TestRestoreRenamesClashingNameServer(t *testing.T) {
 	}
 }
 
+// Safeguard: A restore keeps revocations, and names the deleted users and tokens that work again.
 func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
 	for _, level := range []uint32{state.BaseLevel, fsm.Level} {
 		now, saved := stateOf(t, map[string]string{"a": "key"}), stateOf(t, map[string]string{"a": "key"})

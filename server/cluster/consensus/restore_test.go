@@ -14,6 +14,7 @@ import (
 
 // TestRestoreBesideWrites: a member that joins while a snapshot is restored has its record before or after, whenever it was
 // told that it has.
+// Safeguard: Restoring a snapshot keeps the cluster's current servers.
 func TestRestoreBesideWrites(t *testing.T) {
 	const joining = 40
 	rounds := 4

@@ -9,6 +9,7 @@ import (
 )
 
 // TestKeptDisksHaveOneHolder: no second machine of a slot is launched with its disks, whoever plans it.
+// Safeguard: Only one machine has a kept disk at a time.
 func TestKeptDisksHaveOneHolder(t *testing.T) {
 	w := initialised(t)
 	db := pool("db", 1)

@@ -24,6 +24,7 @@ func (w *world) decision(size uint32) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_Autoscale{Autoscale: &raftlogv1.Autoscale{Pool: "ci", Uid: m.GetUid(), Generation: m.GetGeneration(), Size: size}}}
 }
 
+// Safeguard: Applying keeps an automatically scaled size, unless it is outside the new min and max.
 func TestApplyKeepsTheAutomaticSize(t *testing.T) {
 	w := initialised(t)
 	leaves := func(c *raftlogv1.Command, want uint32) {
@@ -56,6 +57,7 @@ func TestAutoscalingKeepsHaltAndHistory(t *testing.T) {
 	}
 }
 
+// Safeguard: A ttl counts from when it was set, not from the pool's creation.
 func TestTTLCountsFromItsLastChange(t *testing.T) {
 	w := initialised(t)
 	apply := func(size uint32, hours time.Duration) *raftlogv1.Command {

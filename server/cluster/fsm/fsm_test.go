@@ -59,6 +59,7 @@ func TestNamesAreFreedWithTheirOwner(t *testing.T) {
 	w.must(put(pool("web", 1), pool("a", 2)))
 }
 
+// Safeguard: An object that is in use cannot be deleted, nor can the last admin.
 func TestReferences(t *testing.T) {
 	w := initialised(t)
 	p := pool("a", 1)

@@ -13,6 +13,7 @@ func initialize(machine string, epoch uint32, completed bool) *raftlogv1.Command
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_InitializeService{InitializeService: c}}
 }
 
+// Safeguard: An initialize command that has succeeded runs again in its pool only for a higher epoch.
 func TestInitializationHappensOnce(t *testing.T) {
 	w := serve(t)
 	w.must(initialize("m-1", 0, false))
@@ -35,6 +36,7 @@ func TestUnfinishedInitializationPassesOnWhenItsMachineIsGone(t *testing.T) {
 	w.must(initialize("m-2", 0, false))
 }
 
+// Safeguard: A size below keepAtLeast is refused.
 func TestKeepAtLeast(t *testing.T) {
 	w, guarded := serve(t), pool("zk", 3)
 	guarded.GetPool().Spec.Safety = &provisionrv1.Safety{KeepAtLeast: 2}

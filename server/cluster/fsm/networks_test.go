@@ -74,6 +74,7 @@ func TestCompletedNetwork(t *testing.T) {
 }
 
 // TestProviderMoves refuses a change by which machines would be looked for where they are not.
+// Safeguard: A provider that has machines cannot be pointed to where they would seem gone.
 func TestProviderMoves(t *testing.T) {
 	w := initialised(t)
 	at := func(owner string) *raftlogv1.Command {

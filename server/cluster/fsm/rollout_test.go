@@ -181,6 +181,7 @@ func (w *world) prove() {
 	w.done()
 }
 
+// Safeguard: Applying an earlier spec does not bypass a pause.
 func TestAnEarlierSpecGetsPastNoPause(t *testing.T) {
 	w := serve(t)
 	w.done()
@@ -203,6 +204,7 @@ func TestResizeKeepsTheFirstWave(t *testing.T) {
 	}
 }
 
+// Safeguard: A resize does not resume a halted rollout.
 func TestResizeLiftsNoHaltOfTheLastWave(t *testing.T) {
 	w := serve(t)
 	w.done()
@@ -215,6 +217,7 @@ func TestResizeLiftsNoHaltOfTheLastWave(t *testing.T) {
 	}
 }
 
+// Safeguard: Resizes never push the last good generation out of the history.
 func TestResizesDisplaceNoChange(t *testing.T) {
 	w := serve(t)
 	w.done()
@@ -252,6 +255,7 @@ func TestResizesContinueAGenerationThatIsAwaited(t *testing.T) {
 	}
 }
 
+// Safeguard: Failed attempts never push the last good generation out of the history.
 func TestFailedAttemptsDisplaceNoUndo(t *testing.T) {
 	w := serve(t)
 	w.done()

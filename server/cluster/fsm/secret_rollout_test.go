@@ -50,6 +50,7 @@ func (w *world) wantValues(when string, want [4]uint64) {
 	}
 }
 
+// Safeguard: A secret's new value rolls out in waves.
 func TestSecretRollsOutInWaves(t *testing.T) {
 	w := serveSecret(t)
 	w.setSecret()
@@ -105,6 +106,7 @@ func TestSecretCorrectsAFailureButOverrulesNoAbort(t *testing.T) {
 	}
 }
 
+// Safeguard: A secret's earlier value is never dropped while machines use it.
 func TestEarlierValuesAreBounded(t *testing.T) {
 	w := serveSecret(t)
 	for range 3 * maxEarlierValues {

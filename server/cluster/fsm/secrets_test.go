@@ -49,6 +49,7 @@ func TestSecrets(t *testing.T) {
 	w.refuse(errs.Invalid, put(&provisionrv1.Object{Kind: &provisionrv1.Object_Secret{Secret: secret("x", 1, 1, "x")}}))
 }
 
+// Safeguard: A secret that is in use cannot be deleted.
 func TestSecretInUse(t *testing.T) {
 	w := initialised(t)
 	w.must(putKey(1, 1, 1))
@@ -192,6 +193,7 @@ func TestReboot(t *testing.T) {
 }
 
 // TestRebootsKeepTheBudget: of two that were decided at the same time the second is refused.
+// Safeguard: Concurrent reboots stay within maxUnavailable.
 func TestRebootsKeepTheBudget(t *testing.T) {
 	w := initialised(t)
 	w.must(put(pool("a", 2)))

@@ -15,6 +15,7 @@ func removeMachine(id string) *raftlogv1.Command {
 }
 
 // TestWhoLeaves: whom a person names goes, else who does not serve, else the highest; and the pool grows back to what it was.
+// Safeguard: A shrinking pool loses the named machine first, then those that do not serve, then the highest numbers.
 func TestWhoLeaves(t *testing.T) {
 	silent := move("m-1", unreachable, ready)
 	for name, c := range map[string]struct {

@@ -24,6 +24,7 @@ func (w *world) live(history string) {
 	}
 }
 
+// Safeguard: A second undo does not return to what the first took back.
 func TestUndoGoesOnlyBack(t *testing.T) {
 	attempts := strings.Repeat("x? y? ", maxRevisions)
 	for name, c := range map[string]struct {

@@ -57,6 +57,7 @@ func (w *world) lastEvent() (last *provisionrv1.Event) {
 	return last
 }
 
+// Safeguard: A VPN's range can only grow while its addresses are in use.
 func TestVpnRanges(t *testing.T) {
 	w := initialised(t)
 	w.refuse(errs.Conflict, put(vpn("v", "10.88.0.0/16")))
@@ -106,6 +107,7 @@ func TestVpnPeers(t *testing.T) {
 	w.refuse(errs.NotFound, remove("vpn-peers", "u"))
 }
 
+// Safeguard: A VPN that is in use cannot be deleted.
 func TestVpnOfAPool(t *testing.T) {
 	w := initialised(t)
 	w.refuse(errs.Invalid, put(vpnPool("a", 2, "v")))
@@ -294,6 +296,7 @@ func checkVpns(t *rapid.T, s *state.Snapshot) {
 	}
 }
 
+// Safeguard: Machines keep their connectivity until their wave gets the change that removes it.
 func TestMachinesLeaveAVpnInWaves(t *testing.T) {
 	w := serve(t)
 	w.must(put(vpn("office", "10.90.0.0/24"), vpnPool("zk", 3, "office")))

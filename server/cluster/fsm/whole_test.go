@@ -72,6 +72,7 @@ func TestOldLogsMeanTheSame(t *testing.T) {
 }
 
 // TestSizeNotGiven: a manifest without a size leaves it to whoever scaled the pool last.
+// Safeguard: A manifest without a size does not scale its pool to 0.
 func TestSizeNotGiven(t *testing.T) {
 	unsized := func(name string) *raftlogv1.Command {
 		o := pool(name, 0)

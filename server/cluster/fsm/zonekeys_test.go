@@ -47,6 +47,7 @@ func (w *world) keyStates(of string) string {
 	return text
 }
 
+// Safeguard: A signed zone's active key is retired only when another becomes active.
 func TestZoneKeyLife(t *testing.T) {
 	w := initialised(t)
 	w.must(putKey(1, 1, 1))

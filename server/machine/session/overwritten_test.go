@@ -68,6 +68,7 @@ func TestLateReportDuringACommitIsNoticed(t *testing.T) {
 	}
 }
 
+// Safeguard: A server waits for running commands before it makes an agent reconnect to report again.
 func TestLateReportKillsNoCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, s, session := overwriteReport(t)

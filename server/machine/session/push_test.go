@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
+// Safeguard: An agent gets no desired state that it is too old to understand.
 func TestOldAgentGetsOnlyWhatItUnderstands(t *testing.T) {
 	m := start(t, nil)
 	m.log.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))

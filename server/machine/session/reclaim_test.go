@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
+// Safeguard: An agent's notice counts only if its own machine is a spot machine.
 func TestOnlyASpotMachineIsReclaimed(t *testing.T) {
 	m := start(t, nil)
 	self := &provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}

@@ -57,6 +57,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
+// Safeguard: Mail to another host is encrypted unless that is waived, and then carries no password.
 func TestMailIsEncryptedUnlessLocalOrWaived(t *testing.T) {
 	for text, want := range map[string]bool{"mx?": true, "mx?tls=none&": false, "[::1]?": false, "localhost?tls=required&": true} {
 		if got := parsed(t, "smtp://"+text+"from=a@x.org&to=b@x.org").(relay).startTLS; got != want {
@@ -65,6 +66,7 @@ func TestMailIsEncryptedUnlessLocalOrWaived(t *testing.T) {
 	}
 }
 
+// Safeguard: Quoted text in a notification cannot mention a whole channel.
 func TestChatMessagesKeepTextInert(t *testing.T) {
 	n := Notice{Cluster: "c", Subject: "s", Message: "``` <!channel> <users/all>", URL: "https://s1/runs/a-1"}
 	const block = "\"```\\nc: ''' <\u200b!channel> <\u200busers/all>\\n```\\nhttps://s1/runs/a-1\""
@@ -95,6 +97,7 @@ func FuzzChatMessagesFitAndKeepBothEnds(f *testing.F) {
 	})
 }
 
+// Safeguard: Errors omit the credentials of a notification's target.
 func TestRefusalIsQuotedWithoutCredentialsAndNotRepeated(t *testing.T) {
 	calls := 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

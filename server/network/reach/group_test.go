@@ -60,6 +60,7 @@ func sources(s *state.Snapshot, pool string, network int, port uint16) (all []st
 	return all
 }
 
+// Safeguard: During a move, firewall groups admit both the old machines and the new ones.
 func TestGroupsFollowAMove(t *testing.T) {
 	across, within := moving(t, 2, map[int]int{1: 1, 2: 1}, ""), moving(t, 3, map[int]int{1: 1, 3: 1}, "")
 	for _, c := range []struct {
@@ -93,6 +94,7 @@ func TestGroupsFollowAMove(t *testing.T) {
 	}
 }
 
+// Safeguard: A move does not open a firewall group to a whole range if the machines have no firewall of their own.
 func TestNoRangeWithoutAHostFirewall(t *testing.T) {
 	s := moving(t, 2, map[int]int{2: 400}, `mode: "audit"`)
 	if got := sources(s, "db", 1, 80); len(got) != 400 {

@@ -72,6 +72,7 @@ const (
 	listsDB    = `files {path: "/x" template: "{{ range members \"db\" }}{{ end }}"} `
 )
 
+// Safeguard: A move is refused unless declared routes or a Vpn join the networks.
 func TestJudgeAMove(t *testing.T) {
 	routed := network("b", `routed_to: "a"`, "")
 	relay := func(spec string) any { return pool("hub", `vpn {name: "wg" relay: true} `+spec) }

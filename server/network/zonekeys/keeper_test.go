@@ -90,6 +90,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 }
 
+// Safeguard: A signed zone stays valid for resolvers throughout a key rollover.
 func TestRollover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -149,6 +149,7 @@ func (b *bakery) awaitNothing() {
 	})
 }
 
+// Safeguard: A baked image stays while a pool uses it.
 func TestPoolsShareAnImageUntilTheLastIsDeleted(t *testing.T) {
 	run(t, func(b *bakery) {
 		b.Pool("web", 1, baked)
@@ -217,6 +218,7 @@ func TestMachineThatFailsGivesUpTheImage(t *testing.T) {
 	})
 }
 
+// Safeguard: A baked image stays until its successor is ready.
 func TestOldImageServesUntilItsSuccessorIsReady(t *testing.T) {
 	run(t, func(b *bakery) {
 		b.Pool("web", 1, baked)

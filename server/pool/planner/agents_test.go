@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Safeguard: Agents that are too old for their pool's spec are upgraded one at a time.
 func TestOldAgentsAreUpgradedOneAtATime(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
 	for name, tt := range map[string]struct {

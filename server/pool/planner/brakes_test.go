@@ -28,6 +28,7 @@ func changedScene(edit func(*provisionrv1.Pool)) *scene {
 	return s
 }
 
+// Safeguard: A stopped rollout replaces no machine, even one that fails.
 func TestStoppedRolloutReplacesNoFailingMachine(t *testing.T) {
 	for name, tt := range map[string]struct {
 		paused, halted string
@@ -134,6 +135,7 @@ func replacements(t *testing.T, s *scene, reason string) (n int) {
 	return n
 }
 
+// Safeguard: Replacements take turns even with --at-once.
 func TestAtOnceReplacesInTurns(t *testing.T) {
 	s := changedScene(func(p *provisionrv1.Pool) { p.Rollout.Settled, p.Rollout.AtOnce = 2, 2 })
 	if got := replacements(t, s, "other hardware"); got != 1 {
@@ -141,6 +143,7 @@ func TestAtOnceReplacesInTurns(t *testing.T) {
 	}
 }
 
+// Safeguard: Machines past their machineTtl are replaced in turns, and not during a pause.
 func TestOldMachinesTakeTurnsAndWaitForAPause(t *testing.T) {
 	for paused, want := range map[string]int{"": 1, "a freeze": 0} {
 		s := newScene(3, func(p *provisionrv1.Pool) {

@@ -26,6 +26,7 @@ func newTurnScene(size uint32, change func(*provisionrv1.PoolSpec)) *scene {
 }
 
 // TestMachinesLeaveTheirWork: what clients may have found by a name, or has a command to run, goes when nobody misses it any more.
+// Safeguard: A serving machine leaves the shared names and waits for clients before it is deleted.
 func TestMachinesLeaveTheirWork(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
 	served := func(m *provisionrv1.Machine) {
@@ -80,6 +81,7 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 	}
 }
 
+// Safeguard: With mustDrain, a machine that has served stays until its draining workflows have succeeded.
 func TestMustDrain(t *testing.T) {
 	now := epoch.Add(time.Hour)
 	for name, tt := range map[string]struct {
@@ -134,6 +136,7 @@ func left(s *scene, at time.Time) *scene {
 }
 
 // TestAgentsLearnTurns: agents of releases without turns are upgraded one after the other, and none after one that stays as it was.
+// Safeguard: The automatic upgrade of a pool's agents stops at one that does not come back upgraded.
 func TestAgentsLearnTurns(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
 	agent := func(turns bool) func(*provisionrv1.Machine) {

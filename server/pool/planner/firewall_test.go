@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Safeguard: A cloud's firewall group does not admit what the pool's rules drop.
 func TestFirewallOf(t *testing.T) {
 	needed := []string{"allow tcp 7446-7447 from pool web", "allow icmp from 0.0.0.0/0", "allow icmp6 from ::/0", "allow tcp 7446 from 10.88.0.0/24"}
 	for name, test := range map[string]struct {
@@ -59,6 +60,7 @@ func TestFirewallOf(t *testing.T) {
 	}
 }
 
+// Safeguard: A firewall group keeps a removed rule until the last wave begins.
 func TestGroupKeepsARemovedRuleUntilTheLastWave(t *testing.T) {
 	sshFrom := func(from string) *provisionrv1.PoolSpec {
 		return &provisionrv1.PoolSpec{Firewall: &provisionrv1.Firewall{SshFrom: []string{from}}}
@@ -86,6 +88,7 @@ func TestGroupKeepsARemovedRuleUntilTheLastWave(t *testing.T) {
 	}
 }
 
+// Safeguard: Other pools' rules match a removed role until the last wave begins.
 func TestRulesMatchARemovedRoleUntilTheLastWave(t *testing.T) {
 	store := state.New()
 	tx := store.Begin()

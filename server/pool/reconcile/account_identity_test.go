@@ -77,6 +77,7 @@ func accountIs(name string) func(*state.Snapshot) bool {
 	}
 }
 
+// Safeguard: If credentials reach another account, nothing is launched or deleted there, and no machine counts as gone.
 func TestAnotherAccountIsUnknown(t *testing.T) {
 	inAccount(t, func(w *world, now *atomic.Pointer[login]) {
 		other := &providertest.Cloud{}

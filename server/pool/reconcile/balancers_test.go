@@ -162,6 +162,7 @@ var interruptions = map[string]func(*balanced){
 	},
 }
 
+// Safeguard: A machine drains from its load balancers before it is interrupted.
 func TestEveryTurnLeavesTheBalancersFirst(t *testing.T) {
 	for name, interrupt := range interruptions {
 		run := func(b *balanced) {
@@ -264,6 +265,7 @@ func TestPoolThatTheBalancerRejectsCanBeCorrected(t *testing.T) {
 	})
 }
 
+// Safeguard: While a load balancer's API fails, no member gets a turn.
 func TestBalancerThatDoesNotAnswerKeepsItsMembers(t *testing.T) {
 	balancing(t, nil, func(b *balanced) {
 		b.fails("targets", errors.New("no answer"))
@@ -308,6 +310,7 @@ func TestNoBalancerBlocksADeletion(t *testing.T) {
 	}
 }
 
+// Safeguard: Machines leave a load balancer's group only for one that works.
 func TestGroupIsLeftOnlyForOneThatWorks(t *testing.T) {
 	balancing(t, nil, func(b *balanced) {
 		b.healthyAtLeast = 3
@@ -334,6 +337,7 @@ func TestBalancerLosesAMachineThatDoesNotServe(t *testing.T) {
 	})
 }
 
+// Safeguard: A load balancer is not emptied when no machine of the pool serves.
 func TestBalancerKeepsAPoolInWhichNothingServes(t *testing.T) {
 	config := reconciletest.Config{Crashes: map[int]time.Duration{2: 5 * time.Minute}}
 	withPool(t, config, 3, behind("sim-a"), func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {

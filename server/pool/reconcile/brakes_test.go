@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Safeguard: During a pause, a correction reaches only the machines that the unfinished rollout broke.
 func TestCorrectionGetsPastAPause(t *testing.T) {
 	c := reconciletest.Config{Crashes: map[int]time.Duration{2: time.Second}}
 	withPool(t, c, 3, rollout(nil), func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {

@@ -250,6 +250,7 @@ func (w *world) cloudRules(pool string) (texts []string, ok bool) {
 }
 
 // TestDuplicates makes every machine twice: none is ready before one is left, which is the recorded one.
+// Safeguard: Of two instances of one machine, the recorded one stays.
 func TestDuplicates(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.remade = true

@@ -30,6 +30,7 @@ func (m *mover) expectSet(want uint32) {
 	}
 }
 
+// Safeguard: A move copies data only onto new disks, and the old ones stay.
 func TestEachCopyGetsNewDisks(t *testing.T) {
 	moving(t, withData, nil, func(m *mover) {
 		m.to("b")
@@ -82,6 +83,7 @@ func TestDrainInsteadOfCopy(t *testing.T) {
 	})
 }
 
+// Safeguard: If the last pass of a copy fails, the old machine serves again.
 func TestFailedFinalPassRestoresService(t *testing.T) {
 	for want, outcome := range map[string]string{"disk error": "disk error", "rollout.deadline": ""} {
 		t.Run(want, func(t *testing.T) {
@@ -109,6 +111,7 @@ func TestFailedFinalPassRestoresService(t *testing.T) {
 	}
 }
 
+// Safeguard: A slot whose data is at another provider waits if there is no machine to copy from.
 func TestNoEmptyDiskAfterPoolWasDeleted(t *testing.T) {
 	moving(t, withData, nil, func(m *mover) {
 		m.least = 0

@@ -26,6 +26,7 @@ func (w *world) wantDisks(t *testing.T, gib uint32) {
 	}
 }
 
+// Safeguard: A new size neither shrinks a kept disk nor replaces its machine.
 func TestDisksGrowInPlaceAndNeverShrink(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		s := w.Start(ctx, nil)
@@ -60,6 +61,7 @@ func TestDisksGrowInPlaceAndNeverShrink(t *testing.T) {
 	})
 }
 
+// Safeguard: If a provider refuses to grow a disk, the rollout halts with the machine in service.
 func TestRefusedGrowthHaltsAndCostsNoMachine(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)

@@ -40,6 +40,7 @@ func (w *world) disks(t *testing.T) map[string]*provisionrv1.KeptDisk {
 }
 
 // TestKeptDisks replaces machines in all ways there are: whoever has a slot has its disk.
+// Safeguard: A kept disk outlives its machine, and the slot's next machine gets it.
 func TestKeptDisks(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		s := w.Start(ctx, nil)

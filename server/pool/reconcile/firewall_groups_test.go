@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Safeguard: An event names a hand-made rule that was removed from a firewall group.
 func TestRemovalOfAHandMadeRuleIsAnEvent(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		opens := func(ports string) func(*provisionrv1.PoolSpec) {

@@ -87,6 +87,7 @@ func (f *fleet) survives(id, text string) {
 	}
 }
 
+// Safeguard: A machine that has to leave finishes its job first.
 func TestBusyMachineFinishesItsJob(t *testing.T) {
 	minute := durationpb.New(time.Minute)
 	for name, change := range map[string]func(*provisionrv1.PoolSpec){
@@ -112,6 +113,7 @@ func TestBusyMachineFinishesItsJob(t *testing.T) {
 	}
 }
 
+// Safeguard: A leaving machine is deleted only if it is seen idle after beforeLeaving.
 func TestJobThatArrivesWhileLeaving(t *testing.T) {
 	spec := func(s *provisionrv1.PoolSpec) {
 		s.Rollout = &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"cordon"}}
@@ -152,6 +154,7 @@ func TestRestartWaitsForTheJob(t *testing.T) {
 	})
 }
 
+// Safeguard: A machine for which jobs.done holds is replaced only once it is idle.
 func TestSpentMachineIsReplaced(t *testing.T) {
 	noTurns := func(s *provisionrv1.PoolSpec) { s.Safety.MaxUnavailable = new(uint32) }
 	inFleet(t, 2, noTurns, func(_ context.Context, f *fleet) {
@@ -162,6 +165,7 @@ func TestSpentMachineIsReplaced(t *testing.T) {
 	})
 }
 
+// Safeguard: An event warns before a pool expires.
 func TestPoolExpires(t *testing.T) {
 	for name, jobs := range map[string]func(*provisionrv1.PoolSpec){"jobs": withJobs, "no jobs": func(s *provisionrv1.PoolSpec) { s.Jobs = nil }} {
 		t.Run(name, func(t *testing.T) {
@@ -175,6 +179,7 @@ func TestPoolExpires(t *testing.T) {
 	}
 }
 
+// Safeguard: A pool shrinks only after shrinkAfter, and never while the demand is unknown.
 func TestSizeFollowsDemand(t *testing.T) {
 	spec := func(s *provisionrv1.PoolSpec) {
 		s.Scaling = &provisionrv1.Scaling{

@@ -42,6 +42,7 @@ func (w *world) grow(t *testing.T, want ...string) {
 	}
 }
 
+// Safeguard: A vendor's new image changes neither the pinned image nor any machine.
 func TestNewerImageIsOnlyReported(t *testing.T) {
 	withImage(t, func(w *world) {
 		w.grow(t, "june", "june")
@@ -55,6 +56,7 @@ func TestNewerImageIsOnlyReported(t *testing.T) {
 	})
 }
 
+// Safeguard: The withdrawal of a pinned image replaces no machine.
 func TestImageThatIsGoneGivesWay(t *testing.T) {
 	withImage(t, func(w *world) {
 		w.cloud.SetBuilds(bookworm, "july")

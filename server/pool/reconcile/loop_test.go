@@ -128,6 +128,7 @@ func TestLostResponses(t *testing.T) {
 }
 
 // TestUnknownListing cuts the provider off: nothing is terminated, launched or given up meanwhile.
+// Safeguard: A listing that fails never counts as the absence of a machine.
 func TestUnknownListing(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
@@ -186,6 +187,7 @@ func TestLaunchErrors(t *testing.T) {
 	})
 }
 
+// Safeguard: The wait before the next launch grows with repeated failures.
 func TestInvalidLaunchFailsAndBacksOff(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.SetFault(func(op, _ string) error {
@@ -214,6 +216,7 @@ func TestInvalidLaunchFailsAndBacksOff(t *testing.T) {
 	})
 }
 
+// Safeguard: An instance without a record is deleted only after a warning and a grace period.
 func TestOrphanIsReaped(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		p := w.cloud.Provider(reconciletest.ClusterID)

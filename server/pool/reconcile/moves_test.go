@@ -148,6 +148,7 @@ func TestMoveSurvivesEveryLeader(t *testing.T) {
 	})
 }
 
+// Safeguard: During a move, only one machine of a quorum's slot serves at a time.
 func TestOneMachineOfAQuorumSlotServes(t *testing.T) {
 	moving(t, quorum, nil, func(m *mover) {
 		drainedByName := map[string]bool{}
@@ -174,6 +175,7 @@ func TestOneMachineOfAQuorumSlotServes(t *testing.T) {
 	})
 }
 
+// Safeguard: A move deletes no old machine for a replacement that cannot be prepared.
 func TestBrokenPlaceCostsNoMachine(t *testing.T) {
 	fail := func(op string, kind provider.ErrorKind) func(*mover) {
 		return func(m *mover) {
@@ -255,6 +257,7 @@ func TestMoveChangesItsMindAtAnyStep(t *testing.T) {
 	}
 }
 
+// Safeguard: The provider and network that a pool leaves cannot be deleted until the move is done.
 func TestMoveWaitsAfterItsCanary(t *testing.T) {
 	moving(t, plain, nil, func(m *mover) {
 		approved := func(s *provisionrv1.PoolSpec) { s.Rollout.Pause = true }
@@ -325,6 +328,7 @@ func TestPoolMovesBetweenNetworks(t *testing.T) {
 	})
 }
 
+// Safeguard: A slot whose data has not been copied is repaired at the old provider.
 func TestLostHolderRecoversWhereItsDataIs(t *testing.T) {
 	moving(t, withData, nil, func(m *mover) {
 		m.to("b", func(s *provisionrv1.PoolSpec) { s.Rollout.Waves, s.Rollout.Deadline = []string{"100%"}, nil })

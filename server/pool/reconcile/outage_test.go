@@ -49,6 +49,7 @@ func ids(w *world, slots ...string) map[string]string {
 
 // TestEndOfOutage: machines that come back after hours, one by one, are all there still, in a large pool and in small ones; the
 // one that stays away is restarted soon after the others are back.
+// Safeguard: Repair waits while many machines are silent or returning.
 func TestEndOfOutage(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)

@@ -137,6 +137,7 @@ func TestFallbackTakesWhatIsLeftAtTheFirstProvider(t *testing.T) {
 	}
 }
 
+// Safeguard: Fallback gives up only a machine that never ran, after a definite refusal for capacity or quota.
 func TestNoFallbackWithoutARefusal(t *testing.T) {
 	for _, op := range []string{"list", "resolve", "launch"} {
 		t.Run(op, func(t *testing.T) {
@@ -176,6 +177,7 @@ func TestFallbackSurvivesTheLeader(t *testing.T) {
 	})
 }
 
+// Safeguard: Fallback does not pile up machines when every provider is sold out.
 func TestSoldOutEverywhere(t *testing.T) {
 	inMarket(t, func(ctx context.Context, w *market) {
 		w.clouds["a"].SetCapacity("", "", 0)
@@ -196,6 +198,7 @@ func TestSoldOutEverywhere(t *testing.T) {
 	})
 }
 
+// Safeguard: A slot that has data waits at its disks' provider instead of falling back.
 func TestSlotStaysWithItsKeptDisks(t *testing.T) {
 	inMarket(t, func(ctx context.Context, w *market) {
 		a, b := w.clouds["a"], w.clouds["b"]

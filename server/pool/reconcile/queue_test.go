@@ -71,6 +71,7 @@ func TestFewMachinesWaitForTheirLaunch(t *testing.T) {
 	})
 }
 
+// Safeguard: A queued step is dropped if its machine or pool changes.
 func TestQueuedLaunchesEndWithTheirReason(t *testing.T) {
 	for name, cancel := range map[string]func(*world){
 		"pool deleted": func(w *world) { w.Remove("pools", "web") },

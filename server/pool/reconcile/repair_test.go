@@ -85,6 +85,7 @@ func (s *silence) is(t *testing.T, when string, restarts int, replaced bool) {
 	}
 }
 
+// Safeguard: A silent machine is restarted before it is replaced, and both times are announced.
 func TestSilentMachineIsRestartedAndReplacedAsAnnounced(t *testing.T) {
 	inSilence(t, nil, func(s *silence) {
 		restart := s.status().GetFailure().GetSince().AsTime().Add(200 * time.Second)
@@ -132,6 +133,7 @@ func TestRestartThatHelpsKeepsTheMachine(t *testing.T) {
 	})
 }
 
+// Safeguard: A silent machine that runs is neither restarted nor replaced during a pause.
 func TestPauseHoldsASilentMachine(t *testing.T) {
 	inSilence(t, nil, func(s *silence) {
 		for restarts := range 2 {
@@ -151,6 +153,7 @@ func TestPauseHoldsASilentMachine(t *testing.T) {
 	})
 }
 
+// Safeguard: If the provider refuses a restart, a machine that still answers is kept.
 func TestRefusedRestartCostsNoLivingMachine(t *testing.T) {
 	inSilence(t, nil, func(s *silence) {
 		s.cloud.SetFault(func(op, _ string) error {
@@ -190,6 +193,7 @@ func TestNewLeaderNeitherRepeatsNorForgetsARestart(t *testing.T) {
 	}
 }
 
+// Safeguard: In doubt, the last machine of a shared name stays in it.
 func TestSilenceEmptiesNoName(t *testing.T) {
 	for name, ports := range map[string]planner.Knocking{
 		"peers get no answer":       {ByPeer: true},
@@ -215,6 +219,7 @@ func TestSilenceEmptiesNoName(t *testing.T) {
 	}
 }
 
+// Safeguard: A machine that its provider will only reboot or migrate is kept.
 func TestOnlyANoticeOfItsEndReplacesAMachine(t *testing.T) {
 	for kind, replaces := range map[string]bool{provider.NoticeReboot: false, provider.NoticeMigration: false, provider.NoticeMaintenance: true} {
 		t.Run(kind, func(t *testing.T) {

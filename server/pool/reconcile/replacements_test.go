@@ -23,6 +23,7 @@ func (w *world) surgeTo(size, cpus uint32) func(*state.Snapshot) bool {
 	}
 }
 
+// Safeguard: A pause or halt also stops the replacements that maxSurge launches ahead.
 func TestStoppedRolloutHoldsReplacements(t *testing.T) {
 	for name, stop := range map[string]*raftlogv1.SteerRollout{
 		"paused":  {Pool: "web", Paused: new("by a user")},

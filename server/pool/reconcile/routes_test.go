@@ -33,6 +33,7 @@ func admitsApp(s *provisionrv1.PoolSpec) {
 	s.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "http", Ports: []string{"80"}, From: []string{"pool:app"}}}}
 }
 
+// Safeguard: A move halts and keeps the old machines while the path between the networks is broken.
 func TestABrokenPathHaltsTheMoveUntilItWorks(t *testing.T) {
 	for _, c := range []struct {
 		pair string

@@ -120,6 +120,7 @@ func (w *spotWorld) onDemand() (n int) {
 	return n
 }
 
+// Safeguard: A reclaimed machine drains at once, in spite of budgets, pauses and holds.
 func TestNothingHoldsTheDrainOfAReclaimedPool(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.fill(4, spot, leaving)
@@ -160,6 +161,7 @@ func TestAListedNoticeCutsTheWaitOfADrainShort(t *testing.T) {
 	})
 }
 
+// Safeguard: A pool's last machine, if reclaimed, serves for as long as it can still drain in time.
 func TestTheLastMachineServesWhileItsDrainStillFits(t *testing.T) {
 	for name, c := range map[string]struct{ boot, serves time.Duration }{
 		"until its replacement is up":  {time.Minute, time.Minute},
@@ -180,6 +182,7 @@ func TestTheLastMachineServesWhileItsDrainStillFits(t *testing.T) {
 	}
 }
 
+// Safeguard: A reclaimed machine is deleted only when it has drained or the cloud has taken it.
 func TestKeptDisksDoNotWaitForTheCloud(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.fill(1, spot, leaving, keeping(2))
@@ -202,6 +205,7 @@ func TestADeadMachineIsNotWaitedFor(t *testing.T) {
 	})
 }
 
+// Safeguard: With repairDisabled, a reclaimed machine is only drained.
 func TestRepairDisabledOnlyDrainsAReclaimedMachine(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.fill(2, spot, leaving, func(s *provisionrv1.PoolSpec) { s.Safety.RepairDisabled = true })
@@ -243,6 +247,7 @@ func TestReclaimedCapacityComesLast(t *testing.T) {
 	})
 }
 
+// Safeguard: On-demand machines return to spot one at a time, each for a spot machine that has converged.
 func TestFallbacksReturnToSpotOneAtATime(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.refuseSpot()
@@ -267,6 +272,7 @@ func TestFallbacksReturnToSpotOneAtATime(t *testing.T) {
 	})
 }
 
+// Safeguard: No machine returns to spot during a pause, or if it has kept disks or a reserved address.
 func TestWhatKeepsAFallbackOnDemand(t *testing.T) {
 	for name, keep := range map[string]func(*spotWorld, *provisionrv1.PoolSpec){
 		"no returnAfter": func(_ *spotWorld, s *provisionrv1.PoolSpec) { s.Spot.ReturnAfter = nil },

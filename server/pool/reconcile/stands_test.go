@@ -13,6 +13,7 @@ func moveTo(phase provisionrv1.Phase) planner.Action {
 	return planner.Action{Op: planner.Move, Machine: "m-1", Phase: &raftlogv1.SetPhase{To: phase}}
 }
 
+// Safeguard: A step that deletes or interrupts never waits in a queue, but is decided anew.
 func TestWhatTakesAwayNeedsAFreshPlan(t *testing.T) {
 	actions := []planner.Action{{Op: planner.Create, AsReplacement: true}}
 	for _, op := range []planner.Op{
@@ -31,6 +32,7 @@ func TestWhatTakesAwayNeedsAFreshPlan(t *testing.T) {
 	}
 }
 
+// Safeguard: A queued step is dropped if its machine or pool changes.
 func TestQueuedReadinessFallsWithItsEvidence(t *testing.T) {
 	machine := func(id string) any {
 		return &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}, Spec: &provisionrv1.MachineSpec{Pool: "web"}}

@@ -57,6 +57,7 @@ func events(w *reconciletest.World, reason string) (n int) {
 	return n
 }
 
+// Safeguard: A service that keeps crashing halts the rollout.
 func TestCrashLoopStopsTheRollout(t *testing.T) {
 	for name, tt := range map[string]struct {
 		size   uint32
@@ -138,6 +139,7 @@ func TestLeaderPublishesWhyItWaits(t *testing.T) {
 }
 
 // TestOutageOfTheServersMarksNoMachine has the agents return over a whole back-off, to a new leader or to one that only lost them.
+// Safeguard: After an outage of the servers, agents get time to reconnect before they count as silent.
 func TestOutageOfTheServersMarksNoMachine(t *testing.T) {
 	for name, restart := range map[string]bool{"restarted": true, "frozen": false} {
 		t.Run(name, func(t *testing.T) {
@@ -162,6 +164,7 @@ func TestOutageOfTheServersMarksNoMachine(t *testing.T) {
 	}
 }
 
+// Safeguard: A silent machine stays in the shared names unless it is seen to be down or its restart is near.
 func TestNamesFollowTheServiceOfASilentMachine(t *testing.T) {
 	var answer atomic.Pointer[planner.Knocking]
 	c := reconciletest.Config{Loop: func(c *reconcile.Config) {

@@ -95,6 +95,7 @@ func changing(t *testing.T, random *rand.Rand) {
 	})
 }
 
+// Safeguard: A change that arrives as a turn ends stays within maxUnavailable.
 func TestChangeAtTheEndOfATurnStaysWithinTheBudget(t *testing.T) {
 	cloud := &providertest.Cloud{}
 	reconciletest.Run(t, reconciletest.Config{

@@ -147,6 +147,7 @@ func TestMoreRulesThanAGroupTakes(t *testing.T) {
 	}
 }
 
+// Safeguard: A rule is not deleted to make room if its replacement still would not fit.
 func TestRuleStaysWhileItsReplacementDoesNotFit(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
 	c.Enforce(ec2test.Documented(t, "large-firewalls"))

@@ -23,6 +23,7 @@ func (c *oneImage) Delete(context.Context, Image) error {
 	return nil
 }
 
+// Safeguard: Only an image that is tagged as this cluster's is deleted.
 func TestCaptureAndDeletionFollowTheImage(t *testing.T) {
 	request := provider.Capture{MachineID: "b-1", Key: "abc"}
 	for name, test := range map[string]struct {

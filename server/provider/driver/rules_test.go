@@ -27,6 +27,7 @@ func TestDifferenceLeadsToTheWantedRules(t *testing.T) {
 }
 
 // A rule is a letter, and its capital replaces it.
+// Safeguard: A rule is deleted before its replacement exists only if the quota leaves no other way.
 func TestOrderOfRuleChanges(t *testing.T) {
 	for name, test := range map[string]struct {
 		add, remove string

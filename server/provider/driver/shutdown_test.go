@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
+// Safeguard: A machine with a kept disk gets time to shut down before it is deleted.
 func TestShutdownWaitsButNeverBlocksDeletion(t *testing.T) {
 	const never = 1000
 	// Times are in seconds. Looks are at 0, 1, 3, 5 and so on.

@@ -81,6 +81,7 @@ func (h *harness) has(t *testing.T, f provider.Firewall, resources int) {
 	}
 }
 
+// Safeguard: Changing a firewall group's ranges does not needlessly interrupt traffic that stays allowed.
 func TestRangesShareRules(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, p := start(t, gcetest.Config{})
@@ -118,6 +119,7 @@ func TestMoreRangesThanARuleTakes(t *testing.T) {
 }
 
 // Version 0.2.0 made a rule for each range. They are merged even at the quota, and nobody is blamed for the difference.
+// Safeguard: Changing a firewall group's ranges does not needlessly interrupt traffic that stays allowed.
 func TestRulesOfSingleRangesAreMerged(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, p := start(t, gcetest.Config{})
@@ -145,6 +147,7 @@ func TestRulesOfSingleRangesAreMerged(t *testing.T) {
 	})
 }
 
+// Safeguard: A rule is deleted before its replacement exists only if the quota leaves no other way.
 func TestFirewallAtTheQuota(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, p := start(t, gcetest.Config{})

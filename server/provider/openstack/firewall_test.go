@@ -39,6 +39,7 @@ func (c *cloud) withRules(quota int) (open func() []int, deleted *[]int) {
 	}, deleted
 }
 
+// Safeguard: A rule is deleted before its replacement exists only if the quota leaves no other way.
 func TestFirewallConvergesAtItsQuota(t *testing.T) {
 	c := newCloud()
 	open, deleted := c.withRules(len(outbound) + 2)

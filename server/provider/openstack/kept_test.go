@@ -15,6 +15,7 @@ import (
 )
 
 // TestKeptDisks runs the suite's cases about kept disks and restarts; the others have a real control plane.
+// Safeguard: A kept disk outlives its machine, and the slot's next machine gets it.
 func TestKeptDisks(t *testing.T) {
 	c := newCloud()
 	without := map[providertest.Case]string{providertest.DiskZone: "the imitation offers no choice in another zone"}

@@ -9,6 +9,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// Safeguard: An agent gets no desired state that it is too old to understand.
 func TestLevels(t *testing.T) {
 	for _, c := range []struct {
 		kind, spec      string

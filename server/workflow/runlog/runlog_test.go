@@ -209,6 +209,7 @@ func TestManyFollowersSeeOutputAtOnceAndLeaveTheAgentRoom(t *testing.T) {
 	})
 }
 
+// Safeguard: A command's output is copied before the next step can remove its machine.
 func TestOutputOutlivesItsMachineAndResumesInAnotherServersCopy(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.print(out("first"))
@@ -280,6 +281,7 @@ func TestFillRestoresTheOutputOfResultsAndSteps(t *testing.T) {
 	})
 }
 
+// Safeguard: Copies of output take only a limited part of a server's disk.
 func TestPruning(t *testing.T) {
 	copies := Copies(t.TempDir())
 	for id, age := range map[string]time.Duration{"kept.1": 0, "kept.2": time.Hour, "kept.3": 2 * time.Hour, "deleted.1": 0, "old.1": maxAge} {
@@ -299,6 +301,7 @@ func TestPruning(t *testing.T) {
 	}
 }
 
+// Safeguard: A request for output reaches only the logs of the run that it names.
 func TestAnIDNamesNoOtherFile(t *testing.T) {
 	for _, id := range []string{"", "..", "../identity", "/etc/hosts", "a/b"} {
 		if _, err := Copies(t.TempDir()).Read(&agentv1.ReadOutput{Task: id}); !errs.Is(err, errs.Invalid) {

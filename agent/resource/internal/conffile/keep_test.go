@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
+// Safeguard: An overwritten file's original is restored when its entry leaves the manifest.
 func TestTheFirstOriginalIsKeptAndComesBack(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	on := func(name string) string { return filepath.Join(h.Root, name) }

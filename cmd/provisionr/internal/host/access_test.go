@@ -77,6 +77,7 @@ func (s *site) tryLogin(issuer loginPage, person, line string) (string, error) {
 }
 
 // TestTeamSignsInAndOperatesItsPool follows docs/access.md with a real issuer.
+// Safeguard: A team operates only its own pool, and signing in replaces no certificate or API token of a context.
 func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	t.Parallel()
 	s, issuer := newSite(t), issuertest.Start(t)

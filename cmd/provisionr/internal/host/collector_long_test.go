@@ -48,6 +48,7 @@ type traced struct {
 }
 
 // TestCollector follows docs/monitoring.md with a real OpenTelemetry Collector.
+// Safeguard: Spans have no request contents or error messages, and a malformed header for the collector is not logged.
 func TestCollector(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "collector")
 	build := exec.CommandContext(t.Context(), "go", "build", "-C", "../../../../tools/collector", "-o", program)

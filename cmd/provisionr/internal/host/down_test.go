@@ -19,6 +19,7 @@ import (
 )
 
 // TestDownRemovesOnlyACluster: a --data that is wrong, or a folder that has more than the cluster, costs nobody's files.
+// Safeguard: Removing a development cluster deletes only what provisionr dev created.
 func TestDownRemovesOnlyACluster(t *testing.T) {
 	t.Setenv("PROVISIONR_CONFIG", filepath.Join(t.TempDir(), "config.yaml"))
 	dir := t.TempDir()

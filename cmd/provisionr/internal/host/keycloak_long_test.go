@@ -39,6 +39,7 @@ const keycloakUsers = `
 `
 
 // TestKeycloak follows docs/access.md with a real Keycloak.
+// Safeguard: An address that the issuer has not marked as verified matches no user.
 func TestKeycloak(t *testing.T) {
 	s, k := newSite(t), keycloak("127.0.0.1:"+port(porttest.Reserve(t)))
 	issuer := "http://" + string(k) + "/realms/example"

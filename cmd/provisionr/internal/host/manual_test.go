@@ -51,6 +51,7 @@ func (s *site) write(name string, content []byte) {
 	}
 }
 
+// Safeguard: Deleting a machine or its pool does not delete a kept disk.
 func TestDocsKeptDisk(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -64,6 +64,7 @@ func (s *site) startS3() (url string, download func(bucket string) string) {
 }
 
 // TestRebuildFromScheduledBackup loses everything except a backup, written by a non-voting server, and its key.
+// Safeguard: A cluster that is rebuilt from a scheduled backup has its state intact.
 func TestRebuildFromScheduledBackup(t *testing.T) {
 	s := newSite(t)
 	endpoint, download := s.startS3()
@@ -87,6 +88,7 @@ func TestRebuildFromScheduledBackup(t *testing.T) {
 	s.intact("from a backup", "--server", s.api("s1"))
 }
 
+// Safeguard: Restoring a snapshot keeps the cluster's current servers.
 func TestRestoreRunningCluster(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")
@@ -166,6 +168,7 @@ func TestHostNeverReturnsFromMaintenance(t *testing.T) {
 	s.eventually(`removed s1`, s.doc("operations.md: cluster remove NAME", "NAME", "s1")+viaS2, "--yes")
 }
 
+// Safeguard: A server that alone reaches some machines is removed only if they are explicitly abandoned.
 func TestRemoveOwnerOfMachines(t *testing.T) {
 	s := newSite(t)
 	s.add("s2")

@@ -30,6 +30,7 @@ func reportMatches(t *testing.T, path, pattern string) {
 	}
 }
 
+// Safeguard: A provider check deletes only its own pool and that pool's kept disk.
 func TestProviderCheckLeavesOnlyWhatWasThere(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

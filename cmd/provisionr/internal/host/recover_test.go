@@ -189,6 +189,7 @@ func (s *site) waits(text string, args ...string) {
 }
 
 // TestMajorityIsGone kills all servers, of which one is left. Its cluster goes on, takes new servers, and sends away one that comes back.
+// Safeguard: Recovery works only on a stopped server, is refused while another answers, and asks first.
 func TestMajorityIsGone(t *testing.T) {
 	s := newSite(t)
 	for _, name := range []string{"s1", "s2", "s3"} {
@@ -232,6 +233,7 @@ func TestMajorityIsGone(t *testing.T) {
 }
 
 // TestAllServersAreLost has a snapshot and a copy of one server's identity left.
+// Safeguard: A cluster can be rebuilt from a snapshot, but not over an existing one.
 func TestAllServersAreLost(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")

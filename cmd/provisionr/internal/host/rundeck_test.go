@@ -12,6 +12,7 @@ const notForRundeck = `
 {apiVersion: provisionr/v1, kind: Workflow, metadata: {name: guarded}, spec: {role: admin, steps: [{name: a, tell: a}]}}
 `
 
+// Safeguard: Rundeck's setup overwrites no foreign directory, changes no existing user and never grants the role admin.
 func TestRundeckSetup(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")

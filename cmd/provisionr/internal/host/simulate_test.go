@@ -6,6 +6,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
+// Safeguard: A starting server deletes what its simulated machines left, secrets included, and nothing else.
 func TestStartRemovesSimulatedMachinesOfAKilledServer(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")

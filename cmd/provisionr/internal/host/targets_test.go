@@ -38,6 +38,7 @@ func (s *site) says(pairs ...string) {
 	}
 }
 
+// Safeguard: Nothing is deleted if one of the names does not exist, or if an object is used by one that stays.
 func TestTargetsAndDeletion(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

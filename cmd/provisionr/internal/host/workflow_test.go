@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+// Safeguard: Installing a built-in workflow over an adapted one shows the difference and asks.
 func TestInstallKeepsAnAdaptedWorkflow(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")

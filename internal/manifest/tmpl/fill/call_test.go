@@ -22,6 +22,7 @@ func pieces(t *testing.T, template, v string) []tmpl.Piece {
 	return all
 }
 
+// Safeguard: A parameter or output stays one value in a URL.
 func TestURL(t *testing.T) {
 	for _, c := range []struct{ template, v, want string }{
 		{"https://h/{{ V }}/b?x={{ V }}#{{ V }}", "a /?&#%", "https://h/a%20%2F%3F%26%23%25/b?x=a%20%2F%3F%26%23%25#a%20%2F%3F%26%23%25"},
@@ -58,6 +59,7 @@ func body(t *testing.T, contentType, template, v string) []byte {
 	return []byte(text)
 }
 
+// Safeguard: A parameter or output stays one value in a request's body.
 func TestValueStaysOneValueInABody(t *testing.T) {
 	eachValue(func(v string) {
 		check := func(text []byte, err error, got ...string) {

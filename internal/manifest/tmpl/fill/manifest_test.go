@@ -79,6 +79,7 @@ func checkPlaces(t *testing.T, v string) {
 	}
 }
 
+// Safeguard: A parameter or output stays one value in a manifest.
 func TestValueStaysOneValueInYAML(t *testing.T) {
 	eachValue(func(v string) { checkPlaces(t, v) })
 	for _, v := range awkward {
@@ -175,6 +176,7 @@ spec:
   backups: {paths: [/srv/data], secret: key, repository: X, environment: {A: X}}
 `
 
+// Safeguard: A parameter or output does not become a template that could read a secret.
 func TestValueDoesNotBecomeATemplate(t *testing.T) {
 	const v = `{{ secret "x" }} %s{`
 	for _, render := range []string{"true", "false"} {

@@ -59,6 +59,7 @@ func TestChangedPartsKeepTheirOrderAmongOthersLines(t *testing.T) {
 	}
 }
 
+// Safeguard: A file is not touched if the marks of its block are broken.
 func TestBrokenMarksAreNotGuessedAt(t *testing.T) {
 	const begin, end = "# BEGIN provisionr\n", "# END provisionr\n"
 	for _, content := range []string{begin + "theirs\n", end, end + begin, begin + end + begin + end} {

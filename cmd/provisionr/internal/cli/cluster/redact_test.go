@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
+// Safeguard: A support bundle redacts all text except names, addresses, keywords and diagnostic messages.
 func TestRedact(t *testing.T) {
 	objects, err := spec.Parse("pool.yaml", []byte(`
 apiVersion: provisionr/v1

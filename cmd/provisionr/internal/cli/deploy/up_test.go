@@ -19,6 +19,7 @@ func listed(words string) (hs hosts) {
 	return hs
 }
 
+// Safeguard: Changing the list of servers keeps the cluster's majority.
 func TestOrderOfJoinsAndRemovals(t *testing.T) {
 	// A member with a ! has failed.
 	for _, c := range []struct{ hosts, members, want string }{
@@ -52,6 +53,7 @@ func TestRemovedServerFoundsNothing(t *testing.T) {
 	}
 }
 
+// Safeguard: No cluster is created on hosts that have or had one.
 func TestHostsThatDisagreeAreRefused(t *testing.T) {
 	for want, change := range map[string]func(*host){
 		"two clusters":           func(h *host) { h.identity.Cluster = "b" },
