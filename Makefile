@@ -65,7 +65,7 @@ test: ## Run the tests: each capability once
 # Machines leave the processors idle while they wait. Work without deadlines takes that time.
 .PHONY: meanwhile
 meanwhile:
-	@nice -n 19 $(MAKE) --no-print-directory -j1 lint compile-race
+	@nice -n 19 $(MAKE) --no-print-directory -j1 lint manual compile-race
 
 ##@ Build
 
@@ -96,6 +96,10 @@ $(BUNDLE): $(wildcard $(addprefix server/console/editor/,*.ts *.json bundle.mjs)
 .PHONY: cli
 cli: ## Build the command line without the server, into bin/
 	@$(GOBUILD) -tags noserver -o $(BIN)/provisionr ./cmd/provisionr
+
+.PHONY: manual
+manual: ## Build the manual into a static site with search, in bin/manual/site, and check its links (needs python3-venv)
+	@tools/manual
 
 PLUGINS ?= $(HOME)/.terraform.d/plugins
 

@@ -16,11 +16,11 @@ check() {
 	command -v curl >/dev/null || command -v wget >/dev/null || fail "neither curl nor wget is installed"
 	case "$(uname -m) $architectures" in
 	x86_64*amd64* | aarch64*arm64*) ;;
-	*) fail "the servers have no agent for $(uname -m), only for $architectures: see docs/install.md" ;;
+	*) fail "the servers have no agent for $(uname -m), only for $architectures: see docs/how-to/servers/install.md" ;;
 	esac
 	[ -e "$root/etc/provisionr/bootstrap.json" ] || return 0
 	grep -q "\"machine_id\":\"$machine_id\"" "$root/etc/provisionr/bootstrap.json" ||
-		fail "this machine was adopted as another: first run /usr/local/lib/provisionr/provisionr-agent leave, or see docs/adopting.md if it lacks that command"
+		fail "this machine was adopted as another: first run /usr/local/lib/provisionr/provisionr-agent leave, or see docs/how-to/pools/adopt.md if it lacks that command"
 }
 
 # put PATH MODE writes standard input to a file that nobody else can read meanwhile.

@@ -149,7 +149,7 @@ func TestAdoptServerInUse(t *testing.T) {
 
 	d.pv("apply", "-f", d.manifest(pool+"  mode: audit\n"), "--yes", "--no-wait")
 	b.adopt(t, d, "machine", "adopt", "db-1", "--address", b.address)
-	namesLosses(d.try(doctest.Args(t, "adopting.md: plan")...))
+	namesLosses(d.try(doctest.Args(t, "how-to/pools/adopt.md: plan")...))
 	namesLosses(b.sh(t, installedAgent+" check"))
 	namesLosses(d.try("apply", "-f", d.manifest(pool)))
 	saved := filepath.Join(d.dir, "enforce.plan")
@@ -175,7 +175,7 @@ func TestAdoptServerInUse(t *testing.T) {
 	b.must(t, "fail2ban-client set sshd unbanip "+b.subnet.Gateway())
 
 	d.kill()
-	if out, err := b.sh(t, doctest.Line(t, "adopting.md: sudo")+" </dev/null"); err == nil || !strings.Contains(out, "nothing was changed") {
+	if out, err := b.sh(t, doctest.Line(t, "how-to/pools/adopt.md: sudo")+" </dev/null"); err == nil || !strings.Contains(out, "nothing was changed") {
 		t.Fatalf("it left without an answer: %s", out)
 	}
 	b.must(t, "touch /etc/.hosts.J7VCAPZQ.tmp") // as a kill during a write leaves it
@@ -185,9 +185,9 @@ func TestAdoptServerInUse(t *testing.T) {
 	asBefore("leaving")
 
 	d.start()
-	d.pv(append(doctest.Args(t, "adopting.md: delete machine"), "--yes")...)
+	d.pv(append(doctest.Args(t, "how-to/pools/adopt.md: delete machine"), "--yes")...)
 	d.pv("apply", "-f", d.manifest(pool), "--yes", "--no-wait")
-	b.adopt(t, d, doctest.Args(t, "adopting.md: machine adopt", "192.0.2.11", b.address)...)
+	b.adopt(t, d, doctest.Args(t, "how-to/pools/adopt.md: machine adopt", "192.0.2.11", b.address)...)
 	d.awaitOutput("only audits", "get", "machines")
 	change := []string{"apply", "-f", d.manifest(pool + "  keepHostname: true\n"), "--yes", "--timeout", "5s"}
 	for _, args := range [][]string{{"status"}, {"why", "db-1"}, change} {
@@ -197,7 +197,7 @@ func TestAdoptServerInUse(t *testing.T) {
 			t.Errorf("%s does not name the next steps: %s", args[0], out)
 		}
 	}
-	enforce := doctest.Args(t, "adopting.md: machine enforce")
+	enforce := doctest.Args(t, "how-to/pools/adopt.md: machine enforce")
 	namesLosses(d.try(enforce...))
 	asBefore("adopting again", agentFiles...)
 	d.pv(append(enforce, "--yes")...)
@@ -205,7 +205,7 @@ func TestAdoptServerInUse(t *testing.T) {
 	serves("enforcing again", "80 8080 bob")
 	b.must(t, `test "$(hostname) $(hostname -f)" = "shop shop.example.com" && grep -q www.example.com /etc/hosts`)
 
-	leave := append(doctest.Args(t, "adopting.md: machine leave"), "--yes")
+	leave := append(doctest.Args(t, "how-to/pools/adopt.md: machine leave"), "--yes")
 	b.must(t, "echo Nonsense yes >>/etc/ssh/sshd_config")
 	if _, err := d.try(leave...); err == nil || !strings.Contains(err.Error(), "cannot restore the sshd settings") {
 		t.Fatalf("with a configuration that sshd refuses: %v", err)

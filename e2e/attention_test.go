@@ -63,7 +63,7 @@ func TestFailingWorkflowIsNoticed(t *testing.T) {
 	}
 
 	broken.Store(true)
-	out, err := d.try(doctest.Args(t, "troubleshooting.md: cluster test-notice")...)
+	out, err := d.try(doctest.Args(t, "how-to/troubleshooting.md: cluster test-notice")...)
 	if err == nil {
 		t.Error("test-notice succeeded although a target refuses")
 	}

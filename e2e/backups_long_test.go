@@ -215,9 +215,9 @@ func TestBackupsOfZooKeeper(t *testing.T) {
 	d.pv("backup", "run", "zk")
 	d.pv(inShell("zk-1", cli+"delete /word")...)
 	d.says("Node count: 6", "backup", "drill", "zk")
-	d.pv(doctest.Args(t, "backups.md: machine hold")...)
-	d.pv(doctest.Args(t, "backups.md: exec", "SNAPSHOT", "latest")...)
-	d.pv(doctest.Args(t, "backups.md: machine release")...)
+	d.pv(doctest.Args(t, "how-to/pools/back-up.md: machine hold")...)
+	d.pv(doctest.Args(t, "how-to/pools/back-up.md: exec", "SNAPSHOT", "latest")...)
+	d.pv(doctest.Args(t, "how-to/pools/back-up.md: machine release")...)
 	d.awaitOutput("saved", inShell("zk-3", cli+"get /word")...)
 	d.waitReady("zk", 3)
 }

@@ -12,7 +12,7 @@ import (
 // fullCertificates checks a machine's certificate with OpenSSL, against the bundle that users outside get.
 func (d *dev) fullCertificates(t *testing.T) {
 	const dir = "/etc/full-tls/"
-	if got, want := d.pv("exec", "full-1", "--", "cat", dir+"ca.pem"), d.pv(doctest.Args(t, "operations.md: cluster services-ca")...); got != want {
+	if got, want := d.pv("exec", "full-1", "--", "cat", dir+"ca.pem"), d.pv(doctest.Args(t, "how-to/servers/keys.md: cluster services-ca")...); got != want {
 		t.Errorf("ca.pem is %q, want %q", got, want)
 	}
 	const script = "cd " + dir + `; stat -c '%a %U' key.pem
@@ -26,7 +26,7 @@ func (d *dev) fullCertificates(t *testing.T) {
 
 // rotateServices checks that a rotation begins by adding an authority to the bundle.
 func (d *dev) rotateServices(t *testing.T) {
-	d.pv(append(doctest.Args(t, "operations.md: cluster rotate-authority services"), "--yes")...)
+	d.pv(append(doctest.Args(t, "how-to/servers/keys.md: cluster rotate-authority services"), "--yes")...)
 	if n := strings.Count(d.pv("cluster", "services-ca"), "BEGIN CERTIFICATE"); n != 2 {
 		t.Errorf("the bundle has %d authorities, want 2", n)
 	}

@@ -41,7 +41,7 @@ func (d *dev) dnsPort(n int) int    { return d.port + 50 + 1000*(n-1) }
 // startServers starts a cluster that boots no machines.
 func startServers(t *testing.T, disk string, servers int) *dev {
 	t.Helper()
-	flags := doctest.Args(t, "production.md: dev --servers", "3", strconv.Itoa(servers))[1:]
+	flags := doctest.Args(t, "how-to/servers/members.md: dev --servers", "3", strconv.Itoa(servers))[1:]
 	return startDevOn(t, disk, append(flags, "--no-local")...)
 }
 

@@ -99,7 +99,7 @@ func reloadManualsNginx(t *testing.T, r *trial) {
 // manualsService returns the manual's first entry of services that reloads the named one.
 func manualsService(t *testing.T, name string) map[string]any {
 	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```")
-	for _, block := range blocks.FindAllStringSubmatch(doctest.Page(t, "assumptions.md"), -1) {
+	for _, block := range blocks.FindAllStringSubmatch(doctest.Page(t, "reference/machines/services.md"), -1) {
 		var example struct{ Services []map[string]any }
 		if yaml.Unmarshal([]byte(block[1]), &example) != nil {
 			continue // It is not a part of a pool's spec.
@@ -110,6 +110,6 @@ func manualsService(t *testing.T, name string) map[string]any {
 			}
 		}
 	}
-	t.Fatalf("assumptions.md has no example that reloads %s", name)
+	t.Fatalf("reference/machines/services.md has no example that reloads %s", name)
 	return nil
 }

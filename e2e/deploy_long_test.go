@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	clusterUpgrade = "production.md: cluster upgrade -f"
-	clusterBack    = "production.md: cluster upgrade --back"
-	clusterFinish  = "production.md: cluster upgrade --finish"
+	clusterUpgrade = "how-to/servers/upgrade.md: cluster upgrade -f"
+	clusterBack    = "how-to/servers/upgrade.md: cluster upgrade --back"
+	clusterFinish  = "how-to/servers/upgrade.md: cluster upgrade --finish"
 )
 
 // killAt kills a command some time after a line of its progress. Half of the time, its ssh processes die too.

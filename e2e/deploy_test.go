@@ -69,7 +69,7 @@ func (r *rack) save(name, text string) {
 
 // list writes the manual's file, with replacements.
 func (r *rack) list(oldnew ...string) {
-	example := codeBlock.FindStringSubmatch(doctest.Page(r.t, "production.md"))[2]
+	example := codeBlock.FindStringSubmatch(doctest.Page(r.t, "tutorial/three-servers.md"))[2]
 	r.save("cluster.yaml", "sshConfig: ssh_config\n"+strings.NewReplacer(oldnew...).Replace(example))
 }
 
@@ -79,8 +79,8 @@ func (r *rack) on(n int, line string) string {
 }
 
 const (
-	clusterUp   = "production.md: cluster up -f"
-	clusterDown = "production.md: cluster down"
+	clusterUp   = "tutorial/three-servers.md: cluster up -f"
+	clusterDown = "how-to/servers/members.md: cluster down"
 )
 
 func (r *rack) command(ref string, more ...string) *exec.Cmd {

@@ -17,7 +17,7 @@ const (
 	nameNode = "curl -fsS localhost:9870/jmx?qry=Hadoop:service=NameNode,name="
 )
 
-// TestHadoopLife takes a master and three workers through everything that docs/hadoop.md describes. A file of 300 MB must survive it.
+// TestHadoopLife takes a master and three workers through everything that the manual describes. A file of 300 MB must survive it.
 // Safeguard: Replicated data survives the removal of a worker.
 func TestHadoopLife(t *testing.T) {
 	h := startHadoop(t, "--servers", "3")
@@ -39,7 +39,7 @@ func TestHadoopLife(t *testing.T) {
 		{"a lost worker was replaced", h.loseWorker, 3},
 		{"all DataNodes were rolled under a job", h.rollUnderJob, 3},
 		{"a worker was decommissioned while the leader was killed", h.decommission, 2},
-		{"a worker was added", func() { h.pv(doctest.Args(h.t, "hadoop.md: scale", "5", "3")...) }, 3},
+		{"a worker was added", func() { h.pv(doctest.Args(h.t, "how-to/recipes/hadoop.md: scale", "5", "3")...) }, 3},
 	} {
 		began := time.Now()
 		stage.run()
@@ -97,7 +97,7 @@ func (h *hadoop) decommission() {
 	for n := 1; n <= 3; n++ {
 		c.conns = append(c.conns, h.dial(h.api(n), h.admin()))
 	}
-	h.pv(append(doctest.Args(h.t, "hadoop.md: machine remove", "-2", "-1"), "--yes")...)
+	h.pv(append(doctest.Args(h.t, "how-to/recipes/hadoop.md: machine remove", "-2", "-1"), "--yes")...)
 	h.awaitOutput("step move begins", "workflow", "logs", "hadoop-decommission-1")
 	h.killServer(c.leader())
 	h.awaitOutput("run hadoop-decommission-1 succeeded", "workflow", "logs", "hadoop-decommission-1")
@@ -116,20 +116,20 @@ func (h *hadoop) upgrade() {
 	const run, status = "hadoop-upgrade-1", nameNode + "NameNodeInfo | jq -c '.beans[0].RollingUpgradeStatus'"
 	const process = "systemctl show -P InvocationID hadoop-datanode"
 	before := strings.TrimSpace(h.pv("exec", "hadoop-worker-2", "--", "sh", "-c", process))
-	h.pv(doctest.Args(h.t, "hadoop.md: workflow install")...)
-	h.pv(append(doctest.Args(h.t, "hadoop.md: workflow run"), "--detach")...)
+	h.pv(doctest.Args(h.t, "how-to/recipes/hadoop.md: workflow install")...)
+	h.pv(append(doctest.Args(h.t, "how-to/recipes/hadoop.md: workflow run"), "--detach")...)
 	h.runShows(run, "The rollback image is saved")
 
 	tarball := hadoopTarball(h.t)
 	tarball[4]++ // The time in the gzip header.
 	h.serve(tarball)
-	h.pv(doctest.Args(h.t, "hadoop.md: rollout pause")...)
+	h.pv(doctest.Args(h.t, "how-to/recipes/hadoop.md: rollout pause")...)
 	h.apply("--no-wait")
-	h.pv(doctest.Args(h.t, "hadoop.md: rollout status hadoop-master")...)
+	h.pv(doctest.Args(h.t, "how-to/recipes/hadoop.md: rollout status hadoop-master")...)
 	h.prints(hadoopMaster, "xargs -0 </proc/$(systemctl show -P MainPID hadoop-namenode)/cmdline", "-rollingUpgrade started")
 	h.prints("hadoop-worker-2", process, before)
-	h.pv(doctest.Args(h.t, "hadoop.md: rollout resume")...)
-	h.pv(append(doctest.Args(h.t, "hadoop.md: workflow approve", "RUN", run), "--yes")...)
+	h.pv(doctest.Args(h.t, "how-to/recipes/hadoop.md: rollout resume")...)
+	h.pv(append(doctest.Args(h.t, "how-to/recipes/hadoop.md: workflow approve", "RUN", run), "--yes")...)
 
 	h.awaitOutput("step point-of-no-return begins", "workflow", "logs", run)
 	h.prints("hadoop-worker-2", process+" | grep -v "+before, "")

@@ -74,7 +74,7 @@ func startDevOn(t testing.TB, disk string, args ...string) *dev {
 	t.Helper()
 	d := newDev(t)
 	d.disk = cmp.Or(disk, d.disk)
-	d.args = slices.Concat(doctest.Args(t, "getting-started.md: dev"), d.own(), args)
+	d.args = slices.Concat(doctest.Args(t, "tutorial/first-pool.md: dev"), d.own(), args)
 	if slices.Contains(args, "--no-local") { // DNS is then on loopback, which all clusters share.
 		d.args = append(d.args, "--dns-port", fmt.Sprint(d.dnsPort(1)))
 	}

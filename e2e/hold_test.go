@@ -34,7 +34,7 @@ func (d *dev) holds(t *testing.T) {
 	d.pv("workflow", "run", "cold-copy")
 	d.pv("exec", "app-1", "--", "test", "-e", "/opt/use")
 
-	d.runLine(t, t.TempDir(), doctest.Line(t, "changes.md: machine hold", "db-1", "app-1"))
+	d.runLine(t, t.TempDir(), doctest.Line(t, "how-to/pools/hold.md: machine hold", "db-1", "app-1"))
 	d.pv("exec", "app-1", "--", "rm", "/opt/use")
 	d.eventually("app-1 is degraded and held", time.Minute, func() error {
 		if out := d.pv("get", "machines"); !strings.Contains(out, "degraded") || !strings.Contains(out, "held by admin") {
@@ -43,11 +43,11 @@ func (d *dev) holds(t *testing.T) {
 		return nil
 	})
 	d.pv("exec", "app-1", "--", "test", "!", "-e", "/opt/use")
-	d.pv(doctest.Args(t, "changes.md: machine release", "db-1", "app-1")...)
-	d.pv(doctest.Args(t, "troubleshooting.md: machine release", "web-2", "app-2")...) // Nobody holds it.
-	d.pv(doctest.Args(t, "troubleshooting.md: workflow logs", "RUN", "cold-copy-1")...)
-	d.pv(doctest.Args(t, "troubleshooting.md: workflow triggers")...)
-	d.pv(doctest.Args(t, "troubleshooting.md: audit trail --method")...)
+	d.pv(doctest.Args(t, "how-to/pools/hold.md: machine release", "db-1", "app-1")...)
+	d.pv(doctest.Args(t, "how-to/troubleshooting.md: machine release", "web-2", "app-2")...) // Nobody holds it.
+	d.pv(doctest.Args(t, "how-to/troubleshooting.md: workflow logs", "RUN", "cold-copy-1")...)
+	d.pv(doctest.Args(t, "how-to/troubleshooting.md: workflow triggers")...)
+	d.pv(doctest.Args(t, "how-to/troubleshooting.md: audit trail --method")...)
 	d.pv("rollout", "status", "app", "--wait")
 	d.pv("exec", "app-1", "--", "test", "-e", "/opt/use")
 	if events := d.pv("events"); !strings.Contains(events, "DownForMaintenance") {

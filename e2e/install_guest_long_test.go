@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
-// TestContainerImage builds and runs the image as install.md says, and replaces the container under a machine.
+// TestContainerImage builds and runs the image as how-to/servers/install.md says, and replaces the container under a machine.
 func TestContainerImage(t *testing.T) {
 	debian := debianImage(t)
 	disk := cachedGuest(t, "testdata/lookalikes/derive", debian.Path, "testdata/guests/podman")
@@ -26,10 +26,10 @@ func TestContainerImage(t *testing.T) {
 	s.fetch(host, "provisionr_*_linux_amd64.tar.gz")
 	s.put(host, "packaging/Containerfile")
 	s.on(host, "mkdir dist && mv *.tar.gz dist && podman import /srv/base.tar debian:13-slim")
-	s.on(host, "http_proxy="+s.first.request.GetHttpProxy()+" "+doctest.Line(t, "install.md: podman build")+" --pull=never --network=host")
+	s.on(host, "http_proxy="+s.first.request.GetHttpProxy()+" "+doctest.Line(t, "how-to/servers/install.md: podman build")+" --pull=never --network=host")
 
-	run := doctest.Line(t, "install.md: podman run") + "\n" +
-		doctest.Line(t, "install.md: server --bootstrap", "s1.example.com", host.address)
+	run := doctest.Line(t, "how-to/servers/install.md: podman run") + "\n" +
+		doctest.Line(t, "how-to/servers/install.md: server --bootstrap --name s1 --advertise s1.example.com --dns-port 8053", "s1.example.com", host.address)
 	s.on(host, run)
 	i := &installation{site: s, host: host, program: "podman exec -i s1 provisionr"}
 	// The image has no files for time zones.
@@ -40,9 +40,9 @@ func TestContainerImage(t *testing.T) {
 	machine := s.host(2)
 	i.adopt(machine, machine.address)
 
-	s.on(host, doctest.Line(t, "install.md: podman stop"))
+	s.on(host, doctest.Line(t, "how-to/servers/install.md: podman stop"))
 	s.prints(host, "podman wait s1", "0")
-	s.on(host, doctest.Line(t, "install.md: podman rm")+" && "+run)
+	s.on(host, doctest.Line(t, "how-to/servers/install.md: podman rm")+" && "+run)
 	i.change()
 
 	// The next server has the same process ID as the one that left its locks.

@@ -13,19 +13,21 @@ import (
 func TestGettingStarted(t *testing.T) {
 	// This runs before t.Parallel, so that no other test uses the binaries during the build.
 	output(t, "bash", "-ec", strings.Join([]string{
-		`cd "$0"`, doctest.Line(t, "getting-started.md: make prerequisites"), doctest.Line(t, "getting-started.md: export"),
+		`cd "$0"`, doctest.Line(t, "tutorial/first-pool.md: make prerequisites"), doctest.Line(t, "tutorial/first-pool.md: export"),
 		`test "$(command -v provisionr)" -ef bin/provisionr`,
 	}, "\n"), repo)
 	t.Parallel()
 	const cleanUp = "provisionr delete pool web"
 	d := startDev(t)
-	d.followPage(t, "getting-started.md", strings.NewReplacer(cleanUp, ""))
-	d.script(t, doctest.Line(t, "providers.md: console", "MACHINE", "web-1")+` # prints "Cloud-init v."`)
-	d.script(t, doctest.Line(t, "operations.md: agents upgrade")+` # prints "web-2: has it already"`)
+	d.followPage(t, "tutorial/first-pool.md", strings.NewReplacer(cleanUp, ""))
+	d.script(t, doctest.Line(t, "reference/providers/aws.md: console", "MACHINE", "web-1")+` # prints "Cloud-init v."`)
+	d.script(t, doctest.Line(t, "how-to/servers/upgrade.md: agents upgrade")+` # prints "web-2: has it already"`)
 	d.pv("apply", "--yes", "-f", d.manifest("{apiVersion: provisionr/v1, kind: Vpn, metadata: {name: office}, spec: {cidr: 10.90.0.0/16}}"))
-	for _, page := range []string{"assumptions.md", "workflows.md"} {
+	for _, page := range []string{
+		"reference/machines/assumptions.md", "reference/machines/files.md", "reference/machines/network.md", "how-to/tools/workflows.md",
+	} {
 		d.followPage(t, page, strings.NewReplacer())
 	}
 	d.runLine(t, t.TempDir(), cleanUp)
-	d.script(t, doctest.Line(t, "getting-started.md: dev down")+" --data $DATA && test ! -e $DATA")
+	d.script(t, doctest.Line(t, "tutorial/first-pool.md: dev down")+" --data $DATA && test ! -e $DATA")
 }

@@ -39,7 +39,10 @@ func TestManual(t *testing.T) {
 	}
 	defer secondary.Close()
 	loopback := strings.NewReplacer("192.0.2.53", strconv.Quote(secondary.LocalAddr().String()))
-	for _, page := range []string{"providers.md", "templates.md", "dns.md", "changes.md", "access.md", "fleets.md"} {
+	for _, page := range []string{
+		"how-to/servers/providers.md", "reference/templates.md", "how-to/pools/dns.md", "how-to/pools/change.md",
+		"how-to/pools/scale.md", "how-to/servers/access.md",
+	} {
 		t.Run(page, func(t *testing.T) { d.followPage(t, page, loopback) })
 	}
 }
@@ -52,7 +55,7 @@ var (
 )
 
 // followPage saves a page's manifests and runs its commands, in a directory that holds a copy of the examples. Both the page and the
-// examples are passed through edit. docs/extending.md describes the conventions.
+// examples are passed through edit. docs/contributing/manual.md describes the conventions.
 func (d *dev) followPage(t *testing.T, page string, edit *strings.Replacer) {
 	dir := t.TempDir()
 	read := func(path string) string {

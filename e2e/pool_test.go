@@ -157,7 +157,7 @@ func (d *dev) fails(t *testing.T) {
 	if err == nil || strings.Contains(out, "pool web is ready") || !strings.Contains(out, "app.service") {
 		t.Errorf("%v, without the reason or ready all the same:\n%s", err, out)
 	}
-	d.followPage(t, "troubleshooting.md", strings.NewReplacer())
+	d.followPage(t, "how-to/troubleshooting.md", strings.NewReplacer())
 	d.pv("apply", "-f", d.manifest(fmt.Sprintf(web, 3)), "--yes", "--timeout", "2m")
 }
 
@@ -245,7 +245,7 @@ func initOf(t testing.TB, machineID string) (pid int) {
 func (d *dev) rebooted(t *testing.T, pool, slot string, size int) {
 	before := d.bySlot(pool)[slot].Metadata.Name
 	d.pv("exec", slot, "--", "sh", "-c", "echo kept >/root/kept; touch /run/before")
-	d.pv(doctest.Args(t, "providers.md: machine reboot", "NAME", slot)...)
+	d.pv(doctest.Args(t, "explanation/repair.md: machine reboot", "NAME", slot)...)
 	d.eventually(slot+" has booted with its disk", 2*time.Minute, func() error {
 		out, err := d.try("exec", slot, "--", "sh", "-c", "test ! -e /run/before && cat /root/kept")
 		if err != nil || out != "kept\n" {

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// site is the reader's hardware in production.md: bare machines on one network, and this host as the workstation.
+// site is the reader's hardware in tutorial/three-servers.md: bare machines on one network, and this host as the workstation.
 type site struct {
 	*dev  // It starts no server: only its command line and context file are used.
 	t     *testing.T
@@ -25,12 +25,12 @@ type site struct {
 	files string // its URL
 }
 
-// TestProduction follows production.md with the Debian package. $PROVISIONR_DIST names a release that is already built from this commit.
+// TestProduction follows the manual with the Debian package. $PROVISIONR_DIST names a release that is already built from this commit.
 func TestProduction(t *testing.T) {
 	dist := os.Getenv("PROVISIONR_DIST")
 	if dist == "" {
 		dist = t.TempDir()
-		output(t, "sh", "-c", `cd "$0" && `+doctest.Line(t, "production.md: make release", "amd64", runtime.GOARCH+" DIST="+dist), repo)
+		output(t, "sh", "-c", `cd "$0" && `+doctest.Line(t, "contributing/releasing.md: make release TARGETS=linux/amd64", "amd64", runtime.GOARCH+" DIST="+dist), repo)
 	}
 	t.Run("cluster up from the archives", func(t *testing.T) {
 		r := newRack(t, "t-archive", 1)
@@ -44,48 +44,48 @@ func TestProduction(t *testing.T) {
 	s1, s2, s3, machine := s.host(1), s.host(2), s.host(3), s.host(11)
 
 	s.install(s1)
-	s.on(s1, doctest.Line(t, "production.md: server setup --name s1", "s1.example.com", s1.address))
+	s.on(s1, doctest.Line(t, "how-to/servers/install.md: server setup --name s1", "s1.example.com", s1.address))
 	s.join(s2, "s2", s1)
 	s.join(s3, "s3", s1)
-	s.on(s1, doctest.Line(t, "production.md: user issue-cert"))
+	s.on(s1, doctest.Line(t, "how-to/servers/install.md: user issue-cert"))
 	if err := os.Mkdir(filepath.Join(s.dir, "certs"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range []string{"certs/ca.pem", "certs/admin.pem", "certs/admin.key"} {
 		s.save(file, s.on(s1, "cat "+file)+"\n")
 	}
-	s.here(doctest.Line(t, "production.md: context add", "s1.example.com", s1.address))
-	s.here(doctest.Line(t, "production.md: context use"))
+	s.here(doctest.Line(t, "how-to/servers/install.md: context add", "s1.example.com", s1.address))
+	s.here(doctest.Line(t, "how-to/servers/install.md: context use"))
 	s.awaitMembers(3, 0)
 
 	gateway := s1.subnet.Gateway()
 	s.save("app.yaml", strings.NewReplacer(
 		"192.0.2.0/24", s1.subnet.CIDR(),
 		"192.0.2.1}", fmt.Sprintf(`%s, ntpServers: [%[1]s], httpProxy: "http://%[1]s:3142"}`, gateway),
-	).Replace(codeBlock.FindAllStringSubmatch(doctest.Page(t, "production.md"), -1)[1][2]))
-	s.here(doctest.Line(t, "production.md: apply"))
-	s.on(machine, s.pv(doctest.Args(t, "production.md: machine adopt", "192.0.2.11", machine.address)...))
-	s.awaitOutput("follows its pool", append(doctest.Args(t, "production.md: machine enforce"), "--yes")...)
-	s.here(doctest.Line(t, "production.md: wait"))
-	s.here(doctest.Line(t, "production.md: verify"))
-	s.here(doctest.Line(t, "production.md: explain"))
+	).Replace(codeBlock.FindAllStringSubmatch(doctest.Page(t, "tutorial/three-servers.md"), -1)[1][2]))
+	s.here(doctest.Line(t, "tutorial/three-servers.md: apply"))
+	s.on(machine, s.pv(doctest.Args(t, "tutorial/three-servers.md: machine adopt", "192.0.2.11", machine.address)...))
+	s.awaitOutput("follows its pool", append(doctest.Args(t, "tutorial/three-servers.md: machine enforce"), "--yes")...)
+	s.here(doctest.Line(t, "tutorial/three-servers.md: wait"))
+	s.here(doctest.Line(t, "tutorial/three-servers.md: verify"))
+	s.here(doctest.Line(t, "tutorial/three-servers.md: explain"))
 
-	s.on(s1, doctest.Line(t, "production.md: systemctl stop"))
+	s.on(s1, doctest.Line(t, "tutorial/three-servers.md: systemctl stop"))
 	s.awaitMembers(2, 1)
-	s.here(doctest.Line(t, "production.md: wait"))
-	s.on(s1, doctest.Line(t, "production.md: systemctl start"))
+	s.here(doctest.Line(t, "tutorial/three-servers.md: wait"))
+	s.on(s1, doctest.Line(t, "tutorial/three-servers.md: systemctl start"))
 	s.awaitMembers(3, 0)
 
-	s.on(s3, doctest.Line(t, "production.md: systemctl stop"))
-	s.here(doctest.Line(t, "production.md: cluster remove") + " --yes")
+	s.on(s3, doctest.Line(t, "tutorial/three-servers.md: systemctl stop"))
+	s.here(doctest.Line(t, "how-to/servers/install.md: cluster remove") + " --yes")
 	s.join(s.host(4), "s3", s2)
 	s.awaitMembers(3, 0)
 
-	s.here(doctest.Line(t, "production.md: wait"))
-	s.here(doctest.Line(t, "production.md: exec app-1 -- mv /var/www/html"))
+	s.here(doctest.Line(t, "tutorial/three-servers.md: wait"))
+	s.here(doctest.Line(t, "tutorial/three-servers.md: exec app-1 -- mv /var/www/html"))
 	s.awaitOutput("degraded", "get", "machines")
-	s.here(doctest.Line(t, "production.md: why") + ` # prints "404"`)
-	s.here(doctest.Line(t, "production.md: exec app-1 -- mv /var/www/old"))
+	s.here(doctest.Line(t, "tutorial/three-servers.md: why") + ` # prints "404"`)
+	s.here(doctest.Line(t, "tutorial/three-servers.md: exec app-1 -- mv /var/www/old"))
 	s.waitReady("app", 1)
 }
 
@@ -122,18 +122,18 @@ func (s *site) fetch(host siteHost, pattern string) {
 
 func (s *site) install(b *bare) {
 	s.fetch(b, "provisionr_*_"+runtime.GOARCH+".deb")
-	s.on(b, doctest.Line(s.t, "production.md: apt install", "amd64", runtime.GOARCH)+" --yes")
+	s.on(b, doctest.Line(s.t, "how-to/servers/install.md: apt install", "amd64", runtime.GOARCH)+" --yes")
 }
 
 // join sets up the server name on b, through the member on via.
 func (s *site) join(b *bare, name string, via *bare) {
 	s.install(b)
-	create := doctest.Args(s.t, "production.md: cluster join-token")
+	create := doctest.Args(s.t, "how-to/servers/install.md: cluster join-token")
 	token, err := s.try(create...)
 	if err != nil { // The workstation has no context yet.
 		token = s.on(via, "provisionr "+strings.Join(create, " ")+" 2>/dev/null")
 	}
-	s.on(b, doctest.Line(s.t, "production.md: server setup --name s2",
+	s.on(b, doctest.Line(s.t, "how-to/servers/install.md: server setup --name s2",
 		"--name s2", "--name "+name, "s2.example.com", b.address, "s1.example.com", via.address, "TOKEN", strings.TrimSpace(token)))
 }
 
@@ -162,7 +162,7 @@ func (s *site) save(name, text string) {
 
 func (s *site) awaitMembers(voting, unreachable int) {
 	s.eventually(fmt.Sprintf("%d servers answer and %d do not", voting, unreachable), 2*time.Minute, func() error {
-		out, err := s.try(doctest.Args(s.t, "production.md: cluster members")...)
+		out, err := s.try(doctest.Args(s.t, "tutorial/three-servers.md: cluster members")...)
 		if strings.Count(out, "leader") != 1 || strings.Count(out, "follower") != voting+unreachable-1 || strings.Count(out, "unreachable") != unreachable {
 			return fmt.Errorf("%v\n%s", err, out)
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// acme is a cluster with the recipe of docs/acme.md and an authority.
+// acme is a cluster with the recipe of docs/how-to/recipes/acme.md and an authority.
 type acme struct {
 	*dev
 	authority     *x509.CertPool
@@ -28,7 +28,7 @@ type acme struct {
 func TestRecipeACME(t *testing.T) {
 	a := startACME(t)
 	a.applyIssuer()
-	a.pv(doctest.Args(t, "acme.md: wait")...)
+	a.pv(doctest.Args(t, "how-to/recipes/acme.md: wait")...)
 	a.succeeds("renew-certificate-1")
 	first := a.served()
 
@@ -44,7 +44,7 @@ func TestRecipeACME(t *testing.T) {
 		t.Fatalf("a run with nothing due changed\n%s\nto\n%s", before, state())
 	}
 
-	renew := doctest.Args(t, "acme.md: workflow run")
+	renew := doctest.Args(t, "how-to/recipes/acme.md: workflow run")
 	a.pv(renew...)
 	second := a.served()
 	if second == first || masters() != started {

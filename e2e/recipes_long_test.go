@@ -24,7 +24,7 @@ func TestRecipePostgreSQL(t *testing.T) {
 		t.Fatal("the standby accepted a write")
 	}
 
-	// The failover of docs/recipes.md.
+	// The failover of docs/how-to/recipes/postgresql.md.
 	d.pv("scale", "postgres", "0", "--wait")
 	d.waitReady("postgres", 0)
 	d.pv(psql("postgres-standby-1", "SELECT pg_promote()")...)
@@ -111,7 +111,7 @@ func (d *dev) applyRecipe(text string) {
 	}
 }
 
-// clusterCA returns the ca.pem of docs/api.md.
+// clusterCA returns the ca.pem of docs/how-to/tools/api.md.
 func (d *dev) clusterCA() string {
 	return output(d.t, "jq", "-r", ".authorities[].certificate // empty", d.write("cluster.json", d.pv("cluster", "info", "-o", "json"))) + "\n"
 }

@@ -40,8 +40,8 @@ type pipeline struct {
 
 func TestRecipePipeline(t *testing.T) {
 	p := startPipeline(t)
-	encrypt := " | " + doctest.Line(t, "pipeline.md: sops encrypt", "<password ", "")
-	plan, apply := doctest.Line(t, "pipeline.md: ./deploy plan", "origin/", ""), doctest.Line(t, "pipeline.md: ./deploy apply")
+	encrypt := " | " + doctest.Line(t, "how-to/tools/git.md: sops encrypt", "<password ", "")
+	plan, apply := doctest.Line(t, "how-to/tools/git.md: ./deploy plan", "origin/", ""), doctest.Line(t, "how-to/tools/git.md: ./deploy apply")
 	p.write("app.yaml", pipelinePool)
 	p.passes(p.merge, `git switch -c change; mkdir manifests secrets; cp ../app.yaml manifests
 		printf 'classified\0\377\n\n'`+encrypt+`

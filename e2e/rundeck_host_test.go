@@ -22,8 +22,8 @@ import (
 // rundeckUID is the account nobody, which stands in for the account rundeck. Its home does not exist.
 const rundeckUID = 65534
 
-// rundeckHost starts processes as a Rundeck server does, by the revision of its source that docs/rundeck.md names. The comments name
-// the classes. Nothing of the test's own environment reaches them.
+// rundeckHost starts processes as a Rundeck server does, by revision 2f047102 of its source (August 2026, before 6.2.0).
+// The comments name the classes. Nothing of the test's own environment reaches them.
 type rundeckHost struct {
 	*dev
 	// base is Rundeck's working directory, and dir holds the files of `rundeck setup`.

@@ -62,10 +62,10 @@ func TestSilentMachineIsMendedByHand(t *testing.T) {
 	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(quiet), "--yes", "--timeout", "8m")
 	d.pv("exec", "quiet-1", "--", "systemd-run", "--on-active=1", "--timer-property=AccuracySec=1", "systemctl", "stop", "provisionr-agent")
-	d.script(t, doctest.Line(t, "providers.md: rollout pause web", "web", "quiet"))
+	d.script(t, doctest.Line(t, "explanation/repair.md: rollout pause web", "web", "quiet"))
 	d.awaitOutput("neither restarted nor replaced", "get", "machines")
-	d.script(t, doctest.Line(t, "providers.md: ssh web-2", "web-2", "quiet-1"))
-	d.script(t, doctest.Line(t, "providers.md: rollout resume web", "web", "quiet"))
+	d.script(t, doctest.Line(t, "explanation/repair.md: ssh web-2", "web-2", "quiet-1"))
+	d.script(t, doctest.Line(t, "explanation/repair.md: rollout resume web", "web", "quiet"))
 	d.waitReady("quiet", 1)
 	if events := d.pv("events"); strings.Contains(events, "RestartBegun") {
 		t.Errorf("the machine was restarted:\n%s", events)

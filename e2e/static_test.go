@@ -159,7 +159,7 @@ func TestStatic(t *testing.T) {
 	d.pv("apply", "-f", d.manifest(b.subnet.Fill(metal)), "--yes", "--no-wait")
 	var line string
 	d.eventually("the slot waits for its machine", time.Minute, func() (err error) {
-		line, err = d.try(doctest.Args(t, "providers.md: machine adopt", "192.0.2.11", b.address)...)
+		line, err = d.try(doctest.Args(t, "reference/providers/static.md: machine adopt", "192.0.2.11", b.address)...)
 		return err
 	})
 	if strings.Count(line, "\n") != 1 || len(line) > 300 || !strings.Contains(line, fmt.Sprintf("https://%s:%d/boot/v1/adopt/", b.subnet.Gateway(), d.port)) {
@@ -215,8 +215,8 @@ func TestStatic(t *testing.T) {
 	t.Run("the example", func(t *testing.T) {
 		network, own := "192.0.2.", string(b.subnet)+"."
 		example := d.manifest(strings.ReplaceAll(string(read(t, filepath.Join(repo, "examples/static.yaml"))), network, own))
-		d.script(t, doctest.Line(t, "providers.md: apply", "examples/static.yaml", example))
-		d.awaitOutput("curl", doctest.Args(t, "providers.md: machine adopt", network, own)...)
-		d.script(t, doctest.Line(t, "integrations.md: machine userdata", network, own)+" && grep -q '#cloud-config' user-data")
+		d.script(t, doctest.Line(t, "reference/providers/static.md: apply", "examples/static.yaml", example))
+		d.awaitOutput("curl", doctest.Args(t, "reference/providers/static.md: machine adopt", network, own)...)
+		d.script(t, doctest.Line(t, "how-to/tools/ssh-and-ansible.md: machine userdata", network, own)+" && grep -q '#cloud-config' user-data")
 	})
 }

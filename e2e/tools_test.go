@@ -64,7 +64,7 @@ func TestTools(t *testing.T) {
 			provisionr machine userdata web-1 >user-data
 			grep -c REDACTED user-data # prints "2"
 			provisionr cp user-data web-1:/root
-			provisionr exec web-1 `+doctest.Line(t, "integrations.md: cloud-init schema", "user-data", "/root/user-data")+` # prints "Valid"`)
+			provisionr exec web-1 `+doctest.Line(t, "how-to/tools/ssh-and-ansible.md: cloud-init schema", "user-data", "/root/user-data")+` # prints "Valid"`)
 	})
 	t.Run("cp", func(t *testing.T) {
 		d.script(t, `
@@ -79,14 +79,14 @@ func TestTools(t *testing.T) {
 			{ provisionr ssh setup; echo BatchMode yes; } >config && ln -s "$(dirname "$PROVISIONR_CONFIG")"/ssh/* files
 			scp -F config config web-1.provisionr.internal:
 			rm files/hosts files/*-cert.pub && sed -i 's/-lt [0-9]*/-lt 0/' files/refresh
-			`+doctest.Line(t, "integrations.md: ssh web-1.provisionr.internal", "ssh ", "ssh -F config ")+` 'id; ls config' # renews what is outdated, and prints "(ops)"
+			`+doctest.Line(t, "how-to/tools/ssh-and-ansible.md: ssh web-1.provisionr.internal", "ssh ", "ssh -F config ")+` 'id; ls config' # renews what is outdated, and prints "(ops)"
 			: >files/refresh; : >files/known_hosts
 			ssh -F config web-1.provisionr.internal true # exits with 255 and prints "Host key verification failed"`)
 	})
 	t.Run("Ansible", func(t *testing.T) {
 		const env = "LC_ALL=C.UTF-8 ANSIBLE_HOME=$PWD ANSIBLE_SSH_ARGS=-C ANSIBLE_PIPELINING=1 ANSIBLE_TIMEOUT=120 "
-		d.script(t, env+doctest.Line(t, "integrations.md: ansible", "examples/", "$REPO/examples/")+` --limit label_env_prod # prints "pong"
-			`+env+doctest.Line(t, "integrations.md: ansible-playbook", "examples/", "$REPO/examples/")+`
+		d.script(t, env+doctest.Line(t, "how-to/tools/ssh-and-ansible.md: ansible", "examples/", "$REPO/examples/")+` --limit label_env_prod # prints "pong"
+			`+env+doctest.Line(t, "how-to/tools/ssh-and-ansible.md: ansible-playbook", "examples/", "$REPO/examples/")+`
 			provisionr exec web-1 cat /etc/motd # prints "Machine 1 of pool web"`)
 	})
 	t.Run("contexts", func(t *testing.T) {
@@ -97,8 +97,8 @@ func TestTools(t *testing.T) {
 			provisionr context add second --token-file secret # exits with 1 and prints "in use"`)
 	})
 	t.Run("manual", func(t *testing.T) {
-		d.followPage(t, "cli.md", strings.NewReplacer())
-		d.followPage(t, "integrations.md", strings.NewReplacer("s1.example.com:7443", d.api(1), "ca.pem", d.data()+"/admin/ca.pem"))
+		d.followPage(t, "how-to/tools/command-line.md", strings.NewReplacer())
+		d.followPage(t, "how-to/tools/ssh-and-ansible.md", strings.NewReplacer("s1.example.com:7443", d.api(1), "ca.pem", d.data()+"/admin/ca.pem"))
 	})
 	t.Run("support", func(t *testing.T) { d.redactedBundle(t) })
 	t.Run("watch and wait", func(t *testing.T) { d.watchDeletion(t) })

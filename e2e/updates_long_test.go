@@ -46,7 +46,7 @@ func TestUpdates(t *testing.T) {
 			t.Errorf("%v, want exit code %d and %s", err, code, pattern)
 		}
 	}
-	older := append(doctest.Args(t, "updates.md: updates --package", "3.0.17-1~deb12u2", sh(oldOpenSSL)), "plain-1")
+	older := append(doctest.Args(t, "how-to/pools/updates.md: updates --package", "3.0.17-1~deb12u2", sh(oldOpenSSL)), "plain-1")
 
 	// Asking writes neither a file nor the log, and runs apt once.
 	sh(`printf '#!/bin/sh\necho ran >>/run/apt-runs\nexec /usr/bin/apt-cache "$@"' >/usr/local/bin/apt-cache; chmod +x /usr/local/bin/apt-cache; touch /run/mark`)

@@ -76,7 +76,7 @@ func startPrevious(t *testing.T, r version.Release) *upgrade {
 	u := &upgrade{servers: servers{dev: d}, previous: previous, programs: t.TempDir()}
 	u.install(previous)
 	d.server = filepath.Join(u.programs, "provisionr")
-	d.args = slices.Concat(doctest.Args(t, "production.md: dev --servers"), d.own(),
+	d.args = slices.Concat(doctest.Args(t, "how-to/servers/members.md: dev --servers"), d.own(),
 		[]string{"--dns-port", strconv.Itoa(d.dnsPort(1)), "--agent-dir", u.programs})
 	t.Cleanup(d.down)
 	d.start()

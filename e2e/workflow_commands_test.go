@@ -42,7 +42,7 @@ func (d *dev) commandProcesses(t *testing.T) {
 	if out := d.pv("workflow", "show", "processes-1"); !strings.Contains(out, "killed") {
 		t.Errorf("want a command to be killed:\n%s", out)
 	}
-	survivors := doctest.Line(t, "troubleshooting.md: exec MACHINE -- systemctl status 'provisionr-task-*'", "MACHINE", "app-1")
+	survivors := doctest.Line(t, "how-to/troubleshooting.md: exec MACHINE -- systemctl status 'provisionr-task-*'", "MACHINE", "app-1")
 	d.runLine(t, t.TempDir(), survivors+` # prints "provisionr-task-"`)
 	const left = `ls /run/trapped; grep -la '^sleep.301' /proc/[0-9]*/cmdline 2>/dev/null; kill $(cat /run/daemon) && echo daemon`
 	d.appsPrint(left, "/run/trapped daemon", "/run/trapped daemon")

@@ -142,7 +142,7 @@ func (k *killedRun) drive() *provisionrv1.WorkflowRun {
 			k.t.Log(run.GetReason())
 			k.waitReady("app", 2)
 			k.retries++
-			k.pv(doctest.Args(k.t, "troubleshooting.md: workflow retry", "RUN", name)...)
+			k.pv(doctest.Args(k.t, "how-to/troubleshooting.md: workflow retry", "RUN", name)...)
 		case run.GetState() == runstate.Waiting && len(run.GetSteps()[1].GetGate().GetAnswers()) == 0:
 			k.approvals++
 			k.point("app-1", func() { k.pv("workflow", "approve", name, "--yes") })

@@ -1,4 +1,4 @@
-# Apache Cassandra 5.0: a ring of three nodes, which join one at a time. See docs/recipes.md.
+# Apache Cassandra 5.0: a ring of three nodes, which join one at a time. See docs/how-to/recipes/README.md.
 #
 #   provisionr apply -f examples/cassandra.yaml
 apiVersion: provisionr/v1

@@ -1,4 +1,4 @@
-# Extra DNS records, a secondary server and DNSSEC. See docs/dns.md.
+# Extra DNS records, a secondary server and DNSSEC. See docs/how-to/pools/dns.md.
 #
 #   tsig-keygen ns2.example.org | sed -n 's/.*secret "\(.*\)".*/\1/p' | provisionr secret set ns2 - --trim-newline
 #   provisionr apply -f examples/dns.yaml --ssh-key ~/.ssh/id_ed25519.pub

@@ -1,4 +1,4 @@
-# Apache Hadoop 3.5: HDFS and YARN on one master and any number of workers. See docs/hadoop.md.
+# Apache Hadoop 3.5: HDFS and YARN on one master and any number of workers. See docs/how-to/recipes/hadoop.md.
 #
 #   provisionr apply -f examples/hadoop.yaml
 #
@@ -142,7 +142,7 @@ spec:
         WorkingDirectory=/var/lib/hadoop
         ExecStartPre=touch exclude
         ExecStart=hadoop-java org.apache.hadoop.yarn.server.resourcemanager.ResourceManager
-  # The names of files, hourly, without their blocks. Outside `provisionr dev`, add a repository and its secret: see docs/backups.md.
+  # The names of files, hourly, without their blocks. Outside `provisionr dev`, add a repository and its secret: see docs/how-to/pools/back-up.md.
   backups:
     paths: [/var/lib/hadoop/dfs/name]
     exclude: [in_use.lock]

@@ -1,6 +1,6 @@
 # Web servers at Hetzner Cloud, in any location of a network zone.
 #
-# The servers read the project's token from HCLOUD_TOKEN, and must reach the private network. See docs/hetzner.md.
+# The servers read the project's token from HCLOUD_TOKEN, and must reach the private network. See docs/reference/providers/hetzner.md.
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: hetzner}

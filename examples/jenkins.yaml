@@ -1,4 +1,4 @@
-# A Jenkins controller, and agents that follow its queue. See docs/recipes.md. This manifest has never been run.
+# A Jenkins controller, and agents that follow its queue. See docs/how-to/recipes/README.md. This manifest has never been run.
 #
 #   provisionr secret set jenkins-password
 #   echo 11$(openssl rand -hex 16) | provisionr secret set jenkins-token - --trim-newline

@@ -1,6 +1,6 @@
 # Virtual machines on a libvirt host, each with a disk that outlives it.
 #
-# Start the servers with --plugin libvirt=PATH. docs/libvirt.md shows how to prepare the host's network and image.
+# Start the servers with --plugin libvirt=PATH. docs/reference/providers/libvirt.md shows how to prepare the host's network and image.
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: lab}

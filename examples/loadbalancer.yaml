@@ -1,4 +1,4 @@
-# Two HAProxy machines that share one address, in front of a pool of web servers. See docs/load-balancer.md.
+# Two HAProxy machines that share one address, in front of a pool of web servers. See docs/how-to/pools/load-balancer.md.
 #
 #   provisionr apply -f examples/loadbalancer.yaml
 apiVersion: provisionr/v1

@@ -1,4 +1,4 @@
-# PostgreSQL 15 from Debian: a primary and a streaming standby that answers reads. See docs/recipes.md.
+# PostgreSQL 15 from Debian: a primary and a streaming standby that answers reads. See docs/how-to/recipes/postgresql.md.
 #
 #   openssl rand -hex 24 | provisionr secret set postgres-replication - --trim-newline
 #   provisionr apply -f examples/postgresql.yaml
@@ -70,7 +70,7 @@ spec:
         # The first statement keeps the password out of the journal.
         echo "SET log_min_error_statement = panic; ALTER ROLE replicator PASSWORD '$(cut -d: -f5 $PGPASSFILE)'" | psql -v ON_ERROR_STOP=1
 
-  # Nightly. Outside `provisionr dev`, add a repository and its secret: see docs/backups.md.
+  # Nightly. Outside `provisionr dev`, add a repository and its secret: see docs/how-to/pools/back-up.md.
   backups:
     paths: [/srv/postgres/data]
     user: postgres

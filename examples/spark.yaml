@@ -1,4 +1,4 @@
-# Apache Spark 4.1 in standalone mode, on the HDFS of hadoop.yaml. See docs/recipes.md.
+# Apache Spark 4.1 in standalone mode, on the HDFS of hadoop.yaml. See docs/how-to/recipes/README.md.
 #
 #   provisionr apply -f examples/hadoop.yaml -f examples/spark.yaml
 #

@@ -1,6 +1,6 @@
 # Clones of a template in a vCenter, with addresses that Provisionr assigns and a disk that outlives each machine.
 #
-# The servers' credentials come from VSPHERE_USER and VSPHERE_PASSWORD. docs/vsphere.md says how to make the template.
+# The servers' credentials come from VSPHERE_USER and VSPHERE_PASSWORD. docs/reference/providers/vsphere.md says how to make the template.
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: vcenter}

@@ -64,7 +64,7 @@ spec:
 
   aliases: [zookeeper]
 
-  # Nightly, of one server. Outside `provisionr dev`, add a repository and its secret: see docs/backups.md.
+  # Nightly, of one server. Outside `provisionr dev`, add a repository and its secret: see docs/how-to/pools/back-up.md.
   backups:
     paths: [/var/lib/zookeeper/version-2]
     oncePer: pool

@@ -2,7 +2,7 @@
 //
 //   - The differential test has our server, NSD and Knot serve the same zones, asks all three the same thousands of
 //     questions, well-formed and not, and compares what they answer. Every difference is explained by an entry of a
-//     table, which docs/dns-differences.md shows.
+//     table, which docs/reference/dns-differences.md shows.
 //   - All three accept each other's cookies.
 //   - BIND, NSD and Knot run as secondaries and must converge on the contents of our zones.
 //   - Third-party tools verify our signed zones, a validating resolver resolves names in them, and the records that BIND derives

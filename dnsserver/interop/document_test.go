@@ -12,7 +12,7 @@ import (
 
 var update = flag.Bool("update", false, "write the document of the differences anew")
 
-const documentPath = "../../docs/dns-differences.md"
+const documentPath = "../../docs/reference/dns-differences.md"
 
 const documentHead = `# DNS: differences from NSD and Knot
 

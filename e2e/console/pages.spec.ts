@@ -25,7 +25,7 @@ async function checkAccessibility(page: Page) {
 }
 
 test("each page answers its question within two clicks of the overview", async ({ admin: page }) => {
-  const manual = readFileSync(`${__dirname}/../../docs/console.md`, "utf8");
+  const manual = readFileSync(`${__dirname}/../../docs/contributing/console.md`, "utf8");
   newToken("viewer"); // For the list of events.
   for (const [path, { question, clicks, answer }] of Object.entries(pages)) {
     await test.step(question, async () => {

@@ -1,7 +1,7 @@
 import { markup } from "./harness";
 
 export interface Question {
-  /** As docs/console.md words it. */
+  /** As docs/contributing/console.md words it. */
   question: string;
   /** The links that lead from the overview to the answer. */
   clicks: [] | [string | RegExp] | [string | RegExp, string | RegExp];

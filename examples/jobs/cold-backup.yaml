@@ -1,4 +1,5 @@
 # A cold backup of a server of db.yaml, and its restore. Both have waves, so the agent leaves the stopped database alone.
+# The backup stays on the machine's disk, so give a real pool `backups`. The restore keeps the data that it replaces in /srv/db/data.*.
 apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: cold-backup}

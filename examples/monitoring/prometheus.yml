@@ -1,4 +1,4 @@
-# Scrapes the servers, and the machines through them. Needs the files token and ca.pem beside it: see docs/monitoring.md.
+# Scrapes the servers, and the machines through them. Needs the files token and ca.pem beside it: see docs/how-to/servers/monitoring.md.
 global:
   scrape_interval: 30s
   evaluation_interval: 30s

@@ -61,7 +61,7 @@ func adoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 	slot, status := m.GetSpec().GetSlot(), m.GetStatus()
 	if kind := spec.ProviderKind(snapshot.Provider(m.GetSpec().GetProvider())); kind != "static" {
 		return errs.New(errs.Unsupported, "cannot adopt %s: its provider %s is of kind %s", slot, m.GetSpec().GetProvider(), kind).
-			WithHint("adoption requires a provider of kind static: see docs/providers.md")
+			WithHint("adoption requires a provider of kind static: see docs/how-to/pools/adopt.md")
 	}
 	if status.GetSessionSeen() {
 		return errs.New(errs.Conflict, "cannot adopt %s: it has joined already", slot).

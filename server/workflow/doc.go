@@ -1,4 +1,4 @@
-// Package workflow executes workflow runs and fires their triggers. docs/workflows.md describes the behaviour that users see.
+// Package workflow executes workflow runs and fires their triggers. docs/reference/workflows.md describes the behaviour that users see.
 //
 // A run is a record in the replicated state. The planner (plan.go, wave.go, machine.go, approval.go) is a pure function from that
 // record, the state, the time and the outcomes of operations to the next change of the record and the operations that should be in

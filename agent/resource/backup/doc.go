@@ -1,4 +1,4 @@
-// Package backup saves and restores a slot's data with the program restic. docs/backups.md describes what users see.
+// Package backup saves and restores a slot's data with the program restic. docs/how-to/pools/back-up.md describes what users see.
 //
 // A timer or a workflow runs the agent's program with a verb of [Job.Do]. The agent itself restores a new machine, and finishes what a
 // killed job has left. Slots start apart (job.go), within a time that server/machine/desired sets.

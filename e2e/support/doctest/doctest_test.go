@@ -27,7 +27,7 @@ var notRun = map[string]string{
 }
 
 var (
-	reference = regexp.MustCompile(`"([\w-]+\.md: [^"]+)"`)
+	reference = regexp.MustCompile(`"([\w/-]+\.md: [^"]+)"`)
 	// notACommand matches indented sample output and lists of cloud permissions.
 	notACommand = regexp.MustCompile(`^\w+[:.]`)
 	// verbOnly matches prose that names a verb and leaves out its arguments.
@@ -38,8 +38,10 @@ var (
 // tests that only `make test-long` runs.
 func TestEveryCommandHasATest(t *testing.T) {
 	pages := []string{
-		"getting-started.md", "concepts.md", "changes.md", "operations.md", "providers.md", "extending.md", "production.md",
-		"troubleshooting.md", "adopting.md",
+		"tutorial/first-pool.md", "tutorial/three-servers.md", "explanation/concepts.md", "explanation/repair.md", "explanation/kept-disks.md",
+		"how-to/troubleshooting.md", "how-to/pools/adopt.md", "how-to/pools/change.md", "how-to/pools/hold.md", "how-to/pools/scale.md",
+		"how-to/servers/back-up.md", "how-to/servers/keys.md", "how-to/servers/members.md", "how-to/servers/providers.md",
+		"how-to/servers/recover.md", "how-to/servers/upgrade.md", "reference/providers/README.md", "contributing/extending.md",
 	}
 	source := testSource(t, "e2e") + testSource(t, "cmd/provisionr/internal/host")
 	var run []string
@@ -61,7 +63,7 @@ func TestEveryCommandHasATest(t *testing.T) {
 		for _, line := range snippets(Page(t, page)) {
 			covers := func(r string) bool { return r == line || verbOnly.MatchString(line) && strings.HasPrefix(r, line+" ") }
 			if !slices.ContainsFunc(run, covers) && !notACommand.MatchString(line) && notRun[line] == "" {
-				t.Errorf("%s: no test runs %q; see \"How this manual is tested\" in docs/extending.md", page, line)
+				t.Errorf("%s: no test runs %q; see docs/contributing/manual.md", page, line)
 			}
 		}
 	}

@@ -35,7 +35,7 @@ type Config struct {
 	RangesOnly bool
 	// Cloud lets the suite set up each case. A case with a missing control must be listed in Without.
 	Cloud Controls
-	// Without maps excluded cases to the reason, which docs/providers.md repeats.
+	// Without maps excluded cases to the reason, which docs/contributing/providers.md repeats.
 	Without map[Case]string
 }
 

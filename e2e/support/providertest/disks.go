@@ -88,6 +88,7 @@ func (r *run) deleteDisk(t *testing.T, p provider.Provider, slot string) {
 }
 
 // keptDisk checks that a slot's next machine inherits the disk, which grows on request but never shrinks.
+// Safeguard: A kept disk outlives its machine, and the slot's next machine gets it.
 func (r *run) keptDisk(t *testing.T, p provider.Provider) {
 	const slot = "kept-1"
 	keeper(t, p)
@@ -124,6 +125,7 @@ func (r *run) keptDisk(t *testing.T, p provider.Provider) {
 }
 
 // heldDisk checks that an attached disk is not given to another machine.
+// Safeguard: Only one machine has a kept disk at a time.
 func (r *run) heldDisk(t *testing.T, p provider.Provider) {
 	const slot = "held-1"
 	keeper(t, p)
@@ -142,6 +144,7 @@ func (r *run) heldDisk(t *testing.T, p provider.Provider) {
 }
 
 // diskSets checks that a launch gets the disk of its set alone, whether the slot's other sets are attached or not.
+// Safeguard: A change to a slot's set of disks loses no kept disk.
 func (r *run) diskSets(t *testing.T, p provider.Provider) {
 	const slot, later = "sets-1", 1002
 	ids := map[uint32]string{}
@@ -183,6 +186,7 @@ func (r *run) diskSets(t *testing.T, p provider.Provider) {
 }
 
 // grownDisk checks that an attached disk grows, also when asked again, but never shrinks, and that its machine stays as it is.
+// Safeguard: A kept disk grows in place and never shrinks.
 func (r *run) grownDisk(t *testing.T, p provider.Provider) {
 	const slot, larger = "grown-1", leastGib + 2
 	k := keeper(t, p)
@@ -209,6 +213,7 @@ func (r *run) grownDisk(t *testing.T, p provider.Provider) {
 }
 
 // diskZone checks that a launch in another zone than its disk's is refused before it changes anything.
+// Safeguard: A slot's next machine gets its kept disk, not a new one in another zone.
 func (r *run) diskZone(t *testing.T, p provider.Provider) {
 	const slot = "zone-1"
 	r.once(t, p, r.keeps(t, p, slot, leastGib))
@@ -229,6 +234,7 @@ func (r *run) diskZone(t *testing.T, p provider.Provider) {
 }
 
 // twinDisks checks that a launch leaves the choice between two disks of one identity to an operator.
+// Safeguard: A slot never gets the wrong one of two disks that are marked as its own.
 func (r *run) twinDisks(t *testing.T, p provider.Provider) {
 	const slot = "twin-1"
 	r.once(t, p, r.keeps(t, p, slot, leastGib))
@@ -255,6 +261,7 @@ func (r *run) twinDisks(t *testing.T, p provider.Provider) {
 }
 
 // cleanShutdown checks that a machine with a kept disk is off before it is deleted, and that no other is waited for.
+// Safeguard: A machine with a kept disk can shut down before it is deleted.
 func (r *run) cleanShutdown(t *testing.T, p provider.Provider) {
 	const slot = "shutdown-1"
 	before := r.Cloud.PowerCuts()

@@ -180,6 +180,7 @@ func (r *run) firewallPlan(t *testing.T, p provider.Provider) {
 }
 
 // firewallDelete deletes groups that name one another, but none that a machine uses.
+// Safeguard: A firewall group that a machine uses is not deleted.
 func (r *run) firewallDelete(t *testing.T, p provider.Provider) {
 	groups := r.groups(t, p)
 	if err := groups.DeleteFirewall(t.Context(), pool); err != nil {

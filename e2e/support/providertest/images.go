@@ -96,6 +96,7 @@ func (r *run) deleteImage(t *testing.T, p provider.Provider, id string) {
 }
 
 // imageLife makes an image, boots a machine from it once the first is gone, and deletes it.
+// Safeguard: A baked image stays until it is deleted on request.
 func (r *run) imageLife(t *testing.T, p provider.Provider) {
 	baker, request := r.baker(t, p)
 	_, err := imager(t, p).Capture(t.Context(), request)
@@ -148,6 +149,7 @@ func (r *run) imageLife(t *testing.T, p provider.Provider) {
 }
 
 // imageIsolation checks that only its ID selects an image, and that only its cluster lists and deletes it.
+// Safeguard: Only images that are tagged as this cluster's are deleted.
 func (r *run) imageIsolation(t *testing.T, p provider.Provider) {
 	base := r.resolve(t, p, r.wish(t, p, 1))[0].GetImage()
 	baker, request := r.baker(t, p)
@@ -177,6 +179,7 @@ func (r *run) imageIsolation(t *testing.T, p provider.Provider) {
 }
 
 // imageFaults makes and deletes images while calls fail at random, and those that act lose their response.
+// Safeguard: A failed call does not lose track of a baked image.
 func (r *run) imageFaults(t *testing.T, p provider.Provider) {
 	for seed := range uint64(3) {
 		dice := rand.New(rand.NewPCG(seed, 0))

@@ -173,6 +173,7 @@ func (r *run) cutOff(t *testing.T, p provider.Provider) {
 	}
 }
 
+// Safeguard: A provider lists and deletes only this cluster's instances.
 func (r *run) isolation(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	mine := r.launch(t, p, request)
@@ -211,6 +212,7 @@ func (r *run) lateLaunch(t *testing.T, p provider.Provider) {
 }
 
 // pruneKeeps checks that Prune deletes nothing if the instance to keep does not exist.
+// Safeguard: A machine's last instance is never deleted as a duplicate.
 func (r *run) pruneKeeps(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	i := r.launch(t, p, request)

@@ -53,6 +53,7 @@ func (r *run) pagination(t *testing.T, p provider.Provider) {
 }
 
 // brokenList checks that a list that fails between pages ends with an error.
+// Safeguard: An incomplete listing is reported as an error, so it never counts as absence.
 func (r *run) brokenList(t *testing.T, p provider.Provider) {
 	_, empty := r.fill(t, p)
 	defer empty()
@@ -79,6 +80,7 @@ func (r *run) brokenList(t *testing.T, p provider.Provider) {
 	}
 }
 
+// Safeguard: A sweep deletes only what is tagged as this cluster's.
 func (r *run) orphanSweep(t *testing.T, p provider.Provider) {
 	id := "m-" + random(16)
 	r.removeAtEnd(t, p, id)

@@ -76,7 +76,7 @@ func checkEndpoint(d *document, path string, e *provisionrv1.Endpoint) {
 		d.complain(path+".url", example, "%s is not an http or https URL", wording.Show(e.GetUrl()))
 	case u.User != nil:
 		// The value is not shown: it holds a password.
-		d.complain(path+".url", "credentials stay on the servers: see docs/providers.md", "contains a user name or password")
+		d.complain(path+".url", "credentials stay on the servers: see docs/reference/providers/README.md", "contains a user name or password")
 	case u.RawQuery != "" || u.Fragment != "":
 		d.complain(path+".url", example, "%s has a query or fragment", wording.Show(e.GetUrl()))
 	case u.Scheme == "http" && e.GetCa() != "":

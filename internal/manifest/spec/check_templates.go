@@ -38,7 +38,7 @@ func checkTemplate(d *document, p, text string, data tmpl.Data) {
 	if err == nil || d.overBudget(p) || d.hasProblem(p) {
 		return
 	}
-	hint := "see docs/templates.md"
+	hint := "see docs/reference/templates.md"
 	if sites.IsJinja(text, err) {
 		hint = sites.JinjaHint
 	}

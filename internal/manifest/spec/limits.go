@@ -44,7 +44,7 @@ func Limits() [][2]string {
 		{"Machines of all pools in a request", fmt.Sprint(maxMachines)},
 		{"One document, with its aliases expanded", fmt.Sprintf("%d values, nested %d deep", maxNodes, maxDepth)},
 		{"What aliases and `extends` add to all files", fmt.Sprintf("%d values and %d MiB", maxAddedNodes, maxAddedBytes>>20)},
-		{"[Sources](composing.md#files-beside-the-manifest)", fmt.Sprintf("%d MiB for a file, %d MiB for a pool, %d MiB for a request",
+		{"[Sources](../how-to/pools/compose.md#keep-files-beside-the-manifest)", fmt.Sprintf("%d MiB for a file, %d MiB for a pool, %d MiB for a request",
 			compose.MaxFileBytes>>20, compose.MaxPoolBytes>>20, compose.MaxSetBytes>>20)},
 		{"[Work of all templates](templates.md#limits)", fmt.Sprintf("%d operations, plus %d for each object", baseOperations, objectOperations)},
 		{"Problems", fmt.Sprintf("%d are listed, and checking stops after %d", maxProblems, maxFound)},
@@ -109,7 +109,7 @@ func (d *document) overBudget(path string) bool {
 		return false
 	}
 	if !d.left.exceeded {
-		d.complainAt(d.find(path), path, "loop less, or apply fewer objects at a time; see docs/templates.md", "%v", tmpl.ErrBudget)
+		d.complainAt(d.find(path), path, "loop less, or apply fewer objects at a time; see docs/reference/templates.md", "%v", tmpl.ErrBudget)
 		d.left.exceeded = true
 	}
 	return true

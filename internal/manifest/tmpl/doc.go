@@ -16,7 +16,7 @@
 //	members "POOL"        the slots of another pool, like .Pool.Members; the name must be a literal
 //	quote S               S in double quotes, with the escapes that Go, JSON and YAML have in common
 //
-// They can also use the functions in library.go, which have Helm's names and order of arguments. docs/templates.md describes them.
+// They can also use the functions in library.go, which have Helm's names and order of arguments. docs/reference/templates.md describes them.
 //
 // The templates of workflows see [Run] instead. [Budget.Pieces] and [Budget.ManifestPieces] keep their values apart from the author's
 // text, for package fill to escape.

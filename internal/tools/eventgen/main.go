@@ -1,4 +1,4 @@
-// Command eventgen generates docs/events.md from its catalogue of event reasons.
+// Command eventgen generates docs/reference/events.md from its catalogue of event reasons.
 //
 // Reasons are plain strings where they are recorded. The command reads the server's source, and fails if that has a reason which the
 // catalogue lacks, or the other way round.
@@ -16,7 +16,7 @@ import (
 	"slices"
 )
 
-const page = "docs/events.md"
+const page = "docs/reference/events.md"
 
 //go:embed introduction.txt
 var introduction string

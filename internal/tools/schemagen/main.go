@@ -1,4 +1,4 @@
-// Command schemagen generates docs/schema/provisionr.schema.json and docs/manifest.md from the manifest's proto messages.
+// Command schemagen generates docs/schema/provisionr.schema.json and docs/reference/manifest.md from the manifest's proto messages.
 //
 // Structure and rules come from the descriptors. Descriptors carry no comments, so descriptions come from the OpenAPI
 // document that protogen generates from the same files.
@@ -48,6 +48,6 @@ func generate(root string) (map[string][]byte, error) {
 	}
 	return map[string][]byte{
 		"docs/schema/provisionr.schema.json": schema.Bytes(),
-		"docs/manifest.md":                   reference(comments),
+		"docs/reference/manifest.md":         reference(comments),
 	}, nil
 }

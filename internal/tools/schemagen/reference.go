@@ -34,7 +34,7 @@ spec:
 ` + "```" + `
 
 ` + "`provisionr validate -f FILE`" + ` checks a manifest without a server, and ` + "`provisionr plan -f FILE`" + ` shows what it would change.
-For completion and validation in your editor, use the [JSON Schema](schema/provisionr.schema.json):
+For completion and validation in your editor, use the [JSON Schema](../schema/provisionr.schema.json):
 
 ` + "```yaml" + `
 ` + examples.SchemaLine + `

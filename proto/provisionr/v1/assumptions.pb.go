@@ -224,8 +224,11 @@ type Download struct {
 	Group string `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
 	// Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive
 	// replaces the files of the old one, and leaves files that others have added.
+	// Entries keep their modes, without set-id bits; a zip without modes gets 0644 and 0755. Symbolic links may point anywhere and are not
+	// followed, except by a path that you list below one. An archive with an entry below a link is refused.
 	Extract bool `protobuf:"varint,7,opt,name=extract,proto3" json:"extract,omitempty"`
 	// How many leading path components to strip when unpacking.
+	// Files above that depth are left out and named in the proof. If no file is left, the download fails.
 	Strip uint32 `protobuf:"varint,8,opt,name=strip,proto3" json:"strip,omitempty"`
 	// The download is one file, compressed with gzip, bzip2, xz or zstd. The hash is that of the compressed file.
 	Decompress    bool `protobuf:"varint,10,opt,name=decompress,proto3" json:"decompress,omitempty"`
@@ -340,7 +343,7 @@ type File struct {
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// The literal content of the file.
 	Content *string `protobuf:"bytes,2,opt,name=content,proto3,oneof" json:"content,omitempty"`
-	// The content as a Go text/template. See docs/templates.md for the available values.
+	// The content as a Go text/template. See docs/reference/templates.md for the available values.
 	Template *string `protobuf:"bytes,3,opt,name=template,proto3,oneof" json:"template,omitempty"`
 	// Octal permissions. Default: those of the existing file, or 0644 for a new one.
 	Mode string `protobuf:"bytes,4,opt,name=mode,proto3" json:"mode,omitempty"`
@@ -359,8 +362,11 @@ type File struct {
 	Secret string `protobuf:"bytes,10,opt,name=secret,proto3" json:"secret,omitempty"`
 	// A file or folder, relative to the manifest, whose content the client reads. A folder yields an entry for each file in it. It is
 	// resolved when the manifest is read, and never stored.
+	// An inherited source is relative to the manifest that has the entry, and one on standard input to the working directory. An executable
+	// gets mode 0755, or 0700 as a template with a secret; with a folder's mode, whoever may read it may run it.
 	Source string `protobuf:"bytes,11,opt,name=source,proto3" json:"source,omitempty"`
 	// Binary content, in base64. The client sets it for a source that is not text.
+	// It also does for one over 256 KiB. Plans show its size and hash.
 	Data []byte `protobuf:"bytes,12,opt,name=data,proto3" json:"data,omitempty"`
 	// One line that the file must have. The rest of the file is left alone. Several entries may give parts of the same file.
 	Line string `protobuf:"bytes,13,opt,name=line,proto3" json:"line,omitempty"`
@@ -594,6 +600,7 @@ type UserAccount struct {
 	ExclusiveKeys *bool `protobuf:"varint,12,opt,name=exclusive_keys,json=exclusiveKeys,proto3,oneof" json:"exclusive_keys,omitempty"`
 	// Resource limits of the account's logins, and of the pool's services whose content or override has User=NAME. The keys are
 	// nofile, nproc, and, in KiB, memlock, stack, core and as. A value is a number or unlimited, and sets the soft and hard limit.
+	// In a container, limits cannot exceed those of the server.
 	Limits        map[string]string `protobuf:"bytes,13,rep,name=limits,proto3" json:"limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1684,6 +1691,7 @@ type Service struct {
 	// A command that creates the service's data before its first start.
 	Initialize *ServiceInitializer `protobuf:"bytes,9,opt,name=initialize,proto3" json:"initialize,omitempty"`
 	// Like restartOn, but reloads the unit. A reload needs no turn.
+	// If systemd passes it on to other units, it must succeed in each.
 	ReloadOn []string `protobuf:"bytes,10,rep,name=reload_on,json=reloadOn,proto3" json:"reload_on,omitempty"`
 	// A shell command, such as nginx -t, that must accept the new files of restartOn and reloadOn before they are written. It sees them at
 	// their real paths.
@@ -1692,6 +1700,7 @@ type Service struct {
 	Render bool `protobuf:"varint,12,opt,name=render,proto3" json:"render,omitempty"`
 	// A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise
 	// it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload.
+	// One attempt may take a minute.
 	Confirm       string `protobuf:"bytes,13,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

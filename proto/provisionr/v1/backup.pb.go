@@ -29,12 +29,15 @@ const (
 type Backups struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved.
+	// A backup fails if a path is unmounted, has unreadable files, or has only files of the manifest. Owners are restored by name.
 	Paths []string `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
 	// Patterns of files to leave out, as for restic backup --exclude.
 	Exclude []string `protobuf:"bytes,2,rep,name=exclude,proto3" json:"exclude,omitempty"`
 	// A script whose standard output is saved. Requires load.
+	// It must succeed and print something. In restic, it is the file /dump, and a snapshot's host is its slot.
 	Dump string `protobuf:"bytes,3,opt,name=dump,proto3" json:"dump,omitempty"`
 	// A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run.
+	// Files that it makes must belong to the service. Without paths, the present data is dumped first if possible.
 	Load string `protobuf:"bytes,4,opt,name=load,proto3" json:"load,omitempty"`
 	// A script that precedes each backup. If it fails, none is made.
 	Before string `protobuf:"bytes,5,opt,name=before,proto3" json:"before,omitempty"`
@@ -46,6 +49,7 @@ type Backups struct {
 	User string `protobuf:"bytes,8,opt,name=user,proto3" json:"user,omitempty"`
 	// The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template.
 	// Default: /var/backups/provisionr, which only a local provider keeps outside the machine.
+	// That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.
 	Repository string `protobuf:"bytes,9,opt,name=repository,proto3" json:"repository,omitempty"`
 	// The name of the secret with the repository's password. Required with repository. Default: the password provisionr.
 	Secret string `protobuf:"bytes,10,opt,name=secret,proto3" json:"secret,omitempty"`
@@ -54,8 +58,11 @@ type Backups struct {
 	// The pool may only add to the repository, so it forgets and prunes nothing.
 	AppendOnly bool `protobuf:"varint,12,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
 	// When backups begin, in the pool's time zone, as in crontab(5). Default: 0 3 * * *.
+	// Slots start three seconds apart, within an hour or half the interval. Without stop, a timer runs them, which needs no server and
+	// ignores workflow suspend: see provisionr logs MACHINE timer-provisionr-backup.
 	Schedule string `protobuf:"bytes,13,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6.
+	// Pruning is daily. Deleting a pool deletes no snapshots.
 	Keep *Retention `protobuf:"bytes,14,opt,name=keep,proto3" json:"keep,omitempty"`
 	// The age of a slot's last backup at which the proof backup fails. Default: 30h.
 	MaxAge *durationpb.Duration `protobuf:"bytes,15,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
@@ -65,6 +72,7 @@ type Backups struct {
 	OncePer string `protobuf:"bytes,17,opt,name=once_per,json=oncePer,proto3" json:"once_per,omitempty"`
 	// Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot's latest snapshot
 	// before its services start, or else that of the same number in the other pool. Default: only a person starts a restore.
+	// It starts empty only if neither repository nor cluster knows a snapshot. With once_per pool, all start from the first slot's.
 	StartFrom string `protobuf:"bytes,18,opt,name=start_from,json=startFrom,proto3" json:"start_from,omitempty"`
 	// How restores are tried.
 	Drill         *Drill `protobuf:"bytes,19,opt,name=drill,proto3" json:"drill,omitempty"`

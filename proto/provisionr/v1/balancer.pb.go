@@ -152,8 +152,10 @@ func (Membership_State) EnumDescriptor() ([]byte, []int) {
 type LoadBalancer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The target group (AWS), backend service (Google Cloud), backend pool (Azure), load balancer (Hetzner) or pool (OpenStack).
+	// AWS_ENDPOINT_URL_ELASTIC_LOAD_BALANCING_V2 on the servers sets AWS's endpoint, which defaults to ec2.url if that is outside AWS.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The port on the machines, where the provider has one for each target. Default: that of the group.
+	// It applies to AWS, GCE_VM_IP_PORT endpoints and OpenStack, which requires it.
 	Port uint32 `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`
 	// How long a machine that has left the group may finish its requests. The wait ends sooner if the balancer reports that it has.
 	// Default: 60s.

@@ -110,10 +110,12 @@ type Scaling struct {
 	// Minimum sizes for recurring times, such as office hours.
 	Schedule []*ScheduledSize `protobuf:"bytes,3,rep,name=schedule,proto3" json:"schedule,omitempty"`
 	// Where to read the number of waiting jobs. The pool does not shrink while it cannot be read.
+	// A missing field or an empty answer is not zero. schedule and spare can still grow the pool.
 	Demand *Demand `protobuf:"bytes,4,opt,name=demand,proto3" json:"demand,omitempty"`
 	// How many idle machines to keep in addition to those that are needed. Default: 0.
 	Spare uint32 `protobuf:"varint,5,opt,name=spare,proto3" json:"spare,omitempty"`
-	// How long machines must have been unneeded before the pool shrinks. It grows without delay. Default: 300s.
+	// How long machines must have been unneeded before the pool shrinks. It grows without delay. A new leader starts this
+	// wait again. Default: 300s.
 	ShrinkAfter *durationpb.Duration `protobuf:"bytes,6,opt,name=shrink_after,json=shrinkAfter,proto3" json:"shrink_after,omitempty"`
 	// How often the demand is read and the size is decided. Default: 15s.
 	Every         *durationpb.Duration `protobuf:"bytes,7,opt,name=every,proto3" json:"every,omitempty"`
@@ -263,7 +265,7 @@ type Demand struct {
 	// The path to the number in the URL's JSON response, for example data.result.0.value.1. A list counts as its length. Default:
 	// the whole response.
 	Field string `protobuf:"bytes,2,opt,name=field,proto3" json:"field,omitempty"`
-	// The name of a secret to send to the URL as a bearer token, or as the password if user is set.
+	// The name of a secret to send to the URL as a bearer token, or as the password if user is set. Machines do not get it.
 	Secret string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
 	// The user name for HTTP basic authentication.
 	User string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`

@@ -1838,7 +1838,8 @@ type ZoneSpec struct {
 	// Allow zone transfers to secondary servers (RFC 5936, RFC 1995). Default: transfers are refused.
 	Transfer *ZoneTransfer `protobuf:"bytes,4,opt,name=transfer,proto3" json:"transfer,omitempty"`
 	// One of off, presigned or online. A presigned zone can be transferred. Online signing prevents zone enumeration (RFC 9824) but
-	// does not support transfers. Reverse zones use the default zone's setting. Default: off.
+	// does not support transfers. Reverse zones use the default zone's setting. Each zone has one combined ECDSA P-256 key
+	// (algorithm 13). Presigned signatures are valid for 14 days, and a share is renewed every hour. Default: off.
 	Dnssec        string `protobuf:"bytes,5,opt,name=dnssec,proto3" json:"dnssec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1971,7 +1972,7 @@ type TransferKey struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// One of hmac-sha256, hmac-sha384 or hmac-sha512. Default: hmac-sha256.
 	Algorithm string `protobuf:"bytes,2,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
-	// The name of the Secret that contains the key in base64, as printed by tsig-keygen.
+	// The name of the Secret that contains the key in base64, as printed by tsig-keygen. A key under 16 bytes is ignored.
 	Secret        string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -5,7 +5,7 @@
 // source: provisionr/v1/meta.proto
 
 // Package provisionr.v1 defines the resources and the public API. One message per kind serves as the manifest, the Raft log
-// payload and the stored record. Field comments become docs/manifest.md and editor help, so they spell field names as manifests
+// payload and the stored record. Field comments become docs/reference/manifest.md and editor help, so they spell field names as manifests
 // do.
 
 package provisionrv1

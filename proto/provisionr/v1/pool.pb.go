@@ -971,11 +971,14 @@ type PoolSpec struct {
 	// provider is in the list. Default: spread.
 	ProviderPolicy string `protobuf:"bytes,74,opt,name=provider_policy,json=providerPolicy,proto3" json:"provider_policy,omitempty"`
 	// The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use
-	// have no effect, so a move changes one line.
+	// have no effect, so a move changes one line. With extends, this map is merged, while a pool's own provider or providers overrides
+	// either inherited field.
 	PerProvider map[string]*ProviderSettings `protobuf:"bytes,75,rep,name=per_provider,json=perProvider,proto3" json:"per_provider,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The name of the DNS Zone that contains the machines' names. Default: the zone named default.
 	Zone string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
-	// The name of the Network that the machines attach to. Changing it moves them. Default: the provider's own network.
+	// The name of the Network that the machines attach to. Changing it moves them. Default: the Network named like the
+	// provider, or else the provider's first. A Network's new settings roll out in waves only at the pool's first provider; at its
+	// others, and in a network that it is leaving, they apply at once.
 	Network string `protobuf:"bytes,5,opt,name=network,proto3" json:"network,omitempty"`
 	// The operating system of every machine.
 	Os *OperatingSystem `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
@@ -1010,6 +1013,7 @@ type PoolSpec struct {
 	Services []*Service `protobuf:"bytes,16,rep,name=services,proto3" json:"services,omitempty"`
 	// Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API has those in
 	// structuredVariables.
+	// No digit is lost: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.
 	Variables map[string]string `protobuf:"bytes,17,rep,name=variables,proto3" json:"variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Additional DNS names that resolve to the pool's ready machines. The pool's own name always does.
 	Aliases []string `protobuf:"bytes,18,rep,name=aliases,proto3" json:"aliases,omitempty"`
@@ -1019,7 +1023,8 @@ type PoolSpec struct {
 	// Use spot capacity, which costs less but which the provider can reclaim.
 	Spot *Spot `protobuf:"bytes,20,opt,name=spot,proto3" json:"spot,omitempty"`
 	// The pool's lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so
-	// applying the same value again does not extend it. Default: no limit.
+	// applying the same value again does not extend it. PoolExpiring warns for the last hour, or the last quarter if that is shorter.
+	// After a restore, a pool that had not expired has at least an hour left. Default: no limit.
 	Ttl *durationpb.Duration `protobuf:"bytes,21,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// Each machine's lifetime, counted from its launch. An older machine is replaced in its turn. Default: no limit.
 	MachineTtl *durationpb.Duration `protobuf:"bytes,22,opt,name=machine_ttl,json=machineTtl,proto3" json:"machine_ttl,omitempty"`

@@ -46,7 +46,8 @@ type RolloutPolicy struct {
 	// A command that exits with 0 on the machines to interrupt last, such as the leader of an ensemble. Runs without a shell.
 	Last []string `protobuf:"bytes,7,rep,name=last,proto3" json:"last,omitempty"`
 	// How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set
-	// it to 1 for quorum-based services. Default: no limit.
+	// it to 1 for quorum-based services. A new member is ready before the others restart with it, and a departing one stays until
+	// they have restarted without it. Default: no limit.
 	MembersAtOnce uint32 `protobuf:"varint,8,opt,name=members_at_once,json=membersAtOnce,proto3" json:"members_at_once,omitempty"`
 	// A command to run on a machine before it is rebooted, replaced or removed. By then the machine is no longer in the pool's
 	// aliases and SRV records. Runs without a shell.

@@ -559,6 +559,7 @@ type ApplyRequest struct {
 	// If set, wait this long for the pools among the objects to be ready, and return their machines. Maximum: 3600s.
 	Wait *durationpb.Duration `protobuf:"bytes,10,opt,name=wait,proto3" json:"wait,omitempty"`
 	// Where the pools among the objects come from, by name. It is stored as their origin from feature level 6, and ignored before.
+	// An empty entry removes the origin. A pool without an entry keeps it.
 	Origins map[string]*Origin `protobuf:"bytes,11,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
 	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
@@ -9077,6 +9078,7 @@ type WatchResponse_Bookmark struct {
 
 type WatchResponse_Relist struct {
 	// Changes were missed because of a restore or compaction. Discard cached objects and start a new watch.
+	// A position is too old if it precedes the last 8,192 deletions or the snapshot that the server started from.
 	Relist bool `protobuf:"varint,4,opt,name=relist,proto3,oneof"`
 }
 

@@ -33,6 +33,7 @@ type ManifestServiceClient interface {
 	// Plan reports what Apply would do with the same objects, without changing anything.
 	Plan(ctx context.Context, in *PlanRequest, opts ...grpc.CallOption) (*PlanResponse, error)
 	// Apply creates or updates the objects atomically.
+	// Repeated with the same key, it returns the original version but recomputes changes.
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// PlanMachines asks connected machines what they would change if the objects were applied. Without objects, machines compare
 	// themselves with their current desired state. Nothing is changed.
@@ -86,6 +87,7 @@ type ManifestServiceServer interface {
 	// Plan reports what Apply would do with the same objects, without changing anything.
 	Plan(context.Context, *PlanRequest) (*PlanResponse, error)
 	// Apply creates or updates the objects atomically.
+	// Repeated with the same key, it returns the original version but recomputes changes.
 	Apply(context.Context, *ApplyRequest) (*ApplyResponse, error)
 	// PlanMachines asks connected machines what they would change if the objects were applied. Without objects, machines compare
 	// themselves with their current desired state. Nothing is changed.

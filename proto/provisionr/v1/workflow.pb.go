@@ -205,6 +205,7 @@ type WorkflowParameter struct {
 	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
 	// One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the
 	// environment of commands, and is deleted when the run ends. Default: text.
+	// A boolean takes the spellings of a step's if, and reaches scripts as true or false.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	// The value if none is given; for a secret, the name of a stored secret. A parameter without a default is required.
 	Default *string `protobuf:"bytes,3,opt,name=default,proto3,oneof" json:"default,omitempty"`
@@ -283,6 +284,7 @@ func (x *WorkflowParameter) GetChoices() []string {
 type WorkflowStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A name that is unique in the workflow. Later steps read this step's output with output "NAME".
+	// With "NAME.KEY", standard error is searched too if the command printed at most 16 KiB.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Runs commands and actions on machines, all at once or in waves.
 	Machines *MachineWork `protobuf:"bytes,2,opt,name=machines,proto3" json:"machines,omitempty"`
@@ -291,6 +293,7 @@ type WorkflowStep struct {
 	// Waits for approval.
 	Approve *Approval `protobuf:"bytes,4,opt,name=approve,proto3" json:"approve,omitempty"`
 	// Sends this message (a template) to the servers' notification targets: mail addresses and chat webhooks.
+	// Without targets it is only logged. A leader change may send it twice.
 	Tell string `protobuf:"bytes,5,opt,name=tell,proto3" json:"tell,omitempty"`
 	// Sends an HTTP request.
 	Call *HttpCall `protobuf:"bytes,6,opt,name=call,proto3" json:"call,omitempty"`
@@ -298,16 +301,20 @@ type WorkflowStep struct {
 	Scale *ScaleTo `protobuf:"bytes,7,opt,name=scale,proto3" json:"scale,omitempty"`
 	// Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the
 	// pool's own templates are left for the pool.
+	// A define belongs to the workflow if it is not indented.
 	Apply string `protobuf:"bytes,8,opt,name=apply,proto3" json:"apply,omitempty"`
 	// Runs another workflow and waits for it.
+	// A built-in one is installed when first called. Workflows nest at most 5 deep.
 	Workflow *Subflow `protobuf:"bytes,9,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	// Runs a Rundeck job and waits for it.
+	// The extra option provisionr lets a new leader find the execution instead of starting another. If the result cannot be read, the run
+	// pauses. If Rundeck retries the job, the last execution decides.
 	Rundeck *RundeckJob `protobuf:"bytes,10,opt,name=rundeck,proto3" json:"rundeck,omitempty"`
 	// Launches a temporary machine that stands in for this slot, or for one of this pool, to restore its backup. A template. The output
 	// has the keys machine and slot. The machine is deleted when the run ends.
 	Drill string `protobuf:"bytes,11,opt,name=drill,proto3" json:"drill,omitempty"`
-	// A template. The step is skipped if it renders as empty or as a spelling of false, such as false, no, off, 0 or null. Text that
-	// spells neither false nor true counts as true, with a warning.
+	// A template. The step is skipped if it renders as empty, zero, false, f, no, n, off, disabled, null, nil, none, [] or {}, in any
+	// case. It runs for true, t, yes, y, on, enabled and other numbers, and with a warning for any other text.
 	If string `protobuf:"bytes,20,opt,name=if,proto3" json:"if,omitempty"`
 	// The time limit of the step. Default: 24h, or 72h for an approval.
 	Timeout *durationpb.Duration `protobuf:"bytes,21,opt,name=timeout,proto3" json:"timeout,omitempty"`
@@ -473,6 +480,7 @@ type MachineWork struct {
 	// What each machine does, in order.
 	Steps []*MachineStep `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
 	// Steps that run on every machine that started this step, if the run ends without success.
+	// A held machine whose undo follows at once stays held, for up to an hour, and is undone first.
 	Undo          []*MachineStep `protobuf:"bytes,11,rep,name=undo,proto3" json:"undo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -592,6 +600,7 @@ type MachineStep struct {
 	Run []string `protobuf:"bytes,1,rep,name=run,proto3" json:"run,omitempty"`
 	// A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the
 	// environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.
+	// It gets only the outputs that its text names.
 	Script string `protobuf:"bytes,2,opt,name=script,proto3" json:"script,omitempty"`
 	// Waits for a condition.
 	Wait *Wait `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
@@ -870,7 +879,7 @@ type HttpCall struct {
 	Method string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
 	// The request body. A template. Parameters and outputs are escaped in JSON, which is the default content type, in XML and in forms.
 	Body string `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
-	// Additional request headers.
+	// Additional request headers. They are not templates.
 	Headers map[string]string `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The name of a secret to send as a bearer token.
 	Secret        string `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
@@ -1139,6 +1148,7 @@ type WorkflowTrigger struct {
 	// Limits the trigger to events of this pool.
 	Pool string `protobuf:"bytes,4,opt,name=pool,proto3" json:"pool,omitempty"`
 	// The parameters of the run. The values POOL and MACHINE are replaced by the event's pool and machine.
+	// For a secret parameter, name a stored secret.
 	Parameters    map[string]string `protobuf:"bytes,5,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1225,6 +1235,7 @@ type WorkflowStatus struct {
 	// Set from when a trigger's run fails or cannot start until the same job succeeds or a person acknowledges it.
 	Failure *TriggerFailure `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
 	// What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0.
+	// It is unknown if the last 10,000 events do not tell which release stored the workflow.
 	WrittenFor    string `protobuf:"bytes,7,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

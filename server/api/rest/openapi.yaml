@@ -37,7 +37,7 @@ tags:
 paths:
   /v1/apply:
     post:
-      description: Apply creates or updates the objects atomically.
+      description: Apply creates or updates the objects atomically. Repeated with the same key, it returns the original version but recomputes changes.
       operationId: Apply
       parameters:
         - $ref: '#/components/parameters/Wait'
@@ -4313,7 +4313,7 @@ components:
         origins:
           additionalProperties:
             $ref: '#/components/schemas/OriginInput'
-          description: Where the pools among the objects come from, by name. It is stored as their origin from feature level 6, and ignored before.
+          description: Where the pools among the objects come from, by name. It is stored as their origin from feature level 6, and ignored before. An empty entry removes the origin. A pool without an entry keeps it.
           maxProperties: 1000
           type:
             - object
@@ -4876,7 +4876,7 @@ components:
           $ref: '#/components/schemas/Drill'
           description: How restores are tried.
         dump:
-          description: A script whose standard output is saved. Requires load.
+          description: A script whose standard output is saved. Requires load. It must succeed and print something. In restic, it is the file /dump, and a snapshot's host is its slot.
           type: string
         environment:
           additionalProperties:
@@ -4890,9 +4890,9 @@ components:
           type: array
         keep:
           $ref: '#/components/schemas/Retention'
-          description: 'The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6.'
+          description: 'The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6. Pruning is daily. Deleting a pool deletes no snapshots.'
         load:
-          description: A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run.
+          description: A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run. Files that it makes must belong to the service. Without paths, the present data is dumped first if possible.
           type: string
         maxAge:
           description: 'The age of a slot''s last backup at which the proof backup fails. Default: 30h.'
@@ -4902,21 +4902,21 @@ components:
           description: 'Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.'
           type: string
         paths:
-          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved.
+          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved. A backup fails if a path is unmounted, has unreadable files, or has only files of the manifest. Owners are restored by name.
           items:
             type: string
           type: array
         repository:
-          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: /var/backups/provisionr, which only a local provider keeps outside the machine.'
+          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: /var/backups/provisionr, which only a local provider keeps outside the machine. That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.'
           type: string
         schedule:
-          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *.'
+          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *. Slots start three seconds apart, within an hour or half the interval. Without stop, a timer runs them, which needs no server and ignores workflow suspend: see provisionr logs MACHINE timer-provisionr-backup.'
           type: string
         secret:
           description: 'The name of the secret with the repository''s password. Required with repository. Default: the password provisionr.'
           type: string
         startFrom:
-          description: 'Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot''s latest snapshot before its services start, or else that of the same number in the other pool. Default: only a person starts a restore.'
+          description: 'Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot''s latest snapshot before its services start, or else that of the same number in the other pool. Default: only a person starts a restore. It starts empty only if neither repository nor cluster knows a snapshot. With once_per pool, all start from the first slot''s.'
           type: string
         stop:
           description: Services of the pool to stop during a backup. Each machine then waits for its turn.
@@ -4974,7 +4974,7 @@ components:
             - type: "null"
           description: How restores are tried.
         dump:
-          description: A script whose standard output is saved. Requires load.
+          description: A script whose standard output is saved. Requires load. It must succeed and print something. In restic, it is the file /dump, and a snapshot's host is its slot.
           maxLength: 65536
           type:
             - string
@@ -5002,9 +5002,9 @@ components:
           anyOf:
             - $ref: '#/components/schemas/RetentionInput'
             - type: "null"
-          description: 'The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6.'
+          description: 'The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6. Pruning is daily. Deleting a pool deletes no snapshots.'
         load:
-          description: A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run.
+          description: A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run. Files that it makes must belong to the service. Without paths, the present data is dumped first if possible.
           maxLength: 65536
           type:
             - string
@@ -5025,7 +5025,7 @@ components:
             - type: "null"
           description: 'Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.'
         paths:
-          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved.
+          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved. A backup fails if a path is unmounted, has unreadable files, or has only files of the manifest. Owners are restored by name.
           items:
             maxLength: 1024
             type: string
@@ -5035,13 +5035,13 @@ components:
             - "null"
           uniqueItems: true
         repository:
-          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: /var/backups/provisionr, which only a local provider keeps outside the machine.'
+          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: /var/backups/provisionr, which only a local provider keeps outside the machine. That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.'
           maxLength: 2048
           type:
             - string
             - "null"
         schedule:
-          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *.'
+          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *. Slots start three seconds apart, within an hour or half the interval. Without stop, a timer runs them, which needs no server and ignores workflow suspend: see provisionr logs MACHINE timer-provisionr-backup.'
           maxLength: 255
           type:
             - string
@@ -5053,7 +5053,7 @@ components:
             - string
             - "null"
         startFrom:
-          description: 'Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot''s latest snapshot before its services start, or else that of the same number in the other pool. Default: only a person starts a restore.'
+          description: 'Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot''s latest snapshot before its services start, or else that of the same number in the other pool. Default: only a person starts a restore. It starts empty only if neither repository nor cluster knows a snapshot. With once_per pool, all start from the first slot''s.'
           maxLength: 63
           type:
             - string
@@ -6307,7 +6307,7 @@ components:
           description: 'The pool whose machine runs the command. Default: this pool, which then needs a min of at least 1.'
           type: string
         secret:
-          description: The name of a secret to send to the URL as a bearer token, or as the password if user is set.
+          description: The name of a secret to send to the URL as a bearer token, or as the password if user is set. Machines do not get it.
           type: string
         url:
           description: A URL that returns the number, or JSON that contains it. The leading server requests it and does not follow redirects.
@@ -6364,7 +6364,7 @@ components:
             - string
             - "null"
         secret:
-          description: The name of a secret to send to the URL as a bearer token, or as the password if user is set.
+          description: The name of a secret to send to the URL as a bearer token, or as the password if user is set. Machines do not get it.
           maxLength: 63
           type:
             - string
@@ -6566,7 +6566,7 @@ components:
           description: The download is one file, compressed with gzip, bzip2, xz or zstd. The hash is that of the compressed file.
           type: boolean
         extract:
-          description: Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive replaces the files of the old one, and leaves files that others have added.
+          description: Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive replaces the files of the old one, and leaves files that others have added. Entries keep their modes, without set-id bits; a zip without modes gets 0644 and 0755. Symbolic links may point anywhere and are not followed, except by a path that you list below one. An archive with an entry below a link is refused.
           type: boolean
         group:
           description: 'The group''s name or numeric ID. Default: root.'
@@ -6587,7 +6587,7 @@ components:
           description: The SHA-512 of the downloaded file, in hexadecimal.
           type: string
         strip:
-          description: How many leading path components to strip when unpacking.
+          description: How many leading path components to strip when unpacking. Files above that depth are left out and named in the proof. If no file is left, the download fails.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -6619,7 +6619,7 @@ components:
             - boolean
             - "null"
         extract:
-          description: Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive replaces the files of the old one, and leaves files that others have added.
+          description: Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive replaces the files of the old one, and leaves files that others have added. Entries keep their modes, without set-id bits; a zip without modes gets 0644 and 0755. Symbolic links may point anywhere and are not followed, except by a path that you list below one. An archive with an entry below a link is refused.
           type:
             - boolean
             - "null"
@@ -6659,7 +6659,7 @@ components:
             - string
             - "null"
         strip:
-          description: How many leading path components to strip when unpacking.
+          description: How many leading path components to strip when unpacking. Files above that depth are left out and named in the proof. If no file is left, the download fails.
           format: int64
           maximum: 16
           minimum: 0
@@ -7408,7 +7408,7 @@ components:
           type: string
         data:
           contentEncoding: base64
-          description: Binary content, in base64. The client sets it for a source that is not text.
+          description: Binary content, in base64. The client sets it for a source that is not text. It also does for one over 256 KiB. Plans show its size and hash.
           type: string
         directory:
           description: Create a directory. Its default mode is that of the existing directory, or 0755 for a new one.
@@ -7450,10 +7450,10 @@ components:
           description: The name of a Secret to use as the content. In a template, write {{ secret "NAME" }} instead. Either way, the default mode is 0600.
           type: string
         source:
-          description: A file or folder, relative to the manifest, whose content the client reads. A folder yields an entry for each file in it. It is resolved when the manifest is read, and never stored.
+          description: A file or folder, relative to the manifest, whose content the client reads. A folder yields an entry for each file in it. It is resolved when the manifest is read, and never stored. An inherited source is relative to the manifest that has the entry, and one on standard input to the working directory. An executable gets mode 0755, or 0700 as a template with a secret; with a folder's mode, whoever may read it may run it.
           type: string
         template:
-          description: The content as a Go text/template. See docs/templates.md for the available values.
+          description: The content as a Go text/template. See docs/reference/templates.md for the available values.
           type: string
         validate:
           description: A shell command that must accept the new content before it is written. It sees the pool's new files at their real paths, and %s stands for this one.
@@ -7509,7 +7509,7 @@ components:
             - "null"
         data:
           contentEncoding: base64
-          description: Binary content, in base64. The client sets it for a source that is not text.
+          description: Binary content, in base64. The client sets it for a source that is not text. It also does for one over 256 KiB. Plans show its size and hash.
           type:
             - string
             - "null"
@@ -7590,13 +7590,13 @@ components:
             - string
             - "null"
         source:
-          description: A file or folder, relative to the manifest, whose content the client reads. A folder yields an entry for each file in it. It is resolved when the manifest is read, and never stored.
+          description: A file or folder, relative to the manifest, whose content the client reads. A folder yields an entry for each file in it. It is resolved when the manifest is read, and never stored. An inherited source is relative to the manifest that has the entry, and one on standard input to the working directory. An executable gets mode 0755, or 0700 as a template with a secret; with a folder's mode, whoever may read it may run it.
           maxLength: 1024
           type:
             - string
             - "null"
         template:
-          description: The content as a Go text/template. See docs/templates.md for the available values.
+          description: The content as a Go text/template. See docs/reference/templates.md for the available values.
           maxLength: 262144
           type:
             - string
@@ -8443,7 +8443,7 @@ components:
         headers:
           additionalProperties:
             type: string
-          description: Additional request headers.
+          description: Additional request headers. They are not templates.
           type: object
         method:
           description: 'The HTTP method. Default: POST.'
@@ -8474,7 +8474,7 @@ components:
         headers:
           additionalProperties:
             type: string
-          description: Additional request headers.
+          description: Additional request headers. They are not templates.
           maxProperties: 32
           type:
             - object
@@ -9401,10 +9401,10 @@ components:
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         name:
-          description: The target group (AWS), backend service (Google Cloud), backend pool (Azure), load balancer (Hetzner) or pool (OpenStack).
+          description: The target group (AWS), backend service (Google Cloud), backend pool (Azure), load balancer (Hetzner) or pool (OpenStack). AWS_ENDPOINT_URL_ELASTIC_LOAD_BALANCING_V2 on the servers sets AWS's endpoint, which defaults to ec2.url if that is outside AWS.
           type: string
         port:
-          description: 'The port on the machines, where the provider has one for each target. Default: that of the group.'
+          description: 'The port on the machines, where the provider has one for each target. Default: that of the group. It applies to AWS, GCE_VM_IP_PORT endpoints and OpenStack, which requires it.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -9424,12 +9424,12 @@ components:
             - string
             - "null"
         name:
-          description: The target group (AWS), backend service (Google Cloud), backend pool (Azure), load balancer (Hetzner) or pool (OpenStack).
+          description: The target group (AWS), backend service (Google Cloud), backend pool (Azure), load balancer (Hetzner) or pool (OpenStack). AWS_ENDPOINT_URL_ELASTIC_LOAD_BALANCING_V2 on the servers sets AWS's endpoint, which defaults to ec2.url if that is outside AWS.
           maxLength: 512
           pattern: ^[^\x00-\x1f]*$
           type: string
         port:
-          description: 'The port on the machines, where the provider has one for each target. Default: that of the group.'
+          description: 'The port on the machines, where the provider has one for each target. Default: that of the group. It applies to AWS, GCE_VM_IP_PORT endpoints and OpenStack, which requires it.'
           format: int64
           maximum: 65535
           minimum: 0
@@ -10235,7 +10235,7 @@ components:
             type: string
           type: array
         script:
-          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.'
+          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE. It gets only the outputs that its text names.'
           type: string
         secrets:
           additionalProperties:
@@ -10301,7 +10301,7 @@ components:
             - array
             - "null"
         script:
-          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.'
+          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE. It gets only the outputs that its text names.'
           maxLength: 65536
           type:
             - string
@@ -10452,7 +10452,7 @@ components:
             $ref: '#/components/schemas/MachineStep'
           type: array
         undo:
-          description: Steps that run on every machine that started this step, if the run ends without success.
+          description: Steps that run on every machine that started this step, if the run ends without success. A held machine whose undo follows at once stays held, for up to an hour, and is undone first.
           items:
             $ref: '#/components/schemas/MachineStep'
           type: array
@@ -10546,7 +10546,7 @@ components:
           minItems: 1
           type: array
         undo:
-          description: Steps that run on every machine that started this step, if the run ends without success.
+          description: Steps that run on every machine that started this step, if the run ends without success. A held machine whose undo follows at once stays held, for up to an hour, and is undone first.
           items:
             $ref: '#/components/schemas/MachineStepInput'
           maxItems: 32
@@ -12602,7 +12602,7 @@ components:
             $ref: '#/components/schemas/KernelModule'
           type: array
         network:
-          description: 'The name of the Network that the machines attach to. Changing it moves them. Default: the provider''s own network.'
+          description: 'The name of the Network that the machines attach to. Changing it moves them. Default: the Network named like the provider, or else the provider''s first. A Network''s new settings roll out in waves only at the pool''s first provider; at its others, and in a network that it is leaving, they apply at once.'
           type: string
         networking:
           $ref: '#/components/schemas/Networking'
@@ -12624,7 +12624,7 @@ components:
         perProvider:
           additionalProperties:
             $ref: '#/components/schemas/ProviderSettings'
-          description: The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use have no effect, so a move changes one line.
+          description: The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use have no effect, so a move changes one line. With extends, this map is merged, while a pool's own provider or providers overrides either inherited field.
           type: object
         placement:
           $ref: '#/components/schemas/Placement'
@@ -12713,7 +12713,7 @@ components:
           description: 'The kernel''s use of transparent huge pages: always, madvise or never. Default: the image''s setting.'
           type: string
         ttl:
-          description: 'The pool''s lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so applying the same value again does not extend it. Default: no limit.'
+          description: 'The pool''s lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so applying the same value again does not extend it. PoolExpiring warns for the last hour, or the last quarter if that is shorter. After a restore, a pool that had not expired has at least an hour left. Default: no limit.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         users:
@@ -12724,7 +12724,7 @@ components:
         variables:
           additionalProperties:
             type: string
-          description: Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API has those in structuredVariables.
+          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API has those in structuredVariables. No digit is lost: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
           type: object
         verify:
           $ref: '#/components/schemas/VerifyPolicy'
@@ -12943,7 +12943,7 @@ components:
             - array
             - "null"
         network:
-          description: 'The name of the Network that the machines attach to. Changing it moves them. Default: the provider''s own network.'
+          description: 'The name of the Network that the machines attach to. Changing it moves them. Default: the Network named like the provider, or else the provider''s first. A Network''s new settings roll out in waves only at the pool''s first provider; at its others, and in a network that it is leaving, they apply at once.'
           maxLength: 63
           type:
             - string
@@ -12977,7 +12977,7 @@ components:
         perProvider:
           additionalProperties:
             $ref: '#/components/schemas/ProviderSettingsInput'
-          description: The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use have no effect, so a move changes one line.
+          description: The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use have no effect, so a move changes one line. With extends, this map is merged, while a pool's own provider or providers overrides either inherited field.
           maxProperties: 16
           type:
             - object
@@ -13142,7 +13142,7 @@ components:
             - type: "null"
           description: 'The kernel''s use of transparent huge pages: always, madvise or never. Default: the image''s setting.'
         ttl:
-          description: 'The pool''s lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so applying the same value again does not extend it. Default: no limit.'
+          description: 'The pool''s lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so applying the same value again does not extend it. PoolExpiring warns for the last hour, or the last quarter if that is shorter. After a restore, a pool that had not expired has at least an hour left. Default: no limit.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -13159,7 +13159,7 @@ components:
           additionalProperties:
             maxLength: 16384
             type: string
-          description: Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API has those in structuredVariables.
+          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API has those in structuredVariables. No digit is lost: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
           maxProperties: 500
           type:
             - object
@@ -14902,7 +14902,7 @@ components:
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         membersAtOnce:
-          description: 'How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set it to 1 for quorum-based services. Default: no limit.'
+          description: 'How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set it to 1 for quorum-based services. A new member is ready before the others restart with it, and a departing one stays until they have restarted without it. Default: no limit.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -14981,7 +14981,7 @@ components:
             - string
             - "null"
         membersAtOnce:
-          description: 'How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set it to 1 for quorum-based services. Default: no limit.'
+          description: 'How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set it to 1 for quorum-based services. A new member is ready before the others restart with it, and a departing one stays until they have restarted without it. Default: no limit.'
           format: int64
           maximum: 10000
           minimum: 0
@@ -15504,7 +15504,7 @@ components:
       properties:
         demand:
           $ref: '#/components/schemas/Demand'
-          description: Where to read the number of waiting jobs. The pool does not shrink while it cannot be read.
+          description: Where to read the number of waiting jobs. The pool does not shrink while it cannot be read. A missing field or an empty answer is not zero. schedule and spare can still grow the pool.
         every:
           description: 'How often the demand is read and the size is decided. Default: 15s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
@@ -15527,7 +15527,7 @@ components:
             $ref: '#/components/schemas/ScheduledSize'
           type: array
         shrinkAfter:
-          description: 'How long machines must have been unneeded before the pool shrinks. It grows without delay. Default: 300s.'
+          description: 'How long machines must have been unneeded before the pool shrinks. It grows without delay. A new leader starts this wait again. Default: 300s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         spare:
@@ -15550,7 +15550,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/DemandInput'
             - type: "null"
-          description: Where to read the number of waiting jobs. The pool does not shrink while it cannot be read.
+          description: Where to read the number of waiting jobs. The pool does not shrink while it cannot be read. A missing field or an empty answer is not zero. schedule and spare can still grow the pool.
         every:
           description: 'How often the demand is read and the size is decided. Default: 15s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
@@ -15580,7 +15580,7 @@ components:
             - array
             - "null"
         shrinkAfter:
-          description: 'How long machines must have been unneeded before the pool shrinks. It grows without delay. Default: 300s.'
+          description: 'How long machines must have been unneeded before the pool shrinks. It grows without delay. A new leader starts this wait again. Default: 300s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -15921,7 +15921,7 @@ components:
       description: Service is a systemd unit.
       properties:
         confirm:
-          description: A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload.
+          description: A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload. One attempt may take a minute.
           type: string
         content:
           description: 'The complete unit file (systemd.unit(5)). Default: the unit installed on the system.'
@@ -15942,7 +15942,7 @@ components:
           description: The content of a drop-in file that overrides settings of the unit.
           type: string
         reloadOn:
-          description: Like restartOn, but reloads the unit. A reload needs no turn.
+          description: Like restartOn, but reloads the unit. A reload needs no turn. If systemd passes it on to other units, it must succeed in each.
           items:
             type: string
           type: array
@@ -16150,7 +16150,7 @@ components:
       description: Service is a systemd unit.
       properties:
         confirm:
-          description: A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload.
+          description: A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload. One attempt may take a minute.
           maxLength: 4096
           type:
             - string
@@ -16188,7 +16188,7 @@ components:
             - string
             - "null"
         reloadOn:
-          description: Like restartOn, but reloads the unit. A reload needs no turn.
+          description: Like restartOn, but reloads the unit. A reload needs no turn. If systemd passes it on to other units, it must succeed in each.
           items:
             pattern: ^/.+$
             type: string
@@ -17627,7 +17627,7 @@ components:
           description: The key name as configured on the secondary, without a trailing dot.
           type: string
         secret:
-          description: The name of the Secret that contains the key in base64, as printed by tsig-keygen.
+          description: The name of the Secret that contains the key in base64, as printed by tsig-keygen. A key under 16 bytes is ignored.
           type: string
       required:
         - name
@@ -17655,7 +17655,7 @@ components:
           pattern: ^[a-z0-9_]([-a-z0-9_.]*[a-z0-9_])?$
           type: string
         secret:
-          description: The name of the Secret that contains the key in base64, as printed by tsig-keygen.
+          description: The name of the Secret that contains the key in base64, as printed by tsig-keygen. A key under 16 bytes is ignored.
           maxLength: 63
           minLength: 1
           type: string
@@ -18024,7 +18024,7 @@ components:
         limits:
           additionalProperties:
             type: string
-          description: Resource limits of the account's logins, and of the pool's services whose content or override has User=NAME. The keys are nofile, nproc, and, in KiB, memlock, stack, core and as. A value is a number or unlimited, and sets the soft and hard limit.
+          description: Resource limits of the account's logins, and of the pool's services whose content or override has User=NAME. The keys are nofile, nproc, and, in KiB, memlock, stack, core and as. A value is a number or unlimited, and sets the soft and hard limit. In a container, limits cannot exceed those of the server.
           type: object
         name:
           description: The account name.
@@ -18107,7 +18107,7 @@ components:
         limits:
           additionalProperties:
             type: string
-          description: Resource limits of the account's logins, and of the pool's services whose content or override has User=NAME. The keys are nofile, nproc, and, in KiB, memlock, stack, core and as. A value is a number or unlimited, and sets the soft and hard limit.
+          description: Resource limits of the account's logins, and of the pool's services whose content or override has User=NAME. The keys are nofile, nproc, and, in KiB, memlock, stack, core and as. A value is a number or unlimited, and sets the soft and hard limit. In a container, limits cannot exceed those of the server.
           type:
             - object
             - "null"
@@ -18741,7 +18741,7 @@ components:
           $ref: '#/components/schemas/Object'
           description: An object that was created or updated.
         relist:
-          description: Changes were missed because of a restore or compaction. Discard cached objects and start a new watch.
+          description: Changes were missed because of a restore or compaction. Discard cached objects and start a new watch. A position is too old if it precedes the last 8,192 deletions or the snapshot that the server started from.
           type: boolean
         removed:
           $ref: '#/components/schemas/Removed'
@@ -18983,7 +18983,7 @@ components:
           description: Templates read the value as .Params.NAME, scripts as $PARAM_NAME.
           type: string
         type:
-          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text.'
+          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text. A boolean takes the spellings of a step''s if, and reaches scripts as true or false.'
           type: string
       required:
         - name
@@ -19033,7 +19033,7 @@ components:
                 - machine
               type: string
             - type: "null"
-          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text.'
+          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text. A boolean takes the spellings of a step''s if, and reaches scripts as true or false.'
       required:
         - name
       type: object
@@ -19339,7 +19339,7 @@ components:
           $ref: '#/components/schemas/Suspension'
           description: Set while the workflow's schedules start no runs.
         writtenFor:
-          description: 'What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0.'
+          description: 'What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last 10,000 events do not tell which release stored the workflow.'
           type: string
       required:
         - runs
@@ -19389,7 +19389,7 @@ components:
             - type: "null"
           description: Set while the workflow's schedules start no runs.
         writtenFor:
-          description: 'What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0.'
+          description: 'What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last 10,000 events do not tell which release stored the workflow.'
           type:
             - string
             - "null"
@@ -19398,7 +19398,7 @@ components:
       description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow, rundeck and drill is required.
       properties:
         apply:
-          description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool.
+          description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool. A define belongs to the workflow if it is not indented.
           type: string
         approve:
           $ref: '#/components/schemas/Approval'
@@ -19410,25 +19410,25 @@ components:
           description: Launches a temporary machine that stands in for this slot, or for one of this pool, to restore its backup. A template. The output has the keys machine and slot. The machine is deleted when the run ends.
           type: string
         if:
-          description: A template. The step is skipped if it renders as empty or as a spelling of false, such as false, no, off, 0 or null. Text that spells neither false nor true counts as true, with a warning.
+          description: A template. The step is skipped if it renders as empty, zero, false, f, no, n, off, disabled, null, nil, none, [] or {}, in any case. It runs for true, t, yes, y, on, enabled and other numbers, and with a warning for any other text.
           type: string
         machines:
           $ref: '#/components/schemas/MachineWork'
           description: Runs commands and actions on machines, all at once or in waves.
         name:
-          description: A name that is unique in the workflow. Later steps read this step's output with output "NAME".
+          description: A name that is unique in the workflow. Later steps read this step's output with output "NAME". With "NAME.KEY", standard error is searched too if the command printed at most 16 KiB.
           type: string
         onFailure:
           description: 'What happens if the step fails: fail runs the undo steps and ends the run, pause waits for a person, and continue goes to the next step. Default: fail.'
           type: string
         rundeck:
           $ref: '#/components/schemas/RundeckJob'
-          description: Runs a Rundeck job and waits for it.
+          description: Runs a Rundeck job and waits for it. The extra option provisionr lets a new leader find the execution instead of starting another. If the result cannot be read, the run pauses. If Rundeck retries the job, the last execution decides.
         scale:
           $ref: '#/components/schemas/ScaleTo'
           description: Resizes a pool and waits until it is ready.
         tell:
-          description: 'Sends this message (a template) to the servers'' notification targets: mail addresses and chat webhooks.'
+          description: 'Sends this message (a template) to the servers'' notification targets: mail addresses and chat webhooks. Without targets it is only logged. A leader change may send it twice.'
           type: string
         timeout:
           description: 'The time limit of the step. Default: 24h, or 72h for an approval.'
@@ -19439,7 +19439,7 @@ components:
           description: Waits for a condition.
         workflow:
           $ref: '#/components/schemas/Subflow'
-          description: Runs another workflow and waits for it.
+          description: Runs another workflow and waits for it. A built-in one is installed when first called. Workflows nest at most 5 deep.
       required:
         - name
         - tell
@@ -19453,7 +19453,7 @@ components:
       description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow, rundeck and drill is required.
       properties:
         apply:
-          description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool.
+          description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool. A define belongs to the workflow if it is not indented.
           maxLength: 65536
           type:
             - string
@@ -19475,7 +19475,7 @@ components:
             - string
             - "null"
         if:
-          description: A template. The step is skipped if it renders as empty or as a spelling of false, such as false, no, off, 0 or null. Text that spells neither false nor true counts as true, with a warning.
+          description: A template. The step is skipped if it renders as empty, zero, false, f, no, n, off, disabled, null, nil, none, [] or {}, in any case. It runs for true, t, yes, y, on, enabled and other numbers, and with a warning for any other text.
           maxLength: 1024
           type:
             - string
@@ -19486,7 +19486,7 @@ components:
             - type: "null"
           description: Runs commands and actions on machines, all at once or in waves.
         name:
-          description: A name that is unique in the workflow. Later steps read this step's output with output "NAME".
+          description: A name that is unique in the workflow. Later steps read this step's output with output "NAME". With "NAME.KEY", standard error is searched too if the command printed at most 16 KiB.
           maxLength: 63
           pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
           type: string
@@ -19504,14 +19504,14 @@ components:
           anyOf:
             - $ref: '#/components/schemas/RundeckJobInput'
             - type: "null"
-          description: Runs a Rundeck job and waits for it.
+          description: Runs a Rundeck job and waits for it. The extra option provisionr lets a new leader find the execution instead of starting another. If the result cannot be read, the run pauses. If Rundeck retries the job, the last execution decides.
         scale:
           anyOf:
             - $ref: '#/components/schemas/ScaleToInput'
             - type: "null"
           description: Resizes a pool and waits until it is ready.
         tell:
-          description: 'Sends this message (a template) to the servers'' notification targets: mail addresses and chat webhooks.'
+          description: 'Sends this message (a template) to the servers'' notification targets: mail addresses and chat webhooks. Without targets it is only logged. A leader change may send it twice.'
           maxLength: 4096
           type:
             - string
@@ -19531,7 +19531,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/SubflowInput'
             - type: "null"
-          description: Runs another workflow and waits for it.
+          description: Runs another workflow and waits for it. A built-in one is installed when first called. Workflows nest at most 5 deep.
       required:
         - name
       type: object
@@ -19544,7 +19544,7 @@ components:
         parameters:
           additionalProperties:
             type: string
-          description: The parameters of the run. The values POOL and MACHINE are replaced by the event's pool and machine.
+          description: The parameters of the run. The values POOL and MACHINE are replaced by the event's pool and machine. For a secret parameter, name a stored secret.
           type: object
         pool:
           description: Limits the trigger to events of this pool.
@@ -19576,7 +19576,7 @@ components:
         parameters:
           additionalProperties:
             type: string
-          description: The parameters of the run. The values POOL and MACHINE are replaced by the event's pool and machine.
+          description: The parameters of the run. The values POOL and MACHINE are replaced by the event's pool and machine. For a secret parameter, name a stored secret.
           maxProperties: 32
           type:
             - object
@@ -19801,7 +19801,7 @@ components:
       description: ZoneSpec is a domain and its static records.
       properties:
         dnssec:
-          description: 'One of off, presigned or online. A presigned zone can be transferred. Online signing prevents zone enumeration (RFC 9824) but does not support transfers. Reverse zones use the default zone''s setting. Default: off.'
+          description: 'One of off, presigned or online. A presigned zone can be transferred. Online signing prevents zone enumeration (RFC 9824) but does not support transfers. Reverse zones use the default zone''s setting. Each zone has one combined ECDSA P-256 key (algorithm 13). Presigned signatures are valid for 14 days, and a share is renewed every hour. Default: off.'
           type: string
         domain:
           description: The domain, without a trailing dot, for example provisionr.internal.
@@ -19839,7 +19839,7 @@ components:
                 - online
               type: string
             - type: "null"
-          description: 'One of off, presigned or online. A presigned zone can be transferred. Online signing prevents zone enumeration (RFC 9824) but does not support transfers. Reverse zones use the default zone''s setting. Default: off.'
+          description: 'One of off, presigned or online. A presigned zone can be transferred. Online signing prevents zone enumeration (RFC 9824) but does not support transfers. Reverse zones use the default zone''s setting. Each zone has one combined ECDSA P-256 key (algorithm 13). Presigned signatures are valid for 14 days, and a share is renewed every hour. Default: off.'
         domain:
           description: The domain, without a trailing dot, for example provisionr.internal.
           maxLength: 200

@@ -202,7 +202,7 @@ func (r *rig) everything() string {
 func TestExamplesAndManualMatchTheMetrics(t *testing.T) {
 	served, name := newRig(t).everything(), regexp.MustCompile(`\bprovisionr_\w+`)
 	var manual string
-	for _, path := range []string{examples + "alerts.yml", examples + "dashboard.json", "../../../docs/monitoring.md"} {
+	for _, path := range []string{examples + "alerts.yml", examples + "dashboard.json", "../../../docs/reference/metrics.md"} {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

@@ -17,5 +17,7 @@
 //
 // A firewall group is a network security group with the rules, and an application security group that stands for the pool as a source.
 //
+// The join token is in the VM's custom data, which neither the API nor the metadata service shows.
+//
 // Every call waits for the account's limiter, and a call about one VM also for that VM's buckets. The SDK's retries are off.
 package azure

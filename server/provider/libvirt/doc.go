@@ -1,4 +1,5 @@
-// Command libvirt is the plugin that runs machines on a libvirt host. docs/libvirt.md is its manual. It is a module of its own, and uses
+// Command libvirt is the plugin that runs machines on a libvirt host. docs/reference/providers/libvirt.md is its manual.
+// It is a module of its own, and uses
 // only what any other plugin can.
 //
 //   - A machine's domain has a UUID that is derived from cluster and machine. So there is never a second one, and a copy that somebody

@@ -1,5 +1,5 @@
 // Package plugin runs providers as programs of their own. Such a program calls [Serve], and a server starts it through [Kind], once for
-// each Provider object that names it. docs/plugins.md is the guide.
+// each Provider object that names it. docs/contributing/plugins.md is the guide.
 //
 // The two speak hashicorp/go-plugin's handshake, then PluginService and ProviderService of proto/member/v1 over a Unix socket.
 //

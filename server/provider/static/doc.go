@@ -10,5 +10,5 @@
 //   - A launch always succeeds for a machine with a live record, and needs no settle window.
 //
 // It cannot produce duplicates, orphans, throttling, quota or capacity errors, notices, firewall groups or consoles, so the
-// conformance cases about these have no meaning here; see docs/providers.md.
+// conformance cases about these have no meaning here; see docs/contributing/providers.md.
 package static

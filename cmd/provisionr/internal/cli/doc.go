@@ -6,5 +6,5 @@
 // and do all I/O through [render.Streams]. Results go to standard output and diagnostics to standard error, so -o json can be piped.
 //
 // Errors are printed as "provisionr: cannot ...", optionally followed by "hint: ...". Manifest errors use the compiler format
-// "FILE:LINE:COLUMN: ...". The exit codes are stable, and listed in docs/cli.md.
+// "FILE:LINE:COLUMN: ...". The exit codes are stable, and listed in docs/how-to/tools/command-line.md.
 package cli

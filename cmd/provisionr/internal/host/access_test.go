@@ -76,7 +76,7 @@ func (s *site) tryLogin(issuer loginPage, person, line string) (string, error) {
 	return string(rest), cmd.Wait()
 }
 
-// TestTeamSignsInAndOperatesItsPool follows docs/access.md with a real issuer.
+// TestTeamSignsInAndOperatesItsPool follows docs/how-to/servers/access.md with a real issuer.
 // Safeguard: A team operates only its own pool, and signing in replaces no certificate or API token of a context.
 func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	t.Parallel()
@@ -86,7 +86,7 @@ func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	s.run(twoTeams, "apply", "--yes", "-f", "-")
 	s.refusesWith("login", "already has a certificate")
 
-	s.login(issuer, "bob+web", s.doc("access.md: login --context", "prod", "sso", "s1.example.com:7443", s.api("s1"), "ca.pem", "s1/admin/ca.pem"))
+	s.login(issuer, "bob+web", s.doc("how-to/servers/access.md: login --context", "prod", "sso", "s1.example.com:7443", s.api("s1"), "ca.pem", "s1/admin/ca.pem"))
 	s.shows("whoami --context sso", `team +bob@example.com +web=operator +token session-`)
 	s.shows("get pools --context sso", `^NAME.*\nweb .*\n$`)
 	s.run(strings.Replace(teamPool, "size: 0", "size: 1", 1), "apply", "--context", "sso", "--yes", "-f", "-")

@@ -47,7 +47,7 @@ type traced struct {
 	batches chan *otlp.ResourceSpans
 }
 
-// TestCollector follows docs/monitoring.md with a real OpenTelemetry Collector.
+// TestCollector follows docs/how-to/servers/monitoring.md with a real OpenTelemetry Collector.
 // Safeguard: Spans have no request contents or error messages, and a malformed header for the collector is not logged.
 func TestCollector(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "collector")

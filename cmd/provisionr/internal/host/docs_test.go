@@ -2,8 +2,8 @@ package host
 
 import (
 	"io"
+	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,35 +15,62 @@ import (
 var (
 	// documentedCommand matches a command in a code block or in backquotes, up to a comment, pipe or redirection.
 	documentedCommand = regexp.MustCompile("(?m)(?:^ *(?:\\$ |[A-Z_]+=\\S+ )?|`)provisionr ([a-z][^`#|<>\n]*)")
+	wholeManifest     = regexp.MustCompile("(?ms)^```yaml\n((?:#[^\n]*\n)*apiVersion: .*?)^```$")
 	shellWord         = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\S)+`)
 )
 
 // TestDocsNameCommandsThatExist parses every command line in the docs as the program would.
 func TestDocsNameCommandsThatExist(t *testing.T) {
-	pages, err := filepath.Glob("../../../../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	found := 0
-	for _, page := range append(pages, "../../../../README.md") {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range documentedCommand.FindAllStringSubmatch(strings.ReplaceAll(string(text), "\\\n", ""), -1) {
+	for page, text := range manualPages(t) {
+		for _, m := range documentedCommand.FindAllStringSubmatch(strings.ReplaceAll(text, "\\\n", ""), -1) {
 			if strings.Contains(m[1], "...") || strings.Contains(m[1], " [") {
 				continue // It stands for several commands.
 			}
 			found++
 			first, _, _ := strings.Cut(m[1], " && ")
 			if err := parseCommand(shellWord.FindAllString(first, -1)); err != nil {
-				t.Errorf("%s: provisionr %s: %v", filepath.Base(page), m[1], err)
+				t.Errorf("%s: provisionr %s: %v", page, m[1], err)
 			}
 		}
 	}
 	if found < 100 {
 		t.Errorf("found only %d commands", found)
 	}
+}
+
+func TestDocsManifestsAreValid(t *testing.T) {
+	found := 0
+	for page, text := range manualPages(t) {
+		for _, m := range wholeManifest.FindAllStringSubmatch(text, -1) {
+			found++
+			var out strings.Builder
+			root := NewRoot(render.Streams{In: strings.NewReader(m[1]), Out: &out, Err: &out})
+			root.SetArgs([]string{"validate", "-f", "-"})
+			if err := root.ExecuteContext(t.Context()); err != nil {
+				t.Errorf("%s: %v\n%s", page, err, &out)
+			}
+		}
+	}
+	if found < 10 {
+		t.Errorf("found only %d manifests", found)
+	}
+}
+
+// manualPages returns the text of the README and of all pages, by path.
+func manualPages(t *testing.T) map[string]string {
+	source, pages := os.DirFS("../../../.."), map[string]string{}
+	for _, pattern := range []string{"README.md", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md"} {
+		paths, _ := fs.Glob(source, pattern)
+		for _, path := range paths {
+			text, err := fs.ReadFile(source, path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			pages[path] = string(text)
+		}
+	}
+	return pages
 }
 
 // commandTree returns the root command with what cobra adds to it when it runs.

@@ -38,7 +38,7 @@ const keycloakUsers = `
 {apiVersion: provisionr/v1, kind: Workflow, metadata: {name: ask}, spec: {steps: [{name: ask, approve: {notStarter: true}}]}}
 `
 
-// TestKeycloak follows docs/access.md with a real Keycloak.
+// TestKeycloak follows docs/how-to/servers/access.md with a real Keycloak.
 // Safeguard: An address that the issuer has not marked as verified matches no user.
 func TestKeycloak(t *testing.T) {
 	s, k := newSite(t), keycloak("127.0.0.1:"+port(porttest.Reserve(t)))
@@ -51,7 +51,7 @@ func TestKeycloak(t *testing.T) {
 	k.create(s, "realms", strings.ReplaceAll(string(realm), "SERVER", s.api("s1")))
 
 	line := func(person string) string {
-		return s.doc("access.md: login --context", "prod", person, "s1.example.com:7443", s.api("s1"), "ca.pem", "s1/admin/ca.pem")
+		return s.doc("how-to/servers/access.md: login --context", "prod", person, "s1.example.com:7443", s.api("s1"), "ca.pem", "s1/admin/ca.pem")
 	}
 	admits := func(person, whoami string) {
 		t.Helper()

@@ -68,21 +68,21 @@ func (s *site) startS3() (url string, download func(bucket string) string) {
 func TestRebuildFromScheduledBackup(t *testing.T) {
 	s := newSite(t)
 	endpoint, download := s.startS3()
-	publicKey := s.expect(`age1\w+`, s.doc("operations.md: age-keygen"))
+	publicKey := s.expect(`age1\w+`, s.doc("how-to/servers/back-up.md: age-keygen"))
 	s.add("s2")
 	s.run(someone, "apply", "--yes", "-f", "-")
 	s.add("s1", "--non-voting")
 	s.kill("s1")
-	withBackups := s.doc("operations.md: server --name", "s1.example.com", "127.0.0.1", "PUBLIC_KEY", publicKey, "eu-west-1'", "eu-west-1&endpoint="+endpoint+"'")
+	withBackups := s.doc("how-to/servers/back-up.md: server --name", "s1.example.com", "127.0.0.1", "PUBLIC_KEY", publicKey, "eu-west-1'", "eu-west-1&endpoint="+endpoint+"'")
 	s.launch(withBackups, "s1", "127.0.0.1", "--non-voting")
 	s.await("s1", "serves")
-	s.eventually(`s1 +non-voter .* \d+s\n`, s.doc("operations.md: cluster members"))
+	s.eventually(`s1 +non-voter .* \d+s\n`, s.doc("how-to/servers/members.md: cluster members"))
 	s.killAll()
 
 	backup := download("backups")
-	s.expect(`intact backup`, s.doc("operations.md: server open-backup BACKUP --key backup.key", "BACKUP", backup))
-	s.expect(`intact backup`, s.doc("operations.md: server open-backup BACKUP --key backup.key --out", "BACKUP", backup))
-	start := s.confirm(`provisionr server .* HOST`, s.doc("operations.md: server restore"), "--data", s.data("new"))
+	s.expect(`intact backup`, s.doc("how-to/servers/back-up.md: server open-backup BACKUP --key backup.key", "BACKUP", backup))
+	s.expect(`intact backup`, s.doc("how-to/servers/recover.md: server open-backup BACKUP --key backup.key --out", "BACKUP", backup))
+	start := s.confirm(`provisionr server .* HOST`, s.doc("how-to/servers/recover.md: server restore"), "--data", s.data("new"))
 	s.launch(strings.Replace(start, " HOST", " 127.0.0.1", 1), "s1", "127.0.0.1", "--data", s.data("new"))
 	s.await("s1", "serves")
 	s.intact("from a backup", "--server", s.api("s1"))
@@ -93,9 +93,9 @@ func TestRestoreRunningCluster(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")
 	s.run(someone, "apply", "--yes", "-f", "-")
-	s.expect(`saved`, s.doc("operations.md: cluster snapshot save"))
+	s.expect(`saved`, s.doc("how-to/servers/back-up.md: cluster snapshot save"))
 	s.run("", "delete", "user", "ann", "--yes")
-	s.confirm(`restored`, s.doc("operations.md: cluster snapshot restore"))
+	s.confirm(`restored`, s.doc("how-to/servers/recover.md: cluster snapshot restore"))
 	s.shows("get users", `\nann `)
 }
 
@@ -108,19 +108,19 @@ func TestAuditTrailIgnoresLogLevel(t *testing.T) {
 	s.run(someone, "apply", "--yes", "-f", "-", "--server", s.api("s2"))
 	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
 	s.shows("audit trail --since 1h --user admin -o wide", `Apply +ok +user/ann +certificate .* s2\n.*IssueCertificate +ok +user=ann issued=certificate/\w+ .* s1\n`)
-	s.eventually(`^s2: log level debug .*\n$`, s.doc("operations.md: cluster log-level debug"))
-	s.eventually(`s1: log level info .*\ns2: log level info`, s.doc("operations.md: cluster log-level info"))
-	s.eventually(`removed s2`, s.doc("operations.md: cluster remove s2"), "--yes")
+	s.eventually(`^s2: log level debug .*\n$`, s.doc("how-to/servers/monitoring.md: cluster log-level debug"))
+	s.eventually(`s1: log level info .*\ns2: log level info`, s.doc("how-to/servers/monitoring.md: cluster log-level info"))
+	s.eventually(`removed s2`, s.doc("how-to/servers/members.md: cluster remove s2"), "--yes")
 }
 
 func TestProfileIsSavedAndAudited(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")
-	s.expect(`saved cpu.pprof`, s.doc("operations.md: cluster profile cpu", "30s", "1ms"))
+	s.expect(`saved cpu.pprof`, s.doc("how-to/servers/monitoring.md: cluster profile cpu", "30s", "1ms"))
 	s.shows("audit trail --method profile", `CaptureProfile +ok +kind=cpu`)
 }
 
-// TestRespondToTheft runs the commands of docs/operations.md that revoke access and rotate keys.
+// TestRespondToTheft runs the commands of docs/how-to/servers/keys.md that revoke access and rotate keys.
 func TestRespondToTheft(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")
@@ -128,14 +128,14 @@ func TestRespondToTheft(t *testing.T) {
 	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
 	_, issued, _ := strings.Cut(s.run("", "audit", "trail"), "issued=certificate/")
 	serial, _, _ := strings.Cut(issued, "\n")
-	s.expect(`revoked`, s.doc("operations.md: user revoke-cert", "SERIAL", serial))
-	s.expect(`pvr_ci_`, s.doc("operations.md: token create"), "ci")
-	s.expect(`\nci `, s.doc("operations.md: token list"))
-	s.expect(`deleted token ci`, s.doc("operations.md: token delete", "NAME", "ci"))
-	s.confirm(`user/ann`, s.doc("operations.md: delete user", "NAME", "ann"))
-	s.confirm(`new key is now signing`, s.doc("operations.md: cluster rotate-authority"))
-	s.confirm(`machines now trust the new key`, s.doc("operations.md: cluster rotate-authority ssh"))
-	s.expect(`(authority: .*\n){4}`, s.doc("operations.md: cluster info"))
+	s.expect(`revoked`, s.doc("how-to/servers/keys.md: user revoke-cert", "SERIAL", serial))
+	s.expect(`pvr_ci_`, s.doc("how-to/servers/keys.md: token create"), "ci")
+	s.expect(`\nci `, s.doc("how-to/servers/keys.md: token list"))
+	s.expect(`deleted token ci`, s.doc("how-to/servers/keys.md: token delete", "NAME", "ci"))
+	s.confirm(`user/ann`, s.doc("how-to/servers/keys.md: delete user", "NAME", "ann"))
+	s.confirm(`new key is now signing`, s.doc("how-to/servers/keys.md: cluster rotate-authority"))
+	s.confirm(`machines now trust the new key`, s.doc("how-to/servers/keys.md: cluster rotate-authority ssh"))
+	s.expect(`(authority: .*\n){4}`, s.doc("how-to/servers/keys.md: cluster info"))
 	s.shows("audit trail", `(?s)ok +serial=`+serial+`.*issued=token/ci.*name=ann.*RotateAuthority +ok.*ok +purpose=ssh`)
 }
 
@@ -147,7 +147,7 @@ const poolOnS1 = `
 {apiVersion: provisionr/v1, kind: Pool, metadata: {name: web}, spec: {size: 1, provider: lab, network: lab, os: {distribution: debian, release: "12"}}}
 `
 
-// TestHostNeverReturnsFromMaintenance runs the commands of docs/operations.md that move the leadership and give up a provider.
+// TestHostNeverReturnsFromMaintenance runs the manual's commands that move the leadership and give up a provider.
 func TestHostNeverReturnsFromMaintenance(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -157,15 +157,15 @@ func TestHostNeverReturnsFromMaintenance(t *testing.T) {
 	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
 	s.shows("get machines", `(?i)web-1 .*booting`)
 	s.shows("cluster transfer s3", "s3 leads")
-	s.eventually(`s2 leads`, s.doc("operations.md: cluster transfer"))
+	s.eventually(`s2 leads`, s.doc("how-to/servers/members.md: cluster transfer"))
 
 	s.kill("s1")
 	viaS2 := " --server 127.0.0.1:" + s.servers["s2"].flags[1]
 	s.shows("cluster transfer s1"+viaS2, "no server s1 is reachable")
-	s.eventually(`gave up`, s.doc("operations.md: provider lost", "NAME", "lab")+viaS2, "--yes")
+	s.eventually(`gave up`, s.doc("how-to/servers/recover.md: provider lost", "NAME", "lab")+viaS2, "--yes")
 	s.shows("delete pool web --yes"+viaS2, "web")
 	s.shows("get pool web"+viaS2, "cannot find pool")
-	s.eventually(`removed s1`, s.doc("operations.md: cluster remove NAME", "NAME", "s1")+viaS2, "--yes")
+	s.eventually(`removed s1`, s.doc("how-to/servers/recover.md: cluster remove NAME", "NAME", "s1")+viaS2, "--yes")
 }
 
 // Safeguard: A server that alone reaches some machines is removed only if they are explicitly abandoned.
@@ -177,5 +177,5 @@ func TestRemoveOwnerOfMachines(t *testing.T) {
 	s.shows("get machines", `(?i)web-1 .*booting`)
 	s.kill("s1")
 	s.refusesWith("cluster remove s1 --yes", "web-1")
-	s.confirm(`removed s1`, s.doc("providers.md: cluster remove", "NAME", "s1"))
+	s.confirm(`removed s1`, s.doc("how-to/servers/providers.md: cluster remove", "NAME", "s1"))
 }

@@ -37,7 +37,7 @@ func TestProviderCheckLeavesOnlyWhatWasThere(t *testing.T) {
 	s.add("s1")
 	defer s.shutDown("s1")
 	s.run(labWithDisk, "apply", "--yes", "-f", "-")
-	s.expect(`ok +offer +debian 12`, s.doc("providers.md: provider check", "NAME", "lab"))
+	s.expect(`ok +offer +debian 12`, s.doc("how-to/servers/providers.md: provider check NAME", "NAME", "lab"))
 	s.refusesWith("provider check lab --launch", "pass --yes")
 
 	report := filepath.Join(t.TempDir(), "report.txt")

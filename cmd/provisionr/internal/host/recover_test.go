@@ -75,11 +75,11 @@ func (s *site) api(name string) string { return "127.0.0.1:" + s.servers[name].f
 // add starts one more server. The first creates the cluster and the others join it.
 func (s *site) add(name string, flags ...string) {
 	s.Helper()
-	line := s.doc("operations.md: server --bootstrap", "s1.example.com", "127.0.0.1", "s1", name)
+	line := s.doc("reference/commands.md: server --bootstrap --name s1 --advertise s1.example.com", "s1.example.com", "127.0.0.1", "s1", name)
 	for other, server := range s.servers {
 		if server.Cmd != nil {
-			token := s.expect(`^\S+`, s.doc("operations.md: cluster join-token"))
-			line = s.doc("operations.md: server --join", "s1.example.com:7443", s.api(other), "TOKEN", token, "s2.example.com", "127.0.0.1", "s2", name)
+			token := s.expect(`^\S+`, s.doc("reference/commands.md: cluster join-token"))
+			line = s.doc("reference/commands.md: server --join TOKEN --join-address s1.example.com:7443 --name s2 --advertise s2.example.com", "s1.example.com:7443", s.api(other), "TOKEN", token, "s2.example.com", "127.0.0.1", "s2", name)
 			break
 		}
 	}
@@ -212,7 +212,7 @@ func TestMajorityIsGone(t *testing.T) {
 	if out, err := refused.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("s2, s3 will be removed from the cluster")) || !bytes.Contains(out, []byte("--yes")) {
 		t.Errorf("it does not ask: %v\n%s", err, out)
 	}
-	s.expect(`last change is number \d+`, s.doc("operations.md: server recover"), "--data", s.data("s1"), "--yes")
+	s.expect(`last change is number \d+`, s.doc("how-to/servers/recover.md: server recover"), "--data", s.data("s1"), "--yes")
 	s.begin("s1", "127.0.0.1")
 	s.await("s1", "serves")
 	s.intact("one server is left")
@@ -226,7 +226,7 @@ func TestMajorityIsGone(t *testing.T) {
 
 	// The last disk that is left may be that of a server that was removed.
 	s.kill("s1", "s4")
-	s.expect(`only server`, s.doc("operations.md: server recover"), "--data", s.data("s2"), "--yes")
+	s.expect(`only server`, s.doc("how-to/servers/recover.md: server recover"), "--data", s.data("s2"), "--yes")
 	s.begin("s2", "127.0.0.1")
 	s.await("s2", "serves")
 	s.intact("the removed server is all that is left", "--server", s.api("s2"))
@@ -240,7 +240,7 @@ func TestAllServersAreLost(t *testing.T) {
 	s.add("s2")
 	s.run(someone, "apply", "--yes", "-f", "-")
 	file := s.data("state.snapshot")
-	s.expect(`saved \d+ bytes`, s.doc("operations.md: cluster snapshot save"))
+	s.expect(`saved \d+ bytes`, s.doc("how-to/servers/back-up.md: cluster snapshot save"))
 	s.killAll()
 	foreign := newSite(t)
 	foreign.add("s1")
@@ -268,7 +268,7 @@ func TestAddressesChange(t *testing.T) {
 
 	s.kill(names...)
 	for _, name := range names {
-		s.confirm("start "+name, s.doc("operations.md: server moved", "10.1.0.1", "127.0.0.2", "10.1.0.2", "127.0.0.2", "10.1.0.3", "127.0.0.2"), "--data", s.data(name))
+		s.confirm("start "+name, s.doc("how-to/servers/members.md: server moved", "10.1.0.1", "127.0.0.2", "10.1.0.2", "127.0.0.2", "10.1.0.3", "127.0.0.2"), "--data", s.data(name))
 	}
 	for _, name := range names {
 		s.begin(name, "127.0.0.2")
@@ -291,12 +291,12 @@ func TestLostCredentials(t *testing.T) {
 	if err := os.Remove(config); err != nil {
 		t.Fatal(err)
 	}
-	asService := s.doc("operations.md: PROVISIONR_CONFIG=/var/lib/provisionr/admin/config.yaml", "/var/lib/provisionr", s.data("s1"))
+	asService := s.doc("how-to/servers/install.md: PROVISIONR_CONFIG=/var/lib/provisionr/admin/config.yaml", "/var/lib/provisionr", s.data("s1"))
 	s.expect(`user admin, admin`, asService)
 	if err := os.RemoveAll(s.data("s1/admin")); err != nil {
 		t.Fatal(err)
 	}
-	s.confirm(`admin`, s.doc("operations.md: server admin"), "--data", s.data("s1"))
+	s.confirm(`admin`, s.doc("how-to/servers/recover.md: server admin"), "--data", s.data("s1"))
 	s.expect(`user admin, admin`, "provisionr cluster info")
 	s.expect(`user admin, admin`, asService)
 

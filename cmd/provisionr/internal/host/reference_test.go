@@ -14,10 +14,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-var update = flag.Bool("update", false, "write the generated part of docs/commands.md anew")
+var update = flag.Bool("update", false, "write the generated part of docs/reference/commands.md anew")
 
 const (
-	referencePage = "../../../../docs/commands.md"
+	referencePage = "../../../../docs/reference/commands.md"
 	// referenceMark separates the page's introduction from its generated part.
 	referenceMark = "<!-- The rest of this page is written by `make generate` from the help texts. -->\n"
 )
@@ -36,7 +36,7 @@ func TestCommandReference(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if string(page) != want {
-		t.Error("docs/commands.md is not current: run make generate")
+		t.Error("docs/reference/commands.md is not current: run make generate")
 	}
 }
 

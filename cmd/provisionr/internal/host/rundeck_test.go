@@ -18,7 +18,7 @@ func TestRundeckSetup(t *testing.T) {
 	s.add("s1")
 	s.run(notForRundeck, "apply", "--yes", "-f", "-")
 	s.run("", "workflow", "install", "rolling-restart")
-	setup := s.doc("rundeck.md: rundeck setup")
+	setup := s.doc("how-to/tools/rundeck.md: rundeck setup")
 
 	for args, want := range map[string]string{
 		"missing":              `cannot find workflow`,

@@ -14,7 +14,7 @@ import (
 
 // JinjaHint says how Go's templates write what Jinja's do.
 const JinjaHint = "templates are Go's, not Jinja's: write {{ .Vars.NAME }}, {{ if … }} and {{ range … }} with {{ end }}; " +
-	"see docs/templates.md"
+	"see docs/reference/templates.md"
 
 var (
 	// ours matches an action with one of our own names. Other programs have templates too, as in docker ps --format '{{.ID}}'.

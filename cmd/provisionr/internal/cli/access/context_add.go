@@ -23,7 +23,9 @@ func newContextAdd(o *session.Options) *cobra.Command {
 		Long: `Check the credentials against a cluster and save them as a context. One server is enough: the
 addresses of the others are saved too, so that commands pass over a server that is down.
 
-The context refers to the files, so leave them in place. The first context becomes the current one.`,
+The context refers to the files, so leave them in place. The first context becomes the current one.
+Addresses and CA certificates that commands learn later are cached in learned.json, beside the file
+of contexts, until the context is deleted.`,
 		Example: `  provisionr context add prod --server s1.example.com:7443 --ca ca.pem --certificate ann.pem --key ann.key`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -56,7 +56,9 @@ func newAuditVerify(o *session.Options) *cobra.Command {
 servers, or in an exported file.
 
 Keep the printed head somewhere that the servers cannot write to. Pass it later with --head to
-detect that a trail was truncated or rewritten as a whole.`,
+detect that a trail was truncated or rewritten as a whole.
+
+Deleting the oldest records looks like expiry, so check the printed start time.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if file == "" {
 				return online(cmd, args)

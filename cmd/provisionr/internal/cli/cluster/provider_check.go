@@ -43,6 +43,9 @@ join, proofs, a change of its firewall, a replacement with a kept disk, a reboot
 deletes what it created, also after a failure or Ctrl-C, and shows that nothing is left. A report
 without secrets is saved for a bug report; it has names, addresses and the account's ID.
 
+That machine is in a new pool check-XXXXXXXX, and its kept disk has 10 GiB. The firewall step shows
+that a rule reaches the machine and the cloud's group; it sends no packet from outside.
+
 The exit code is 1 if anything is missing or a step fails.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "providers"),

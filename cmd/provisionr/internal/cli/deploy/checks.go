@@ -16,7 +16,7 @@ import (
 const (
 	// maxClockError is small beside the deadlines that one server sets and another enforces.
 	maxClockError = 20 * time.Second
-	// minDataMiB lets a server start and take a snapshot. docs/sizing.md says what a fleet needs.
+	// minDataMiB lets a server start and take a snapshot. docs/reference/sizing.md says what a fleet needs.
 	minDataMiB = 1024
 	// minOptMiB holds two releases.
 	minOptMiB = 512

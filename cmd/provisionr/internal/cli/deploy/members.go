@@ -156,7 +156,7 @@ func (d *deployment) revive(ctx context.Context, stopped hosts, wanted func(*hos
 	return d.carryOut(ctx, step{fmt.Sprintf("start %s again", stopped), stopped.each(func(ctx context.Context, h *host) error {
 		// A server may learn now that it was removed.
 		if err := h.restart(ctx, wanted(h)); err != nil && !h.removed {
-			return errs.New(errs.Unavailable, "%w", err).WithHint("correct the cause and repeat the command; docs/operations.md goes by symptom")
+			return errs.New(errs.Unavailable, "%w", err).WithHint("correct the cause and repeat the command; see docs/how-to/servers/recover.md")
 		}
 		return nil
 	})})

@@ -42,7 +42,12 @@ No shell is involved: use "sh -c" for one. With several machines, the command ru
 Their output is printed in the order of their names, each line after its machine's name, and a summary
 goes to standard error. The exit code is the highest of all, or 255 if the command could not be run.
 
-Flags go before the targets.`,
+Flags go before the targets. Write a second pool as pool/NAME or after a comma. Slots whose machine
+is not running are named and left out. The API lists them in the response header provisionr-left-out.
+All targets share one audit record.
+
+Beyond 64 MiB of buffered output, lines are printed as they arrive. After a timeout, Ctrl-C or a lost
+connection, all processes of the command get SIGTERM, and SIGKILL ten seconds later.`,
 		Example: `  provisionr exec zk-1 -- systemctl status zookeeper
   provisionr exec pool/zk -- sh -c 'printf srvr | nc localhost 2181'
   provisionr exec 'web-[1-3]' db-1 -- uptime

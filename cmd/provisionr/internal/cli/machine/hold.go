@@ -29,7 +29,10 @@ replaces or removes it, even if it is powered off. Its proofs go on, so it leave
 names when a service stops. It counts against safety.maxUnavailable.
 
 The hold ends with "provisionr machine release", or when its time is up. The agent then undoes
-whatever differs from the manifest. To extend a hold, run this command again.`,
+whatever differs from the manifest. To extend a hold, run this command again.
+
+A change that waits for the hold's end fails no proof. Afterwards, the deadlines for a silent machine
+start again, and one that is still down a minute later is reported.`,
 		Example:           `  provisionr machine hold db-1 --reason "checking the file system" --for 2h`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {

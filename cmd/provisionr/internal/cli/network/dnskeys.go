@@ -80,7 +80,10 @@ func newRollKey(o *session.Options) *cobra.Command {
 		Long: `Publish a new DNSSEC key alongside the active one, and print its DS record.
 
 The active key keeps signing. Add the DS record to the parent zone, wait for resolver caches to
-expire, and then run "provisionr dns activate".`,
+expire, and then run "provisionr dns activate".
+
+CDS and CDNSKEY records list both keys until then, and afterwards only the new one. A zone can have
+five keys.`,
 		Example: "  provisionr dns roll provisionr.internal",
 		Args:    cobra.ExactArgs(1),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {

@@ -93,7 +93,13 @@ func (f *GetFlags) selector(r Resource) (query.Selector, error) {
 func NewGet(o *session.Options) *cobra.Command {
 	var f GetFlags
 	cmd := &cobra.Command{Use: "get KIND [NAME...]", Short: "List objects of a kind",
-		Long: "List all objects of a kind, or the named ones. With \"-o manifest\", the output can be applied again.",
+		Long: "List all objects of a kind, or the named ones. With \"-o manifest\", the output can be applied again." + `
+
+--follow continues on another server if one fails, and may merge changes in quick succession. With
+"-o json", each of its lines is {"event": ..., "object": ...}.
+
+A machine has the labels that its pool has now, while its cloud instance keeps the tags that it was
+launched with. Only get and wait ignore an empty selector; other commands refuse it.`,
 		Example: `  provisionr get pools
   provisionr get pool/web -o manifest
   provisionr get machines pool/web --follow`,

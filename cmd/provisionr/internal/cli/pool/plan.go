@@ -43,7 +43,12 @@ The exit code is 0 if nothing would change, 2 if something would, and 1 on an er
 change that a provider rejects.
 
 With --out, the plan is also saved, and "provisionr apply PLAN" applies exactly that. The file holds
-the whole manifest, with its variables and sources, but no values of secrets.
+the whole manifest, with its variables and sources, but no values of secrets. It is refused if it
+was edited or is for another cluster.
+
+Machines get five seconds to report what the change would interrupt. That needs the operator role,
+because it reveals their files. The duration is estimated from earlier turns. In differences,
+invisible characters appear as escapes, and trailing spaces as dots.
 
 With --machines, each connected machine reports the files, packages and other resources it would
 change. Without a manifest, machines report how they differ from their current desired state. An

@@ -73,7 +73,10 @@ func newRolloutUndo(o *session.Options) *cobra.Command {
 undone since. The rollback is a new generation and keeps the pool's current size.
 
 The command shows the plan, with what it cannot take back, and asks for confirmation. It does not edit
-your manifest: revert that too, or the next apply brings the change back.`,
+your manifest: revert that too, or the next apply brings the change back.
+
+A second undo goes further back. The history keeps the first and the last 20 changes, not counting
+resizes.`,
 		Example: `  provisionr rollout undo web
   provisionr rollout undo web --to 7`,
 		ValidArgsFunction: object.CompleteNames(o, "pools"),

@@ -47,7 +47,10 @@ Reasons, ages and remedies follow the table. The exit code is 1 if a proof fails
 machine is not ready, or if the pool is degraded or lacks machines. Machines that are being removed
 do not count.
 
-In a pool of more than ten, machines with equal results share a row.`,
+In a pool of more than ten, machines with equal results share a row.
+
+A timer's failed job, or a machine that cannot take a change, also gives exit code 1. A disk that is
+filling up is only a warning. The JUnit report has a failure in the same cases.`,
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {

@@ -44,7 +44,12 @@ func NewWait(o *session.Options) *cobra.Command {
   FIELD=VALUE   a field selector, with fields as "provisionr get -o yaml" shows them
 
 Except for deleted, the command also waits for the objects to exist. The exit code is 1 after the
-timeout, or if a pool's change is halted, rolled back or superseded meanwhile.`,
+timeout, or if a pool's change is halted, rolled back or superseded meanwhile. It is also 1 if
+machines have failed for a minute while none makes progress or is within its deadline.
+
+For a pool, the command waits for the generation that is current when it starts, as do "scale --wait"
+and "rollout status --wait". A resize continues that generation. A machine is undisturbed if its agent
+is connected and it has no failure, turn, reboot or quarantine.`,
 		Example: `  provisionr wait pool/web --for ready --timeout 10m
   provisionr wait machines -l env=prod --for status.agent.converged=true
   provisionr wait run/backup-7 --for 'state in (succeeded,failed)'`,
