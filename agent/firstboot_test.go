@@ -12,7 +12,7 @@ import (
 )
 
 // TestFirstRunEndsTheFirstBoot does so without packages, since a machine whose image has them all serves too.
-// Safeguard: Only on a new machine that has never served does dpkg skip syncing files.
+// Safeguard: The agent's first run removes the mark of the first boot.
 func TestFirstRunEndsTheFirstBoot(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)

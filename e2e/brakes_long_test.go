@@ -91,7 +91,7 @@ func TestBrakes(t *testing.T) {
 }
 
 // Two machines are each other's only witness, so a first wave with other rules looks like a failure to both.
-// Safeguard: Machines keep their connectivity until their wave gets the change that removes it.
+// Safeguard: Changing a firewall rule, joining a VPN and leaving it each roll out to the end and leave the pool proven.
 func TestRulesAndVpnChangeInWaves(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)

@@ -166,7 +166,7 @@ func TestClusterChanges(t *testing.T) {
 }
 
 // TestClusterUpgrade begins with the last release, in its package's places and set up by its own commands.
-// Safeguard: An upgrade restarts servers one at a time, and only while all are healthy.
+// Safeguard: An upgrade stops at a server that does not start, and can be resumed, or taken back until it is finished.
 func TestClusterUpgrade(t *testing.T) {
 	last := version.Earlier[len(version.Earlier)-1]
 	r := newRack(t, "t-upgrade", 4)

@@ -10,7 +10,7 @@ import (
 )
 
 // TestInstall tries the archives and Debian packages of a release.
-// Safeguard: Only a purge deletes a server's data, and not with machines or kept disks; a running server is not set up again.
+// Safeguard: Only a purge deletes a server's data, and not with kept disks; a running server is not set up again.
 func TestInstall(t *testing.T) {
 	dist := release(t)
 	t.Run("reproducible", func(t *testing.T) {

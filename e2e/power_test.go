@@ -17,7 +17,7 @@ import (
 )
 
 // TestPowerCut takes the power from a virtual machine while dpkg is at work. It is long, and run by hand: make test-power.
-// Safeguard: Packages that a power cut damaged during the first boot are installed again.
+// Safeguard: An installation of packages that a power cut interrupted is finished, with its files intact.
 func TestPowerCut(t *testing.T) {
 	d := startDev(t)
 	vms := d.second.Fill(vms)

@@ -49,7 +49,7 @@ func (d *dev) script(t *testing.T, lines string) {
 }
 
 // TestTools boots a machine with the output of `machine userdata`, then uses it with cloud-init, OpenSSH, Ansible and the CLI.
-// Safeguard: Support bundles are redacted, and printed user-data has real tokens only for a waiting slot of a static provider.
+// Safeguard: Support bundles are redacted, and so are the tokens in the printed user-data of a machine that has joined.
 func TestTools(t *testing.T) {
 	t.Parallel()
 	b := prepareBare(t, "t-tools", "m-toolsaaaaaaaaaaa")

@@ -201,7 +201,7 @@ type guardian struct{ *thing }
 
 func (guardian) Regardless() []string { return []string{"a"} }
 
-// Safeguard: A failed package delays neither the firewall, nor sshd's settings, nor an account's removal.
+// Safeguard: A failed resource holds back neither a protective resource nor what follows one that is already right.
 func TestFailureHoldsBackNeitherWhatIsRightNorProtection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := start(t)

@@ -66,7 +66,7 @@ func fifo(t *testing.T) string {
 // orphan leaves its parent, process group and session, and prints its ID.
 const orphan = `(setsid sh -c 'echo $$; exec sleep 60' &)`
 
-// Safeguard: All processes of a cancelled command get SIGTERM and time to clean up.
+// Safeguard: A cancelled command gets SIGTERM and time to clean up, and its orphaned process ends too.
 func TestCancelEndsOrphansAndLetsTrapsRun(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	x := supervised(t, h)
@@ -95,7 +95,7 @@ func TestACommandOutlivesItsAgent(t *testing.T) {
 	}
 }
 
-// Safeguard: A command is not retried or undone while one of its processes is left.
+// Safeguard: If a command's supervisor is killed, its scope is stopped and its outcome is reported as unknown.
 func TestTheScopeOfAKilledSupervisorIsStopped(t *testing.T) {
 	h, _, units := hosttest.New(t)
 	units.Set(scope("a"), host.Unit{Load: "loaded", Active: "active"})

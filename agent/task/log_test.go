@@ -55,7 +55,7 @@ func TestAPromptIsReadableWhileTheCommandRuns(t *testing.T) {
 	}
 }
 
-// Safeguard: A secret in a command's output is masked before it reaches the machine's disk.
+// Safeguard: Secrets are masked in the log that a machine keeps of a command's output.
 func TestSecretsAreMaskedOnDisk(t *testing.T) {
 	x := tasks(t, t.TempDir())
 	if err := x.host.MkdirAll(secrets.Dir, 0o700); err != nil {
@@ -121,7 +121,7 @@ func TestAFullDiskFailsNoCommand(t *testing.T) {
 	whole(t, x, "a")
 }
 
-// Safeguard: The logs of commands on a machine are limited in age, number and size.
+// Safeguard: A command's log on a machine is deleted once it is past the age limit.
 func TestOldLogsAreDeleted(t *testing.T) {
 	x := tasks(t, t.TempDir())
 	do(t, x, shell("old", "true"))

@@ -216,7 +216,7 @@ func (p *pair) corrupt(name string) error {
 	return os.Chtimes(filepath.Join(p.to, name), time.Time{}, info.ModTime())
 }
 
-// Safeguard: The copy of a kept disk is verified before it is used.
+// Safeguard: The next pass of a kept disk's copy mends a corrupted file.
 func TestMendsCorruptedCopy(t *testing.T) {
 	p := newPair(t)
 	p.write("table", "rows")

@@ -135,7 +135,7 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// Safeguard: A machine returns to its old agent if the new one does not connect.
+// Safeguard: Undoing an agent's upgrade brings the old agent back and records why.
 func TestBadAgentIsTakenBack(t *testing.T) {
 	w := newWorld(t)
 	w.begin()

@@ -52,7 +52,7 @@ func (c *cluster) fingerprint(req *provisionrv1.PlanRequest) string {
 	return resp.Fingerprint
 }
 
-// Safeguard: A confirmed change is refused if its fields or losses differ at the commit.
+// Safeguard: A confirmed change is refused if its pool was resized before the request or the commit.
 func TestChangeAfterApprovalIsRefused(t *testing.T) {
 	for name, approve := range approvals {
 		for _, when := range []string{"before the request", "before the commit"} {

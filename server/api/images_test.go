@@ -9,7 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Safeguard: Pinning a newer image replaces no machine.
+// Safeguard: Pinning a newer image starts no new generation of the pool, and names the way back.
 func TestImageIsAdoptedOnRequest(t *testing.T) {
 	c, cloud := withGroups(t, poolAt("web", 1, "amazon"))
 	api := provisionrv1.NewRolloutServiceClient(c.as(operator))

@@ -12,7 +12,7 @@ import (
 )
 
 // TestPlanLeadsWithLosses: what a manifest takes away by leaving it out is said line by line.
-// Safeguard: The plan begins with what a manifest removes by leaving it out.
+// Safeguard: The plan lists as losses what a manifest removes by leaving it out.
 func TestPlanLeadsWithLosses(t *testing.T) {
 	const one = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIM43Q66yFck4ooM6HG69XtPToNA0ORsGky8x0goRcfQX one"
 	const two = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIDhOZLYmkgyhSaqkPun0nhjNOlKR2tufdWhrhzuJtycv two"
@@ -56,7 +56,7 @@ func TestPlanLeadsWithLosses(t *testing.T) {
 }
 
 // TestPlanRefusesWhatApplyRefuses: both say the same.
-// Safeguard: A forbidden change to something in use is already refused by the plan.
+// Safeguard: The plan refuses another zone for a pool that has machines, with the same error as the apply.
 func TestPlanRefusesWhatApplyRefuses(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("web", 1))

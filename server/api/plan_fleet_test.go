@@ -11,7 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Safeguard: The plan lists a new or shorter ttl or machineTtl as a loss.
+// Safeguard: The plan lists a new ttl, machineTtl, jobs.done or scaling as a loss.
 func TestPlanNamesLaterDeletions(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("ci", 3))

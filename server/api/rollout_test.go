@@ -402,7 +402,7 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 	}
 }
 
-// Safeguard: An apply with --at-once is refused while all pools are paused.
+// Safeguard: Resuming a rollout at once is refused while all pools are paused, and a later pause makes machines wait again.
 func TestAtOnceGetsPastNoFreeze(t *testing.T) {
 	c, machines := rolling(t, false)
 	api := provisionrv1.NewRolloutServiceClient(c.as(operator))

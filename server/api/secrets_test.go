@@ -140,7 +140,7 @@ func TestSecretsAtATime(t *testing.T) {
 	}
 }
 
-// Safeguard: When a server is removed, secrets are encrypted again with a key that it never had.
+// Safeguard: When a server is removed, secrets are encrypted again with a new key and stay readable.
 func TestSecretsOutliveTheRemovalOfAMember(t *testing.T) {
 	c := newCluster(t)
 	c.ok(c.setSecret("db", "v"))

@@ -33,7 +33,7 @@ func TestDryRunPlansEachStepAfterTheEarlierOnes(t *testing.T) {
 	}
 }
 
-// Safeguard: A request for approval reveals no command's output to viewers.
+// Safeguard: The plan in a request for approval is shown neither to viewers nor in the list of runs.
 func TestViewersDoNotSeePlans(t *testing.T) {
 	c := newCluster(t)
 	c.user("ops", operator)

@@ -113,7 +113,7 @@ func TestNoZoneKeys(t *testing.T) {
 	}
 }
 
-// Safeguard: The plan warns that turning DNSSEC off breaks a zone whose parent has a DS record.
+// Safeguard: The plan warns when a zone would no longer be signed.
 func TestPlanWarnsOfZones(t *testing.T) {
 	c := newCluster(t)
 	zone := func(spec *provisionrv1.ZoneSpec) *provisionrv1.Object {

@@ -56,7 +56,7 @@ func (k *keyed) signs() {
 	}
 }
 
-// Safeguard: A data key is dropped only when nothing is still encrypted with it.
+// Safeguard: Overlapping rotations of the authority and the data key leave the cluster able to sign.
 func TestOverlappingRotationsLoseNoAuthority(t *testing.T) {
 	seeds := uint64(30)
 	if testing.Short() {
@@ -128,7 +128,7 @@ func TestLostAuthorityBlocksNoRemoval(t *testing.T) {
 	k.signs()
 }
 
-// Safeguard: Only a retired authority is deleted to make room for a new one.
+// Safeguard: Retired authorities make room for new ones, so the cluster still signs after many rotations.
 func TestRetiredAuthoritiesMakeRoom(t *testing.T) {
 	k := newSharedKey(t)
 	for range 70 {

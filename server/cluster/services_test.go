@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Safeguard: A rotation keeps the old authority until the machines have certificates of the new one.
+// Safeguard: A rotation counts as behind only the ready machines of pools that have certificates.
 func TestRotationWaitsForReadyMachines(t *testing.T) {
 	store := state.New()
 	tx := store.Begin()

@@ -96,7 +96,7 @@ func TestPagesWorkWithoutALeader(t *testing.T) {
 	}
 }
 
-// Safeguard: The console shows an action's losses before it is confirmed.
+// Safeguard: The console's confirmation of a resize names all machines that are deleted, and shows invisible characters.
 func TestConfirmationsShowAndCountEverything(t *testing.T) {
 	f := newFixture(t)
 	f.answer = func(_, resp any) error {

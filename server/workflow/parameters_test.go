@@ -37,7 +37,7 @@ func TestASecretParameterReachesChildrenAndEndsWithItsRun(t *testing.T) {
 	})
 }
 
-// Safeguard: Only a run and those that it calls can use its secret parameters.
+// Safeguard: Neither an unrelated run nor a pool can read a run's secret parameter.
 func TestOtherRunsCannotReadASecretParameter(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		w.install("flow", takesPassword+"steps: [{name: wait, wait: {for: 1h}}]")

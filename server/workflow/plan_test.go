@@ -131,7 +131,7 @@ func TestRecursionIsBounded(t *testing.T) {
 	})
 }
 
-// Safeguard: A run changes objects with the lower of the workflow's role and its starter's.
+// Safeguard: An operator's workflow gains no rights from an admin who starts it.
 func TestOperatorWorkflowGainsNothingFromAnAdminStarter(t *testing.T) {
 	inWorld(t, 0, func(w *world) {
 		w.install("guarded", `role: admin, steps: [{name: a, approve: {}}]`)

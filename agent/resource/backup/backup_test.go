@@ -34,7 +34,7 @@ func TestPathWithoutDataMakesNoSnapshot(t *testing.T) {
 	r.hasSnapshots(0)
 }
 
-// Safeguard: A machine's data is replaced by a snapshot only on request.
+// Safeguard: A machine that has booted with data is not restored from a snapshot at a boot, even if its data is gone by then.
 func TestMachineWithDataIsNeverRestoredUnasked(t *testing.T) {
 	r := newRig(t)
 	r.StartFrom, r.Repository = "other", "/proc/none"

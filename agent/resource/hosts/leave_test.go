@@ -41,7 +41,7 @@ func contentOf(h *host.Host, names ...string) (all string) {
 	return all
 }
 
-// Safeguard: Leaving keeps the edits that others made after the adoption.
+// Safeguard: Leaving keeps the edits that others made to /etc/hosts after the adoption.
 func TestLeaveKeepsLaterEdits(t *testing.T) {
 	h := renamed(t)
 	hosttest.Write(t, *h, hostsPath, head+"10.9.9.9 db\n10.9.9.7 new\n")

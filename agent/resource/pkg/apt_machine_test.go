@@ -103,7 +103,7 @@ func (c traced) Run(ctx context.Context, cmd host.Command) (host.Result, error) 
 
 // TestAdoptedMachineSyncs shows that dpkg syncs what it unpacks unless the machine is in its first boot, whatever the image says, and
 // its database always.
-// Safeguard: Only on a new machine that has never served does dpkg skip syncing files.
+// Safeguard: dpkg skips syncing a package's files during a first boot, but not on an adopted machine, and syncs its database on both.
 func TestAdoptedMachineSyncs(t *testing.T) {
 	for _, adopted := range []bool{true, false} {
 		h, log := withArchives(t), filepath.Join(t.TempDir(), "calls")

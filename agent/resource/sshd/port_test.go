@@ -21,7 +21,7 @@ func (m *machine) move(number uint32, silent error) (*listening, converge.Resour
 	return both, all[2]
 }
 
-// Safeguard: The old ssh port stays open until the new one answers.
+// Safeguard: While the ssh port changes, sshd is first configured with both ports, and then with the new one alone.
 func TestSshdListensOnBothPortsWhileItMoves(t *testing.T) {
 	m := newMachine(t)
 	for _, c := range []struct {

@@ -49,7 +49,7 @@ func (m *machine) gone(name string) string {
 	return said
 }
 
-// Safeguard: An unlisted account is deleted only if the agent created it, and a home directory with data stays.
+// Safeguard: When an unlisted account that the agent created is deleted, a home directory with data stays.
 func TestAnAccountOfOursGoes(t *testing.T) {
 	for _, c := range []struct{ name, file, says string }{
 		{"nothing of its own", ".profile", "account ada is not listed any more: it is removed"},

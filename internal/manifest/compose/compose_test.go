@@ -73,7 +73,7 @@ func TestLimitsOfSources(t *testing.T) {
 	}
 }
 
-// Safeguard: Servers never read the path in a file's source.
+// Safeguard: A file's source is refused when a manifest is parsed without a reader.
 func TestSourceIsRefusedWithoutAReader(t *testing.T) {
 	_, err := spec.ParseAll([]spec.Source{pool("a", onDebian+`files: [{path: /a, source: compose.go}]`)}, spec.Options{})
 	if want := "spec.files[0].source: cannot be read here"; err == nil || !strings.Contains(err.Error(), want) {

@@ -41,7 +41,7 @@ func wantOutcomes(t *testing.T, trail *Trail, caller string, limit uint32, want 
 	}
 }
 
-// Safeguard: Audit records are deleted only by age.
+// Safeguard: Audit records expire by age, and a jump of the clock does not delete them all.
 func TestRetention(t *testing.T) {
 	withTrail(t, func(t *testing.T, trail *Trail) {
 		for _, outcome := range []string{"a", "b", "c", "d"} {

@@ -208,7 +208,7 @@ func TestSessionHasTheLimitsOfItsToken(t *testing.T) {
 	}
 }
 
-// Safeguard: A sign-in deletes only expired sessions and, at the limit, the same caller's that expires first.
+// Safeguard: A caller's sessions are limited to 64, the newest stays valid, and a sign-in deletes the expired ones.
 func TestSessionsDoNotAccumulate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, OIDC{})

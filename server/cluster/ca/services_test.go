@@ -48,7 +48,7 @@ func TestServicesAuthorityIsNotProvisionrs(t *testing.T) {
 	}
 }
 
-// Safeguard: A rotation keeps the old authority until the machines have certificates of the new one.
+// Safeguard: A rotation trusts the new authority before it signs and the old one afterwards, and skips no step however late it is.
 func TestServicesAuthorityIsTrustedBeforeItSignsAndAfter(t *testing.T) {
 	c, a := withServices(t)
 	old := state.ServiceAuthorities(c.Authorities())[0].Root

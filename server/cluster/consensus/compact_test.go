@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 )
 
-// Safeguard: Log entries are compacted only after a snapshot holds them.
+// Safeguard: A server whose log was compacted has its state back after a restart.
 func TestLogIsCompactedBySize(t *testing.T) {
 	c := &cluster{t: t, ca: newAuthority(t), net: newNetwork(), tune: func(c *consensus.Config) {
 		c.SnapshotBytes, c.SnapshotInterval = 1<<10, time.Second

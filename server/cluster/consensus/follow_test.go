@@ -165,7 +165,7 @@ func TestSnapshotReplacesAConflictingLog(t *testing.T) {
 	}
 }
 
-// Safeguard: Installing a snapshot deletes only the log entries up to it, and only once it is on disk.
+// Safeguard: A restart finishes an interrupted installation of a snapshot, and drops the entries that were never committed.
 func TestInterruptedInstallationIsFinished(t *testing.T) {
 	follow(t, func(s *script) {
 		s.send(history{1, 1, 1}, 0, 3, 1)

@@ -22,7 +22,7 @@ func (p pipes) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return client, nil
 }
 
-// Safeguard: No write is acknowledged before a majority has synced it to disk.
+// Safeguard: Responses, requests, appends and truncations wait for the log's pending sync, and a failed sync stops the member.
 func TestNothingPassesAnOverlappedSync(t *testing.T) {
 	entries := []*raft.Log{{Index: 1}}
 	for name, action := range map[string]func(*testing.T, *relay, *logStore) error{

@@ -168,7 +168,7 @@ func TestRestoreRenamesClashingNameServer(t *testing.T) {
 	}
 }
 
-// Safeguard: A restore keeps revocations, and names the deleted users and tokens that work again.
+// Safeguard: A restore keeps revocations, and names the deleted users that are back.
 func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
 	for _, level := range []uint32{state.BaseLevel, fsm.Level} {
 		now, saved := stateOf(t, map[string]string{"a": "key"}), stateOf(t, map[string]string{"a": "key"})

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Safeguard: A revocation outlasts its certificate, and that of a removed server's key is kept for good.
+// Safeguard: A full table drops no revocation whose certificate may be valid, and still takes the revocation of a key.
 func TestFullTableOfRevocations(t *testing.T) {
 	revoke := func(id string) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: &raftlogv1.Revocation{Id: id}}}}

@@ -296,7 +296,7 @@ func checkVpns(t *rapid.T, s *state.Snapshot) {
 	}
 }
 
-// Safeguard: Machines keep their connectivity until their wave gets the change that removes it.
+// Safeguard: A machine keeps its VPN address until its wave gets the change that removes it.
 func TestMachinesLeaveAVpnInWaves(t *testing.T) {
 	w := serve(t)
 	w.must(put(vpn("office", "10.90.0.0/24"), vpnPool("zk", 3, "office")))

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
-// Safeguard: The machine that bakes an image never has the pool's secrets.
+// Safeguard: The recipe of a baked image has neither the pool's secrets nor URLs with credentials.
 func TestRecipeHasOnlyWhatStandsWithoutThePool(t *testing.T) {
 	download := func(path, url, owner string) *provisionrv1.Download {
 		return &provisionrv1.Download{Path: path, Urls: []string{url}, Owner: owner}

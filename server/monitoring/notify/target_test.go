@@ -57,7 +57,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// Safeguard: Mail to another host is encrypted unless that is waived, and then carries no password.
+// Safeguard: Mail to another host requires STARTTLS unless that is waived.
 func TestMailIsEncryptedUnlessLocalOrWaived(t *testing.T) {
 	for text, want := range map[string]bool{"mx?": true, "mx?tls=none&": false, "[::1]?": false, "localhost?tls=required&": true} {
 		if got := parsed(t, "smtp://"+text+"from=a@x.org&to=b@x.org").(relay).startTLS; got != want {

@@ -90,7 +90,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 }
 
-// Safeguard: A signed zone stays valid for resolvers throughout a key rollover.
+// Safeguard: A zone's new key is not activated before resolvers can know it, and the old one stays until their caches expire.
 func TestRollover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -10,7 +10,7 @@ import (
 )
 
 // A machine at a provider that its pool has left keeps the group there, and one at the new provider waits for the group at that.
-// Safeguard: A moving pool keeps its old firewall group until the last machine there has gone.
+// Safeguard: A moving pool keeps its old firewall group while a machine is there, and gets the new one before a launch.
 func TestEachPlaceHasItsGroup(t *testing.T) {
 	s := newScene(2, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).machine(1, provisionrv1.Phase_PHASE_READY, nil).
 		machine(2, provisionrv1.Phase_PHASE_PENDING, func(m *provisionrv1.Machine) { m.Spec.Provider, m.Spec.Network = "other", "" }).

@@ -319,7 +319,7 @@ func TestPlan(t *testing.T) {
 }
 
 // TestOrphansOfARestore: machines that were made after the snapshot are not lost before a person can restore a newer one.
-// Safeguard: After a restore, an instance without a record is kept for an hour.
+// Safeguard: After a restore, an instance without a record outlasts the usual grace period, and an event announces an hour.
 func TestOrphansOfARestore(t *testing.T) {
 	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that is not on record, " +
 		"perhaps because it is newer than the snapshot that was restored: it is terminated after 1h0m0s"} {
@@ -334,7 +334,7 @@ func TestOrphansOfARestore(t *testing.T) {
 }
 
 // TestDeadlinesOfARestore: what was coming up when the snapshot was taken is not given up for a deadline of then.
-// Safeguard: After a restore, machines that were starting get an hour to report.
+// Safeguard: After a restore, a machine that was starting does not fail for its old deadline.
 func TestDeadlinesOfARestore(t *testing.T) {
 	for _, phase := range []provisionrv1.Phase{provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_CONVERGING} {
 		s := newScene(1, nil).machine(1, phase, func(m *provisionrv1.Machine) {

@@ -216,7 +216,7 @@ func TestInvalidLaunchFailsAndBacksOff(t *testing.T) {
 	})
 }
 
-// Safeguard: An instance without a record is deleted only after a warning and a grace period.
+// Safeguard: An instance without a record is deleted only after a grace period, and another cluster's stays.
 func TestOrphanIsReaped(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		p := w.cloud.Provider(reconciletest.ClusterID)

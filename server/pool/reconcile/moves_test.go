@@ -257,7 +257,7 @@ func TestMoveChangesItsMindAtAnyStep(t *testing.T) {
 	}
 }
 
-// Safeguard: The provider and network that a pool leaves cannot be deleted until the move is done.
+// Safeguard: A move waits for approval after its first wave, and the old network cannot be deleted meanwhile.
 func TestMoveWaitsAfterItsCanary(t *testing.T) {
 	moving(t, plain, nil, func(m *mover) {
 		approved := func(s *provisionrv1.PoolSpec) { s.Rollout.Pause = true }

@@ -137,7 +137,7 @@ func TestFallbackTakesWhatIsLeftAtTheFirstProvider(t *testing.T) {
 	}
 }
 
-// Safeguard: Fallback gives up only a machine that never ran, after a definite refusal for capacity or quota.
+// Safeguard: A provider that gives no answer causes no fallback to another.
 func TestNoFallbackWithoutARefusal(t *testing.T) {
 	for _, op := range []string{"list", "resolve", "launch"} {
 		t.Run(op, func(t *testing.T) {

@@ -71,7 +71,7 @@ func TestFewMachinesWaitForTheirLaunch(t *testing.T) {
 	})
 }
 
-// Safeguard: A queued step is dropped if its machine or pool changes.
+// Safeguard: A queued launch is dropped if its machine or pool is deleted, or the pool shrinks.
 func TestQueuedLaunchesEndWithTheirReason(t *testing.T) {
 	for name, cancel := range map[string]func(*world){
 		"pool deleted": func(w *world) { w.Remove("pools", "web") },

@@ -182,7 +182,7 @@ func TestTheLastMachineServesWhileItsDrainStillFits(t *testing.T) {
 	}
 }
 
-// Safeguard: A reclaimed machine is deleted only when it has drained or the cloud has taken it.
+// Safeguard: A reclaimed machine with a kept disk drains, and is replaced with the same disk without waiting for the cloud.
 func TestKeptDisksDoNotWaitForTheCloud(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.fill(1, spot, leaving, keeping(2))
@@ -247,7 +247,7 @@ func TestReclaimedCapacityComesLast(t *testing.T) {
 	})
 }
 
-// Safeguard: On-demand machines return to spot one at a time, each for a spot machine that has converged.
+// Safeguard: On-demand machines return to spot one at a time, and stay while there is no spot capacity.
 func TestFallbacksReturnToSpotOneAtATime(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.refuseSpot()
@@ -272,7 +272,7 @@ func TestFallbacksReturnToSpotOneAtATime(t *testing.T) {
 	})
 }
 
-// Safeguard: No machine returns to spot during a pause, or if it has kept disks or a reserved address.
+// Safeguard: No machine returns to spot without returnAfter, with kept disks, during a pause or outside a window.
 func TestWhatKeepsAFallbackOnDemand(t *testing.T) {
 	for name, keep := range map[string]func(*spotWorld, *provisionrv1.PoolSpec){
 		"no returnAfter": func(_ *spotWorld, s *provisionrv1.PoolSpec) { s.Spot.ReturnAfter = nil },

@@ -32,7 +32,7 @@ func TestWhatTakesAwayNeedsAFreshPlan(t *testing.T) {
 	}
 }
 
-// Safeguard: A queued step is dropped if its machine or pool changes.
+// Safeguard: A queued move to ready is dropped if its machine, pool or proof changes.
 func TestQueuedReadinessFallsWithItsEvidence(t *testing.T) {
 	machine := func(id string) any {
 		return &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}, Spec: &provisionrv1.MachineSpec{Pool: "web"}}

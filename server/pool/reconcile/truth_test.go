@@ -164,7 +164,7 @@ func TestOutageOfTheServersMarksNoMachine(t *testing.T) {
 	}
 }
 
-// Safeguard: A silent machine stays in the shared names unless it is seen to be down or its restart is near.
+// Safeguard: A silent machine stays in the shared names unless its peers see that it or its service is down.
 func TestNamesFollowTheServiceOfASilentMachine(t *testing.T) {
 	var answer atomic.Pointer[planner.Knocking]
 	c := reconciletest.Config{Loop: func(c *reconcile.Config) {

@@ -310,7 +310,7 @@ func TestWindowUntilMidnight(t *testing.T) {
 	}
 }
 
-// Safeguard: Failing machines do not advance a rollout that is paused, halted or awaits approval.
+// Safeguard: Failing machines do not advance a rollout that is paused or awaits approval, except for a correction.
 func TestBrakesHoldWhileMachinesFail(t *testing.T) {
 	before, after := now.Add(-time.Minute), now.Add(-time.Second)
 	outage := func(p *rollout.Pool, since time.Time) {

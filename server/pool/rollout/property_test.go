@@ -156,7 +156,7 @@ func (w *world) move() {
 
 // TestAnyHistory draws changes, good and bad, machines that fail by themselves, checks that do not hold, pauses and steps that are
 // lost: the budget, the pause and the approval hold at every step, and when the faults are over everything becomes what it should be and rests.
-// Safeguard: No sequence of changes and failures makes a rollout exceed maxUnavailable.
+// Safeguard: In random sequences of changes and failures, no turn makes a rollout exceed maxUnavailable.
 func TestAnyHistory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 7).Draw(t, "machines")

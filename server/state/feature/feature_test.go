@@ -9,7 +9,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Safeguard: An agent gets no desired state that it is too old to understand.
+// Safeguard: A spec that uses a newer feature requires that feature's level of servers and agents.
 func TestLevels(t *testing.T) {
 	for _, c := range []struct {
 		kind, spec      string

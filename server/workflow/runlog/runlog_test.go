@@ -209,7 +209,7 @@ func TestManyFollowersSeeOutputAtOnceAndLeaveTheAgentRoom(t *testing.T) {
 	})
 }
 
-// Safeguard: A command's output is copied before the next step can remove its machine.
+// Safeguard: A command's output outlives its machine, and reading resumes in another server's copy.
 func TestOutputOutlivesItsMachineAndResumesInAnotherServersCopy(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.print(out("first"))
@@ -301,7 +301,7 @@ func TestPruning(t *testing.T) {
 	}
 }
 
-// Safeguard: A request for output reaches only the logs of the run that it names.
+// Safeguard: A request for a copy of output is refused if its task ID is empty or a path.
 func TestAnIDNamesNoOtherFile(t *testing.T) {
 	for _, id := range []string{"", "..", "../identity", "/etc/hosts", "a/b"} {
 		if _, err := Copies(t.TempDir()).Read(&agentv1.ReadOutput{Task: id}); !errs.Is(err, errs.Invalid) {

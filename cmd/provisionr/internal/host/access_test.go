@@ -77,7 +77,7 @@ func (s *site) tryLogin(issuer loginPage, person, line string) (string, error) {
 }
 
 // TestTeamSignsInAndOperatesItsPool follows docs/how-to/servers/access.md with a real issuer.
-// Safeguard: A team operates only its own pool, and signing in replaces no certificate or API token of a context.
+// Safeguard: A team operates only its own pool, and signing in does not replace a context's certificate.
 func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	t.Parallel()
 	s, issuer := newSite(t), issuertest.Start(t)

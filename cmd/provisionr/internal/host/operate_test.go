@@ -88,7 +88,7 @@ func TestRebuildFromScheduledBackup(t *testing.T) {
 	s.intact("from a backup", "--server", s.api("s1"))
 }
 
-// Safeguard: Restoring a snapshot keeps the cluster's current servers.
+// Safeguard: Restoring a snapshot into a running cluster asks first, and brings a deleted user back.
 func TestRestoreRunningCluster(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")

@@ -189,7 +189,7 @@ func (s *site) waits(text string, args ...string) {
 }
 
 // TestMajorityIsGone kills all servers, of which one is left. Its cluster goes on, takes new servers, and sends away one that comes back.
-// Safeguard: Recovery works only on a stopped server, is refused while another answers, and asks first.
+// Safeguard: Recovery is refused while another server answers, asks first, and keeps the state.
 func TestMajorityIsGone(t *testing.T) {
 	s := newSite(t)
 	for _, name := range []string{"s1", "s2", "s3"} {

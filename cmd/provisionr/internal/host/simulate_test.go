@@ -6,7 +6,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Safeguard: A starting server deletes what its simulated machines left, secrets included, and nothing else.
+// Safeguard: The folder of a server's simulated machines is removed at its next start, and not while it runs.
 func TestStartRemovesSimulatedMachinesOfAKilledServer(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// Safeguard: A support bundle redacts all text except names, addresses, keywords and diagnostic messages.
+// Safeguard: A support bundle redacts passwords in specs, proofs, events and evidence, and keeps paths and diagnostic messages.
 func TestRedact(t *testing.T) {
 	objects, err := spec.Parse("pool.yaml", []byte(`
 apiVersion: provisionr/v1

@@ -19,7 +19,7 @@ func listed(words string) (hs hosts) {
 	return hs
 }
 
-// Safeguard: Changing the list of servers keeps the cluster's majority.
+// Safeguard: A change to the list of servers removes failed members first, and joins new names before it removes healthy members.
 func TestOrderOfJoinsAndRemovals(t *testing.T) {
 	// A member with a ! has failed.
 	for _, c := range []struct{ hosts, members, want string }{
@@ -53,7 +53,7 @@ func TestRemovedServerFoundsNothing(t *testing.T) {
 	}
 }
 
-// Safeguard: No cluster is created on hosts that have or had one.
+// Safeguard: Hosts are refused if they belong to two clusters, have another name, or have a server without a known identity.
 func TestHostsThatDisagreeAreRefused(t *testing.T) {
 	for want, change := range map[string]func(*host){
 		"two clusters":           func(h *host) { h.identity.Cluster = "b" },

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/internal/api/filecopy"
 )
 
-// Safeguard: A copy replaces only a regular file, and only once it is complete.
+// Safeguard: A copy replaces a file only once it is complete.
 func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	dir := t.TempDir()
