@@ -39,3 +39,4 @@ spec:
   # A machine is ready, and in the pool's DNS name, only while its checks pass.
   checks:
     - {name: front-page, http: "http://localhost/"}
+    - {name: listens, tcp: 80} # on the machine's address: localhost may answer while clients cannot connect
