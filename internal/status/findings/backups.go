@@ -33,7 +33,7 @@ func Backups(s *provisionrv1.BackupStatus, now time.Time) string {
 		saved += fmt.Sprintf(", but %d of %d slots never", s.Without, s.Slots)
 	}
 	if s.Restored != nil {
-		restored = fmt.Sprintf("last restored successfully %s ago, in %s", Span(now.Sub(s.Restored.AsTime())), Span(s.Took.AsDuration()))
+		restored = fmt.Sprintf("last restored successfully %s ago, in a drill of %s", Span(now.Sub(s.Restored.AsTime())), Span(s.Took.AsDuration()))
 	}
 	if s.FailedDrill != "" {
 		restored += "; a drill has failed, in run " + s.FailedDrill

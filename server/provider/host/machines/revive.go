@@ -29,8 +29,9 @@ func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id 
 				continue
 			}
 			err := s.start(ctx, id, abandoned, start)
-			switch {
+			switch _, missing := s.Request(id); {
 			case ctx.Err() != nil:
+			case errors.Is(missing, fs.ErrNotExist): // It only looked abandoned while it was being deleted.
 			case err == nil:
 				log.InfoContext(ctx, "machine started again", "machine", id)
 			case logged[id] != err.Error():

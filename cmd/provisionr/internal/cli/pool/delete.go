@@ -244,7 +244,7 @@ func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) 
 		for _, user := range users[item] {
 			if !slices.Contains(all, user) {
 				return errs.New(errs.Conflict, "cannot delete %s: %s uses it, and would stay; nothing was deleted", item, user).
-					WithHint("leave %s out, or end that use first", item)
+					WithHint("leave %s out, or end that use first; if %s is already being deleted, repeat this once it is gone", item, user)
 			}
 		}
 	}
