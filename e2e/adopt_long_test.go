@@ -186,7 +186,7 @@ func TestAdoptServerInUse(t *testing.T) {
 
 	d.start()
 	d.pv(append(doctest.Args(t, "how-to/pools/adopt.md: delete machine"), "--yes")...)
-	d.pv("apply", "-f", d.manifest(pool), "--yes", "--no-wait")
+	d.pv(append(doctest.Args(t, "how-to/pools/adopt.md: apply", "db.yaml", d.manifest(pool)), "--yes")...)
 	b.adopt(t, d, doctest.Args(t, "how-to/pools/adopt.md: machine adopt", "192.0.2.11", b.address)...)
 	d.awaitOutput("only audits", "get", "machines")
 	change := []string{"apply", "-f", d.manifest(pool + "  keepHostname: true\n"), "--yes", "--timeout", "5s"}
@@ -201,7 +201,8 @@ func TestAdoptServerInUse(t *testing.T) {
 	namesLosses(d.try(enforce...))
 	asBefore("adopting again", agentFiles...)
 	d.pv(append(enforce, "--yes")...)
-	d.waitReady("db", 1)
+	d.pv(doctest.Args(t, "how-to/pools/adopt.md: wait")...)
+	d.pv(doctest.Args(t, "how-to/pools/adopt.md: verify db")...)
 	serves("enforcing again", "80 8080 bob")
 	b.must(t, `test "$(hostname) $(hostname -f)" = "shop shop.example.com" && grep -q www.example.com /etc/hosts`)
 

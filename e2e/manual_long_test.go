@@ -31,3 +31,21 @@ func TestGettingStarted(t *testing.T) {
 	d.runLine(t, t.TempDir(), cleanUp)
 	d.script(t, doctest.Line(t, "tutorial/first-pool.md: dev down")+" --data $DATA && test ! -e $DATA")
 }
+
+func TestGuideToABadChange(t *testing.T) {
+	t.Parallel()
+	startDev(t).script(t, strings.Join([]string{
+		"provisionr init web --out original.yaml",
+		"provisionr apply -f original.yaml",
+		doctest.Line(t, "how-to/pools/change.md: sed"),
+		doctest.Line(t, "how-to/pools/change.md: apply -f broken.yaml") + ` # exits with 1 and prints "is halted"`,
+		doctest.Line(t, "how-to/pools/change.md: rollout status web") + ` # prints "no-such-package"`,
+		"provisionr rollout undo web",
+		"provisionr verify web",
+	}, "\n"))
+}
+
+func TestGuideToPostgreSQL(t *testing.T) {
+	t.Parallel()
+	startDev(t).followPage(t, "how-to/recipes/postgresql.md", strings.NewReplacer())
+}

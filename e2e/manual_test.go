@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 // simulatedLocal takes the place of the default provider, so that the manual's manifests apply unchanged.
@@ -32,7 +34,8 @@ spec: {provider: local, cidr: 127.94.1.0/24, managed: true}
 func TestManual(t *testing.T) {
 	t.Parallel()
 	d := startDev(t, "--no-local")
-	d.pv("apply", "--yes", "-f", d.manifest(simulatedLocal))
+	d.pv(append(doctest.Args(t, "how-to/servers/providers.md: apply -f app.yaml --only", "app.yaml", d.manifest(simulatedLocal)), "--yes")...)
+	d.pv(doctest.Args(t, "how-to/servers/upgrade.md: cluster upgrade-check")...)
 	secondary, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +54,7 @@ var (
 	codeBlock    = regexp.MustCompile("(?ms)^```(?:sh|yaml\n# (\\S+\\.yaml))\n(.*?)^```$")
 	statedExit   = regexp.MustCompile(` # .*exits with (\d+)`)
 	statedOutput = regexp.MustCompile(` # .*prints "([^"]+)"`)
-	asksFirst    = regexp.MustCompile(`^provisionr (apply|delete \w+|rollout undo|machine (remove|replace))`)
+	asksFirst    = regexp.MustCompile(`^provisionr (apply|delete \w+|rollout undo|machine (remove|replace)|backup restore)`)
 )
 
 // followPage saves a page's manifests and runs its commands, in a directory that holds a copy of the examples. Both the page and the

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// site is the reader's hardware in tutorial/three-servers.md: bare machines on one network, and this host as the workstation.
+// site is the reader's hardware in the tutorial: bare machines on one network, and this host as the workstation.
 type site struct {
 	*dev  // It starts no server: only its command line and context file are used.
 	t     *testing.T

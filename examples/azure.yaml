@@ -1,6 +1,7 @@
 # Web servers on Microsoft Azure, in any zone of a region.
 #
-# The resource group and its virtual network must exist. docs/reference/providers/azure.md says how to create them, and the servers' permissions.
+# The resource group and its virtual network must exist.
+# docs/reference/providers/azure.md says how to create them, and the servers' permissions.
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: azure}

@@ -142,7 +142,8 @@ spec:
         WorkingDirectory=/var/lib/hadoop
         ExecStartPre=touch exclude
         ExecStart=hadoop-java org.apache.hadoop.yarn.server.resourcemanager.ResourceManager
-  # The names of files, hourly, without their blocks. Outside `provisionr dev`, add a repository and its secret: see docs/how-to/pools/back-up.md.
+  # The names of files, hourly, without their blocks.
+  # Outside `provisionr dev`, add a repository and its secret: see docs/how-to/pools/back-up.md.
   backups:
     paths: [/var/lib/hadoop/dfs/name]
     exclude: [in_use.lock]

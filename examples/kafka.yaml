@@ -1,4 +1,5 @@
-# Apache Kafka 4.3 with KRaft. The first three machines are controllers and brokers; any others are brokers. See docs/how-to/recipes/README.md.
+# Apache Kafka 4.3 with KRaft. The first three machines are controllers and brokers; any others are brokers.
+# See docs/how-to/recipes/README.md.
 #
 #   provisionr apply -f examples/kafka.yaml
 apiVersion: provisionr/v1

@@ -12,6 +12,7 @@ import (
 // notRun lists the commands that no test can run, each with the reason.
 var notRun = map[string]string{
 	"aws iam create-service-linked-role --aws-service-name spot.amazonaws.com": "needs an AWS account",
+	"provisionr provider check aws --public-address":                           "needs an AWS account",
 
 	"provisionr server ...": "stands for several commands",
 	"make clean-cache":      "deletes the cache that other tests use",

@@ -142,7 +142,8 @@ var catalogue = []group{
 			"See [A provider is gone for good](../how-to/servers/providers.md#give-up-a-lost-provider)."},
 		{"ProviderAbandoned", warning, "A Provider was deleted without removing all that it had in the cloud.",
 			"Delete what the message lists by hand."},
-		{"OrphanFound", warning, "The provider has an instance of this cluster that has no machine record. It is deleted after ten minutes.",
+		{"OrphanFound", warning, "The provider has an instance of this cluster that has no machine record. It is deleted after ten minutes, " +
+			"or an hour if the cluster was ever restored.",
 			"Save its data now if you need it. `provisionr audit cloud` lists all."},
 		{"OrphanReaped", warning, "An instance without a machine record was deleted.", ""},
 		{"DuplicatePruned", warning, "The provider created several instances for one machine, and all but one were deleted.", ""},
@@ -247,7 +248,7 @@ var catalogue = []group{
 			"Follow the message. Without the key, restore a snapshot that a server can open."},
 		{"SnapshotRestored", either, "A [snapshot was restored](../how-to/servers/recover.md#restore-a-running-cluster). This is a warning if deleted users or tokens are back.",
 			"Delete those again."},
-		{"ClusterRestored", warning, "A new incarnation begins after a restore, or after `server recover`, which makes a snapshot of its own.",
+		{"ClusterRestored", warning, "The state was replaced by a restore, or by `server recover`, which makes a snapshot of its own.",
 			"Apply again what was changed after the snapshot, or had not reached the recovered server."},
 		{"ClusterRecovered", warning, "One server became the whole cluster, from its own data or from a backup.",
 			"[Add servers again](../how-to/servers/recover.md#the-majority-is-gone-for-good)."},

@@ -45,7 +45,7 @@ firewall, services, forward and reverse DNS) and proves that they do.
 Exit codes:
   0    success
   1    an error, a failed or missing proof, a change that was not proven, or a timeout
-  2    plan or diff -f found changes, or updates found some pending
+  2    plan, diff -f or cluster upgrade-check found changes, or updates found some pending
   3    a workflow run was rejected, cancelled or expired
   4    contact was lost while a workflow run continues
   130  interrupted by Ctrl-C

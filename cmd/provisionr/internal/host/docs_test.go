@@ -46,7 +46,11 @@ func TestDocsManifestsAreValid(t *testing.T) {
 			found++
 			var out strings.Builder
 			root := NewRoot(render.Streams{In: strings.NewReader(m[1]), Out: &out, Err: &out})
-			root.SetArgs([]string{"validate", "-f", "-"})
+			args := []string{"validate", "-f", "-"}
+			if strings.Contains(m[1], "extends: web") {
+				args = append(args, "--base", "../../../../examples/web.yaml")
+			}
+			root.SetArgs(args)
 			if err := root.ExecuteContext(t.Context()); err != nil {
 				t.Errorf("%s: %v\n%s", page, err, &out)
 			}

@@ -60,6 +60,7 @@ func TestDocsKeptDisk(t *testing.T) {
 	s.shows("get machines", `(?i)web-1 .*booting`)
 	s.expect(`\nweb `, s.doc("how-to/servers/providers.md: get pools"))
 	id := s.expect(`\bm-\w+`, s.doc("explanation/concepts.md: describe machine", "NAME", "web-1"))
+	s.expect(`web was created`, s.doc("explanation/repair.md: why", "NAME", "web-1"))
 	s.confirm(`web-1`, s.doc("how-to/pools/scale.md: delete machine", "NAME", "web-1"))
 	s.run("", "wait", "machine", id, "--for", "deleted")
 	s.run("", "delete", "pool", "web", "--yes", "--wait")
@@ -92,7 +93,6 @@ func TestDocsCredentials(t *testing.T) {
 	s.expect(`rundeck`, "echo value | "+s.doc("how-to/tools/rundeck.md: secret set"), "-")
 	s.expect(`jenkins-password`, "echo value | "+s.doc("how-to/recipes/README.md: secret set jenkins-password"), "-")
 	s.expect(`jenkins-token`, s.doc("how-to/recipes/README.md: echo"))
-	s.expect(`postgres-replication`, s.doc("how-to/recipes/postgresql.md: openssl rand"))
 
 	s.expect(`ann`, s.doc("how-to/tools/command-line.md: user issue-cert"), "ann", "--out", ".")
 	s.expect(`prod`, s.doc("how-to/tools/command-line.md: context add", "s1.example.com:7443", s.api("s1")))

@@ -132,6 +132,8 @@ func TestRespondToTheft(t *testing.T) {
 	s.expect(`pvr_ci_`, s.doc("how-to/servers/keys.md: token create"), "ci")
 	s.expect(`\nci `, s.doc("how-to/servers/keys.md: token list"))
 	s.expect(`deleted token ci`, s.doc("how-to/servers/keys.md: token delete", "NAME", "ci"))
+	s.run("", "token", "create", "rundeck-nodes")
+	s.expect(`deleted token`, s.doc("how-to/servers/upgrade.md: token delete"))
 	s.confirm(`user/ann`, s.doc("how-to/servers/keys.md: delete user", "NAME", "ann"))
 	s.confirm(`new key is now signing`, s.doc("how-to/servers/keys.md: cluster rotate-authority"))
 	s.confirm(`machines now trust the new key`, s.doc("how-to/servers/keys.md: cluster rotate-authority ssh"))

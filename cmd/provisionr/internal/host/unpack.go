@@ -20,8 +20,9 @@ func newOpenBackup(s render.Streams) *cobra.Command {
 		Short: "Decrypt and check a scheduled backup, and unpack it for a restore",
 		Long: `Decrypt a scheduled backup and check that its snapshot loads. This needs no cluster and changes none.
 
-A backup is named "CLUSTER_SERVER_TIME_CHECKSUM.tar.gz.age", with the first 16 digits of its SHA-256. The key of any one
-recipient decrypts it. A server reads each backup back before it deletes an old one, and retries a failed one every minute.
+A backup is named "CLUSTER_SERVER_TIME_CHECKSUM.tar.gz.age", with the first 16 digits of its
+SHA-256. The key of any one recipient decrypts it. A server reads each backup back before it deletes
+an old one, and retries a failed one every minute.
 
 With --out, the snapshot and the identity of the server are written to a new directory. Together they give full control of
 the cluster, so delete the directory after the restore.`,

@@ -41,8 +41,8 @@ func NewLogin(o *session.Options) *cobra.Command {
 		Short: "Sign in through your organisation's OpenID Connect issuer",
 		Long: `Sign in with a browser and save the session, which lasts 12 hours, in the context.
 
-If several users match you, one that lists your address or subject comes before one that lists a group, and then the higher
-role wins. Signing out of Provisionr does not sign you out of the issuer.
+If several users match you, one that lists your address or subject comes before one that lists a
+group, and then the higher role wins. Signing out of Provisionr does not sign you out of the issuer.
 
 The first time, pass --context, --server and --ca to create the context. On a remote host, forward
 the port to your browser's host: ssh -L 7450:127.0.0.1:7450 HOST.`,

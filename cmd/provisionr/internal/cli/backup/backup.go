@@ -59,9 +59,10 @@ func newDrill(o *session.Options) *cobra.Command {
 		Long: `Launch a temporary machine like those of the pool, restore a snapshot onto it, start the services, run
 backups.drill.check, and delete the machine. It has none of the pool's names, cannot reach its machines, and makes no backup.
 
-It gets the secrets' newest values, but no pool roles, labels, VPN, timers or load balancers, and triggers no workflow. It skips
-initialize, and commands with after or oncePer: pool. Once it has the snapshot, it reaches only the servers, DNS and NTP.
-A drill with --snapshot does not count in status.`,
+It gets the secrets' newest values, but no pool roles, labels, VPN, timers or load balancers, and
+triggers no workflow. It skips initialize, and commands with after or oncePer: pool. Once it has the
+snapshot, it reaches only the servers, DNS and NTP. A drill with --snapshot does not count in
+status.`,
 		Example:           "  provisionr backup drill db\n  provisionr backup drill db --slot db-2 --snapshot 4f2a91c0",
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {

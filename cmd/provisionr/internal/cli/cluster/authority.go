@@ -49,12 +49,13 @@ func newRotateAuthority(o *session.Options) *cobra.Command {
 users, for the SSH authority, which certifies logins and hosts, or for the authority that signs the
 certificates of pools' services.
 
-The old key stays trusted for the time set by --keep, or longer if a server is offline. Users must
-get a new certificate within that time (provisionr user issue-cert). A machine that is offline for
-the whole time must be replaced.
+The old key stays trusted for the time set by --keep, or longer if a server is offline. For a new
+TLS key, users must get new certificates within that time (provisionr user issue-cert). A machine
+that is offline for the whole time must be replaced.
 
-A new TLS key signs at once, and a new SSH key after --keep. A shorter --keep also applies to keys from earlier rotations. The
-rotation for services waits while a ready machine with certificates has not converged; the leader's log names it.`,
+A new TLS key signs at once, and a new SSH key after --keep. A shorter --keep also applies to keys
+from earlier rotations. The rotation for services waits while a ready machine with certificates has
+not converged; the leader's log names it.`,
 		Args:      cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"tls", "ssh", "services"},
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {

@@ -86,12 +86,14 @@ func newAuditTrail(o *session.Options) *cobra.Command {
 Each server records the calls that it answers. This command merges the records of the named servers, or of all servers. If a
 server cannot be reached, it prints the records of the others and exits with code 1.
 
-Records never hold secret values, standard input, workflow parameters or manifests. Reading a run's output is not recorded. A
-person without a verified address is named "USERNAME (SUBJECT)", and --user takes either part. The outcome is "failed" if a
-command, an agent upgrade or a test notice fails anywhere. A restore leaves the trail alone.
+Records never hold secret values, standard input, workflow parameters or manifests. Reading a run's
+output is not recorded. A person without a verified address is named "USERNAME (SUBJECT)", and
+--user takes either part. The outcome is "failed" if a command, an agent upgrade or a test notice
+fails anywhere. A restore leaves the trail alone.
 
-Each user may add 64 MiB per server and day, and all unauthenticated callers together 1 MiB. After the record
-"audit-quota-exceeded", their calls appear only in the server's log until the next day or a restart.`,
+Each user may add 64 MiB per server and day, and all unauthenticated callers together 1 MiB. After
+the record "audit-quota-exceeded", their calls appear only in the server's log until the next day or
+a restart.`,
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			request.Since, request.Until = timestamp(since), timestamp(until)
 			var records []*provisionrv1.AuditRecord

@@ -32,9 +32,9 @@ func NewUp(o *session.Options) *cobra.Command {
 The command checks the hosts, shows what it will do and asks. It leaves a context with the cluster's name. You can interrupt and
 repeat it. Change the list to add, replace or remove a server.
 
-It keeps no state, so it works from any computer. The hosts' clocks must be within 20 s of yours. Programs go to /opt/provisionr
-and data to /var/lib/provisionr. If you reach the hosts only by SSH, commands go through it, but you must forward a port for
-the web console yourself.
+It keeps no state, so it works from any computer. The hosts' clocks must be within 20 s of yours.
+Programs go to /opt/provisionr and data to /var/lib/provisionr. If you reach the hosts only by SSH,
+commands go through it, but you must forward a port for the web console yourself.
 
 "flags" lists flags of "provisionr server", for all servers or for one. A server's "advertise" is the name by which everybody
 reaches it (default: the one that ssh connects to). "sshConfig" names a file to use in place of ~/.ssh/config.`,

@@ -37,10 +37,10 @@ func newNodes(o *session.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "nodes",
 		Short: "Print the machines as Rundeck nodes",
-		Long: `Print the machines that should be running, for the node source that "provisionr rundeck setup" configures.
-If no server has the complete list, nothing is printed, and Rundeck keeps the nodes that it has.
-A node's hostname is the machine's address. Its attributes are label:NAME for the pool's labels, and
-provisionr:NAME for id, pool, roles, phase, fqdn, generation and host-keys.`,
+		Long: `Print the machines that should be running, for the node source that "provisionr rundeck setup"
+configures. If no server has the complete list, nothing is printed, and Rundeck keeps the nodes that
+it has. A node's hostname is the machine's address. Its attributes are label:NAME for the pool's
+labels, and provisionr:NAME for id, pool, roles, phase, fqdn, generation and host-keys.`,
 		Args: cobra.NoArgs,
 		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
 			all, err := listNodes(ctx, c.Context, pool)

@@ -116,7 +116,8 @@ func (c *Client) Explain(err error) error {
 	case hint != "":
 		return err
 	case errs.Is(err, errs.Unsupported) && (strings.Contains(err.Error(), "unknown method") || strings.Contains(err.Error(), "unknown service")):
-		return errs.New(errs.Unsupported, "%w", err).WithHint("the servers are older than this program: upgrade them, as docs/how-to/servers/upgrade.md describes")
+		return errs.New(errs.Unsupported, "%w", err).
+			WithHint("the servers are older than this program: upgrade them, as docs/how-to/servers/upgrade.md describes")
 	case errs.Is(err, errs.Unauthenticated):
 		return errs.New(errs.Unauthenticated, "%w", err).WithHint("context %s has no valid certificate or token", c.Context.Name)
 	}

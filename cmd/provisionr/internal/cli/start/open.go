@@ -30,8 +30,9 @@ which ends with your credential and after 12 hours at the latest.
 
 The link works once, within a minute. It is printed if there is no browser; $BROWSER chooses one.
 
-The link's page waits for a click, so that a preview cannot spend it. Continue only if the page names you. Links need a leader;
-without one, sign in with a token. "provisionr token list" shows unspent links and sessions.`,
+The link's page waits for a click, so that a preview cannot spend it. Continue only if the page
+names you. Links need a leader; without one, sign in with a token. "provisionr token list" shows
+unspent links and sessions.`,
 		Example:           "  provisionr open\n  provisionr open pool/web\n  provisionr open web-1 --no-browser",
 		ValidArgsFunction: object.CompleteSelector(o),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
