@@ -81,7 +81,8 @@ func (d *deployment) up(ctx context.Context) error {
 	members, err := d.hosts.members(ctx)
 	for _, m := range members {
 		if m.backupError != "" {
-			d.say("the backups of %s fail: %s", m.name, m.backupError)
+			d.say("warning: the backups of %s fail: %s\n"+
+				"  let the account provisionr there write to --backup-to; it tries again every minute", m.name, m.backupError)
 		}
 	}
 	return err
