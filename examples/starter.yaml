@@ -25,6 +25,7 @@ spec:
     # - {path: /etc/api-key, secret: api-key}
 
   # The systemd units to keep running.
+  # To restart one when its files change, write {name: nginx, restartOn: [/etc/nginx/conf.d]}.
   services: [nginx]
 
   # `provisionr ssh` logs in as this user.
