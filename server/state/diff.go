@@ -1,9 +1,13 @@
 package state
 
-import "strings"
+import (
+	"strings"
+	"sync/atomic"
+)
 
-// maxWrites bounds the chain of writes that a snapshot refers to. A full chain is dropped, which costs each reader one complete pass.
-const maxWrites = 16384
+// keptWrites is the length of a stretch in the chain of writes, of which the newest and the one before it are kept. A reader that falls
+// further behind must make a complete pass.
+const keptWrites = 16384
 
 // undiffed are the tables that [Snapshot.Diff] leaves out, because few follow them.
 const undiffed = TableProofs | TableBakes | tableNames | tableApplied | tableTallies | tableObservations | tableVpnGaps
@@ -22,18 +26,29 @@ func (w Write) Name() string { return strings.TrimSuffix(w.key, "\x00") }
 // Row returns the row as it is in a snapshot, or nil.
 func (w Write) Row(s *Snapshot) any { return get[any](s, w.Table, []byte(w.key)) }
 
-// writes is an immutable chain, newest first. Snapshots and forks share the part of their past that they have in common.
+// writes is a chain, newest first. Snapshots and forks share the part of their past that they have in common. Its only change is that
+// its old end is cut off.
 type writes struct {
 	Write
-	earlier *writes
-	length  int
+	earlier atomic.Pointer[writes]
+	// number counts the writes before this one, and first is the oldest of its stretch.
+	number uint64
+	first  *writes
 }
 
-func (w *writes) with(next Write) *writes {
-	if w == nil || w.length == maxWrites {
-		return &writes{Write: next, length: 1}
+func (w *writes) with(write Write) *writes {
+	next := &writes{Write: write}
+	next.first = next
+	if w == nil {
+		return next
 	}
-	return &writes{Write: next, earlier: w, length: w.length + 1}
+	next.earlier.Store(w)
+	if next.number = w.number + 1; next.number%keptWrites == 0 {
+		w.first.earlier.Store(nil)
+	} else {
+		next.first = w.first
+	}
+	return next
 }
 
 // Mark stands for a snapshot in [Snapshot.Diff], without keeping its rows in memory.
@@ -53,31 +68,26 @@ func (s *Snapshot) DiffProofs(other Mark) ([]Write, bool) {
 
 // between returns the writes that only one of two chains has, or false if they have no common past.
 func between(one, other *writes) ([]Write, bool) {
-	common, b := one, other
-	for common != b {
+	var ours, theirs []Write
+	for one != other {
 		switch {
-		case common == nil || b == nil:
+		case one == nil || other == nil:
 			return nil, false
-		case common.length > b.length:
-			common = common.earlier
+		case one.number > other.number:
+			ours, one = append(ours, one.Write), one.earlier.Load()
 		default:
-			b = b.earlier
+			theirs, other = append(theirs, other.Write), other.earlier.Load()
 		}
-	}
-	if common == nil && one != other {
-		return nil, false
 	}
 	var rows []Write
 	places := map[Write]int{}
-	for _, w := range []*writes{one, other} {
-		for ; w != common; w = w.earlier {
-			row := Write{Table: w.Table, key: w.key}
-			if at, seen := places[row]; seen {
-				rows[at].Progress = rows[at].Progress && w.Progress
-			} else {
-				places[row] = len(rows)
-				rows = append(rows, w.Write)
-			}
+	for _, w := range append(ours, theirs...) {
+		row := Write{Table: w.Table, key: w.key}
+		if at, seen := places[row]; seen {
+			rows[at].Progress = rows[at].Progress && w.Progress
+		} else {
+			places[row] = len(rows)
+			rows = append(rows, w)
 		}
 	}
 	return rows, true

@@ -201,11 +201,7 @@ func schema() []tableSchema {
 // key joins parts so that no two lists of parts give the same key and none is a prefix of a longer part. Parts hold no
 // zero byte: the FSM admits only names without one.
 func key(parts ...string) []byte {
-	n := len(parts)
-	for _, p := range parts {
-		n += len(p)
-	}
-	k := make([]byte, 0, n+24)
+	k := make([]byte, 0, 64) // With a constant size, the key of a lookup stays on the stack.
 	for _, p := range parts {
 		k = append(append(k, p...), 0)
 	}
