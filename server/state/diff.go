@@ -17,7 +17,9 @@ type Write struct {
 	Table Table
 	// Progress means that a machine differs at most in its agent's status and its proven generation, as after most of its writes.
 	Progress bool
-	key      string
+	// Pool is [PoolOf] the row, which a snapshot without the row cannot tell.
+	Pool string
+	key  string
 }
 
 // Name returns the name of an object in a table that is keyed by name.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"iter"
@@ -166,7 +167,7 @@ func (tx *Tx) write(t Table, id string, row any) {
 	indexes := tx.indexes[t]
 	before := tx.set(indexes[0].tree, id, row)
 	if t&undiffed == 0 {
-		tx.meta.writes = tx.meta.writes.with(Write{t, onlyProgress(before, row), id})
+		tx.meta.writes = tx.meta.writes.with(Write{t, onlyProgress(before, row), cmp.Or(PoolOf(row), PoolOf(before)), id})
 	} else if t == TableProofs && !slices.Contains(tx.proofRows, id) {
 		tx.proofRows = append(tx.proofRows[:min(len(tx.proofRows), maxProofRows)], id)
 		tx.meta.proofWrites = tx.meta.proofWrites.with(Write{Table: t, key: id})

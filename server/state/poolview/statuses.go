@@ -80,7 +80,7 @@ func (st *Statuses) follow(s *state.Snapshot) {
 			case *provisionrv1.Slot:
 				st.pools[row.GetPool()].mark(row.GetIndex(), row.GetMetadata().GetName())
 			default:
-				clear(st.pools) // Nothing says any more where the row was.
+				delete(st.pools, w.Pool) // Nothing says any more at which index the row was.
 			}
 		}
 	}

@@ -114,6 +114,23 @@ func TestStatusCostsTheSameInALargerPool(t *testing.T) {
 	}
 }
 
+func TestForgettingAMachineCostsOtherPoolsNothing(t *testing.T) {
+	cost := func(size int) float64 {
+		s, statuses := readyScene(size), new(poolview.Statuses)
+		m := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: "old"}, Spec: &provisionrv1.MachineSpec{Pool: "db", Index: 1}}
+		return testing.AllocsPerRun(5, func() {
+			s.put(m)
+			tx := s.Begin()
+			tx.Delete(m)
+			s.commit(tx)
+			statuses.Of(s.Read(), s.pool)
+		})
+	}
+	if small, large := cost(20), cost(500); large > 2*small {
+		t.Errorf("%v allocations beside 500, want about the %v beside 20", large, small)
+	}
+}
+
 func BenchmarkStatusAfterAReport(b *testing.B) {
 	ask := reportAndAsk(10_000)
 	for b.Loop() {
