@@ -221,6 +221,13 @@ func TestReportIsNoWorkForOtherMachines(t *testing.T) {
 	}
 }
 
+func TestStateThatReadsAnyPoolChangesOnlyWithOne(t *testing.T) {
+	s := &State{common: &common{readsAny: true}}
+	if none, one := s.Reads(nil), s.Reads(map[string]bool{"db": true}); none || !one {
+		t.Errorf("got %t for no pool and %t for one", none, one)
+	}
+}
+
 func TestOwnReportKeepsTheEncodedState(t *testing.T) {
 	l := newLog(t)
 	id := l.launch(t, "zk", 1)

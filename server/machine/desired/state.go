@@ -80,7 +80,10 @@ func (c *State) Hash() string { return c.hash }
 
 // Reads reports whether the state may change with one of some pools, or with their members. A nil state may.
 func (c *State) Reads(pools map[string]bool) bool {
-	return c == nil || c.common.readsAny || slices.ContainsFunc(c.common.rosters, func(r *roster.Roster) bool { return pools[r.Pool] })
+	if c == nil || c.common.readsAny && len(pools) > 0 {
+		return true
+	}
+	return slices.ContainsFunc(c.common.rosters, func(r *roster.Roster) bool { return pools[r.Pool] })
 }
 
 func (c *State) rawHash() []byte {

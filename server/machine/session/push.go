@@ -141,10 +141,11 @@ func (p *pusher) serveChanged(now time.Time) int {
 		clear(p.owed)
 	} else {
 		for id := range changes.Machines {
-			sessions = append(sessions, p.find(id))
+			if s := p.find(id); s != nil && s.current {
+				sessions = append(sessions, s)
+			}
 		}
 	}
-	sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s == nil || !s.current })
 	p.last, p.recent = snapshot, map[string]bool{}
 	if sent := p.offer(snapshot, sessions); shared {
 		// Rounds that could not wait are not made up for: at most one is owed.
