@@ -175,6 +175,10 @@ func (d *busyDay) killAndReplace(ctx context.Context) error {
 
 // refill gives a slot a new machine, which counts as healthy from when it is ready.
 func (d *busyDay) refill(ctx context.Context, s slot) error {
+	// Each adoption that comes too early would be a record in the audit trail.
+	if _, err := d.awaitPhase(ctx, s, provisionrv1.Phase_PHASE_BOOTING); err != nil {
+		return err
+	}
 	if err := d.adopt(ctx, s); err != nil {
 		return err
 	}

@@ -69,11 +69,11 @@ func Example_levellingOffIsJudgedAfterTheFirstHour() {
 	// Output:
 	// RESULT fleet_day_brief_first_1x1 7 MB goal none ok
 	// RESULT fleet_day_brief_last_1x1 7 MB goal none ok
-	// RESULT fleet_day_brief_levels_off_measured_1x1 0 figures goal 1 short
+	// RESULT fleet_day_brief_trend_measured_1x1 0 figures goal 1 short
 	// RESULT fleet_day_leak_first_1x1 30 MB goal none ok
 	// RESULT fleet_day_leak_last_1x1 110 MB goal none ok
-	// RESULT fleet_day_leak_levels_off_1x1 60 %/h goal 5 short
+	// RESULT fleet_day_leak_trend_1x1 60 %/h goal 5 short
 	// RESULT fleet_day_level_first_1x1 0 MB goal none ok
 	// RESULT fleet_day_level_last_1x1 60 MB goal none ok
-	// RESULT fleet_day_level_levels_off_1x1 0 %/h goal 5 ok
+	// RESULT fleet_day_level_trend_1x1 0 %/h goal 5 ok
 }

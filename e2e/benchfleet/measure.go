@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -236,17 +238,19 @@ func background(ctx context.Context, loops ...func(context.Context)) (stop func(
 	}
 }
 
+// tellWait is shared, because a busy day waits for hundreds of machines at once.
+var tellWait = rate.Sometimes{Interval: progressEvery}
+
 // until repeats try until it succeeds. The pauses grow to a hundredth of the time so far, which bounds what they add to it.
 func until(ctx context.Context, pause time.Duration, try func() error) error {
-	began, told := time.Now(), time.Now()
+	began := time.Now()
 	for {
 		err := try()
 		if err == nil {
 			return nil
 		}
-		if time.Since(told) > progressEvery {
-			told = time.Now()
-			progress("  %v", err)
+		if time.Since(began) > progressEvery {
+			tellWait.Do(func() { progress("  %v", err) })
 		}
 		if late := sleep(ctx, max(pause, time.Since(began)/100)); late != nil {
 			return fmt.Errorf("%w: %w", late, err)

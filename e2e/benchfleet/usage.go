@@ -37,7 +37,10 @@ func (u usage) sample(ctx context.Context, servers []*server) error {
 		sums[gauge{"goroutines", "goroutines", 2}] += goroutines
 		sums[gauge{"descriptors", "descriptors", 2}] += descriptors
 		sums[gauge{"memory", "MB", 5}] += s.kib("RssAnon") * 1024 / 1e6
-		sums[gauge{"data_folder", "MB", 5}] += folderBytes(filepath.Join(s.dir, "data")) / 1e6
+		// The audit trail is kept for 400 days, so no run sees it level off.
+		trail := folderBytes(filepath.Join(s.dir, "data", "audit"))
+		sums[gauge{"audit_trail", "MB", noGoal}] += trail / 1e6
+		sums[gauge{"other_data", "MB", 5}] += (folderBytes(filepath.Join(s.dir, "data")) - trail) / 1e6
 	}
 	for g, sum := range sums {
 		u[g] = append(u[g], sum)
@@ -65,10 +68,10 @@ func (u usage) print(r *results, minute time.Duration) {
 		r.print(name+"_first", samples[0], g.unit, noGoal)
 		r.print(name+"_last", samples[len(samples)-1], g.unit, noGoal)
 		if len(samples) < growing+minSteady {
-			r.refuse(name+"_levels_off", fmt.Sprintf("that takes DAY=%d", leaderRound+1+growing+minSteady))
+			r.refuse(name+"_trend", fmt.Sprintf("that takes DAY=%d", leaderRound+1+growing+minSteady))
 			continue
 		}
 		mean, slope := fit(samples[growing:])
-		r.printSigned(name+"_levels_off", 100*slope/mean/minute.Hours(), "%/h", g.level)
+		r.printSigned(name+"_trend", 100*slope/mean/minute.Hours(), "%/h", g.level)
 	}
 }
