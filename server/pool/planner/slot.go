@@ -90,7 +90,6 @@ func (ps *poolState) mark(s *slot) {
 
 // read brings the records of the stale slots up to date.
 func (ps *poolState) read(snapshot *state.Snapshot) {
-	ps.view.Advance(snapshot)
 	for _, s := range ps.stale {
 		delete(ps.holders, s.row.GetHolder())
 		delete(ps.replacements, s.row.GetHeir())

@@ -69,6 +69,7 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 			ps = newPoolState(v.Snapshot, name)
 			t.pools[name] = ps
 		}
+		ps.view.Advance(v.Snapshot) // Also at rest, or each pool would keep another old state in memory.
 		if anyHash {
 			ps.markRehashed(v)
 		}

@@ -2,9 +2,11 @@ package planner_test
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
+	"weak"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -37,6 +39,32 @@ func TestAgentsThatBackOffAreNotPlannedAgain(t *testing.T) {
 	if got := len(plan(3, true).Actions); got < 47 {
 		t.Errorf("%d actions, want one for each of the 47 that stayed away", got)
 	}
+}
+
+func TestPoolAtRestKeepsNoOldSnapshot(t *testing.T) {
+	view, store := crowd(t, 1, 5, func(*provisionrv1.Machine) {})
+	tx := store.Begin()
+	tx.Put(&provisionrv1.Revision{Pool: "p0", Generation: 1, Spec: view.Snapshot.Pool("p0").GetSpec(), Proven: true})
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	tracker := planner.NewTracker(func(_, _ *state.Snapshot) (map[string]bool, bool) { return nil, false })
+	tracker.Ensured = view.Ensured
+	tracker.ObserveSessions(map[string]bool{"m-p0-1": true, "m-p0-2": true, "m-p0-3": true, "m-p0-4": true, "m-p0-5": true}, true)
+	plan := func() planner.Outcome {
+		store.Publish()
+		view.Snapshot = store.Read()
+		return tracker.Plan(view, epoch)
+	}
+	plan()
+	old := weak.Make(view.Snapshot)
+	if out := plan(); out.Pools > 0 {
+		t.Fatalf("the pool is not at rest: %+v", out)
+	}
+	if runtime.GC(); old.Value() != nil {
+		t.Error("the snapshot of the pool's last plan is still in memory")
+	}
+	runtime.KeepAlive(tracker)
 }
 
 func TestRepairBeginsWhereAPeerCanProveIt(t *testing.T) {
