@@ -208,7 +208,8 @@ var triggerEvents = []string{
 func (f *flow) trigger(path string, t *provisionrv1.WorkflowTrigger, parameters []*provisionrv1.WorkflowParameter) {
 	f.one(path, "the trigger", map[string]bool{"schedule": t.GetSchedule() != "", "event": t.GetEvent() != ""})
 	if event := t.GetEvent(); event != "" && !slices.Contains(triggerEvents, event) {
-		f.complain(join(path, "event"), cmp.Or(wording.DidYouMean(event, triggerEvents), "docs/reference/workflows.md lists them"), "%s is not an event that can start a run", wording.Show(event))
+		f.complain(join(path, "event"), cmp.Or(wording.DidYouMean(event, triggerEvents), "docs/reference/workflows.md lists them"),
+			"%s is not an event that can start a run", wording.Show(event))
 	}
 	if t.GetSchedule() != "" {
 		_, err := schedule.Parse(t.GetSchedule(), t.GetTimezone())
