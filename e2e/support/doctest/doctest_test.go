@@ -22,6 +22,7 @@ var notRun = map[string]string{
 	"make screenshots":      "rewrites the checkout",
 	"make bench-launch":     "is a benchmark",
 	"make check":            "runs tests",
+	"make manual":           "is part of make test",
 	"make test":             "runs tests",
 	"make test-long":        "runs tests",
 	"make walk":             "runs tests",
@@ -43,6 +44,9 @@ func TestEveryCommandHasATest(t *testing.T) {
 		"how-to/troubleshooting.md", "how-to/pools/adopt.md", "how-to/pools/change.md", "how-to/pools/hold.md", "how-to/pools/scale.md",
 		"how-to/servers/back-up.md", "how-to/servers/keys.md", "how-to/servers/members.md", "how-to/servers/providers.md",
 		"how-to/servers/recover.md", "how-to/servers/upgrade.md", "reference/providers/README.md", "contributing/extending.md",
+		"contributing/manual.md", "contributing/providers.md", "how-to/servers/monitoring.md", "reference/providers/aws.md",
+		"reference/providers/gce.md", "reference/providers/openstack.md", "reference/providers/static.md",
+		"reference/providers/local.md", "reference/providers/qemu.md", "reference/providers/sim.md",
 	}
 	source := testSource(t, "e2e") + testSource(t, "cmd/provisionr/internal/host")
 	var run []string

@@ -73,7 +73,8 @@ func TestRebuildFromScheduledBackup(t *testing.T) {
 	s.run(someone, "apply", "--yes", "-f", "-")
 	s.add("s1", "--non-voting")
 	s.kill("s1")
-	withBackups := s.doc("how-to/servers/back-up.md: server --name", "s1.example.com", "127.0.0.1", "PUBLIC_KEY", publicKey, "eu-west-1'", "eu-west-1&endpoint="+endpoint+"'")
+	withBackups := s.doc("how-to/servers/back-up.md: server --name",
+		"s1.example.com", "127.0.0.1", "PUBLIC_KEY", publicKey, "eu-west-1'", "eu-west-1&endpoint="+endpoint+"'")
 	s.launch(withBackups, "s1", "127.0.0.1", "--non-voting")
 	s.await("s1", "serves")
 	s.eventually(`s1 +non-voter .* \d+s\n`, s.doc("how-to/servers/members.md: cluster members"))

@@ -75,11 +75,13 @@ func (s *site) api(name string) string { return "127.0.0.1:" + s.servers[name].f
 // add starts one more server. The first creates the cluster and the others join it.
 func (s *site) add(name string, flags ...string) {
 	s.Helper()
-	line := s.doc("reference/commands.md: server --bootstrap --name s1 --advertise s1.example.com", "s1.example.com", "127.0.0.1", "s1", name)
+	line := s.doc("how-to/servers/install.md: server --bootstrap --name s1 --advertise s1.example.com",
+		"s1.example.com", "127.0.0.1", "s1", name)
 	for other, server := range s.servers {
 		if server.Cmd != nil {
-			token := s.expect(`^\S+`, s.doc("reference/commands.md: cluster join-token"))
-			line = s.doc("reference/commands.md: server --join TOKEN --join-address s1.example.com:7443 --name s2 --advertise s2.example.com", "s1.example.com:7443", s.api(other), "TOKEN", token, "s2.example.com", "127.0.0.1", "s2", name)
+			token := s.expect(`^\S+`, s.doc("how-to/servers/install.md: cluster join-token"))
+			line = s.doc("how-to/servers/install.md: server --join",
+				"s1.example.com:7443", s.api(other), "TOKEN", token, "s2.example.com", "127.0.0.1", "s2", name)
 			break
 		}
 	}
@@ -268,7 +270,8 @@ func TestAddressesChange(t *testing.T) {
 
 	s.kill(names...)
 	for _, name := range names {
-		s.confirm("start "+name, s.doc("how-to/servers/members.md: server moved", "10.1.0.1", "127.0.0.2", "10.1.0.2", "127.0.0.2", "10.1.0.3", "127.0.0.2"), "--data", s.data(name))
+		s.confirm("start "+name, s.doc("how-to/servers/members.md: server moved",
+			"10.1.0.1", "127.0.0.2", "10.1.0.2", "127.0.0.2", "10.1.0.3", "127.0.0.2"), "--data", s.data(name))
 	}
 	for _, name := range names {
 		s.begin(name, "127.0.0.2")
