@@ -76,5 +76,5 @@ func describeHold(m *provisionrv1.Machine) string {
 	if hold := m.GetStatus().GetHold(); hold != nil {
 		return render.Clean(findings.HoldLine(findings.Name(m), hold))
 	}
-	return findings.Name(m) + " is not held: its agent repairs it"
+	return findings.Name(m) + " is released: its agent enforces the manifest"
 }

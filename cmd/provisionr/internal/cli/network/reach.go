@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 
@@ -51,6 +52,9 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 			if err != nil {
 				return err
 			}
+			// The answer stands without the warning.
+			machines, _ := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: req.To})
+			warnOfHolds(o.Streams.Err, machines.GetMachines())
 			return reaches(r.Reaches).Print(o.Streams, list)
 		}),
 	}
@@ -58,6 +62,15 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 	cmd.Flags().StringVar(&from, "from", "", "source: a pool, a machine, network, vpn, outside, or an address")
 	cmd.Flags().StringVar(&port, "port", "", "port, for example 5432 or 53/udp")
 	return target.Verb{Kind: target.Pool, Optional: true}.Bind(o, cmd)
+}
+
+// warnOfHolds names the machines that may not follow the rules, because their agents change nothing.
+func warnOfHolds(w io.Writer, machines []*provisionrv1.Machine) {
+	for _, m := range machines {
+		if name := m.GetSpec().GetSlot(); m.GetStatus().GetHold() != nil {
+			fmt.Fprintf(w, "warning: %s is held, so its firewall may differ until `provisionr machine release %[1]s`\n", name)
+		}
+	}
 }
 
 func reaches(all []*provisionrv1.Reach) render.View {

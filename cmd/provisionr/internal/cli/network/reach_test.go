@@ -1,0 +1,19 @@
+package network
+
+import (
+	"strings"
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestReachWarnsOnlyOfHeldMachines(t *testing.T) {
+	var out strings.Builder
+	warnOfHolds(&out, []*provisionrv1.Machine{
+		{Spec: &provisionrv1.MachineSpec{Slot: "db-1"}, Status: &provisionrv1.MachineStatus{Hold: &provisionrv1.Hold{}}},
+		{Spec: &provisionrv1.MachineSpec{Slot: "db-2"}},
+	})
+	if got := out.String(); !strings.Contains(got, "machine release db-1") || strings.Contains(got, "db-2") {
+		t.Errorf("got %q", got)
+	}
+}
