@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -67,8 +68,8 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 // warnOfHolds names the machines that may not follow the rules, because their agents change nothing.
 func warnOfHolds(w io.Writer, machines []*provisionrv1.Machine) {
 	for _, m := range machines {
-		if name := m.GetSpec().GetSlot(); m.GetStatus().GetHold() != nil {
-			fmt.Fprintf(w, "warning: %s is held, so its firewall may differ until `provisionr machine release %[1]s`\n", name)
+		if name, hold := findings.Name(m), m.GetStatus().GetHold(); hold != nil {
+			fmt.Fprintf(w, "warning: %s is held, so its firewall may differ until `%s`\n", name, findings.HoldRemedy(name, hold).GetCommand())
 		}
 	}
 }
