@@ -59,6 +59,8 @@ func archive(t *testing.T, path string) *txtar.Archive {
 // offered is the surface of this tree, given the manifests of a release.
 func offered(t *testing.T, manifests *txtar.Archive) surface {
 	t.Helper()
+	// Completing a flag would otherwise ask the cluster that the user has running.
+	t.Setenv("PROVISIONR_CONFIG", filepath.Join(t.TempDir(), "config.yaml"))
 	s := surface{}
 	s.protocols()
 	s.commands(commandLine(strings.NewReader(""), t.Output(), t.Output()))

@@ -29,6 +29,7 @@ spec:
   commands: [{name: index, run: make-index, creates: /srv/index, runOn: [/etc/app/ports], before: [app]}]
   timers: [{name: dump, schedule: "30 2 * * mon-fri", run: dump}]
   ssh: {port: 2222}
+  backups: {paths: [/srv/index], repository: /srv/backups, secret: db-password, keep: {last: 3}}
 ---
 apiVersion: provisionr/v1
 kind: Pool
