@@ -52,11 +52,14 @@ type Archive struct {
 	err     error
 }
 
-// Open reads the host's apt sources. Errors are deferred until Build needs them.
+// Open reads the host's apt sources, and takes Debian's default mirror if they name none. Errors are deferred until Build needs them.
 func Open(config Config) *Archive {
 	config.Complete(slog.Default())
 	a := &Archive{config: config}
 	a.sources, a.err = rootfs.ReadSources(os.DirFS(config.AptDir))
+	if a.err == nil && len(a.sources) == 0 {
+		a.sources, a.err = rootfs.DefaultSources()
+	}
 	return a
 }
 

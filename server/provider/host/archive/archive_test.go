@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
-func TestWithoutSources(t *testing.T) {
+func TestWithoutSourcesAndBuilder(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
 	a := Open(Config{
 		CacheDir: t.TempDir(), AptDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), AllowHosts: func(host string) bool { return host == "127.0.0.1:2" },
 	})

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"net/url"
+	"os"
+	"os/exec"
 	"path"
 	"slices"
 	"strings"
@@ -76,8 +78,21 @@ func SourcesOf(sources []Source, release Release) ([]Source, error) {
 		}
 		return of, nil
 	}
-	return nil, errs.New(errs.Unsupported, "the host's apt sources have no archive of %s", Offered()).
-		WithHint("add a source such as \"deb http://deb.debian.org/debian %s main\" to /etc/apt/sources.list", release.Codename)
+	return nil, errs.New(errs.Unsupported, "the host's Debian sources have only updates, and no archive of %s", Offered()).
+		WithHint("add the suite %s to them", release.Codename)
+}
+
+// DefaultSources returns the sources that mmdebstrap uses when it is given none. They serve hosts that do not run Debian: adding
+// Debian's archive to their own sources would mix two distributions at the next upgrade. It takes a second and downloads nothing.
+func DefaultSources() ([]Source, error) {
+	cmd := exec.Command("mmdebstrap", "--quiet", "--variant=extract", "--skip=update",
+		`--setup-hook=cat "$1/etc/apt/sources.list"`, Default().Codename, os.DevNull)
+	out, err := cmd.CombinedOutput()
+	if sources := parse("sources.list", string(out)); len(sources) > 0 {
+		return sources, nil
+	}
+	return nil, errs.New(errs.Unsupported, "cannot ask mmdebstrap for Debian's mirror: %s", strings.TrimSpace(fmt.Sprintf("%s %v", out, err))).
+		WithHint("install the packages mmdebstrap and debian-archive-keyring, and start the server again")
 }
 
 // suites of a release.
