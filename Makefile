@@ -23,7 +23,7 @@ ifeq ($(COMMIT),)
 GOFLAGS += -buildvcs=false
 endif
 export CGO_ENABLED := 0
-test-race compile-race: CGO_ENABLED := 1
+test-race: CGO_ENABLED := 1
 
 # Compiler, linker and checkers need 40 % less time if they collect garbage only at a quarter of the host's memory, or 4 GiB. This
 # changes nothing in what they produce.
@@ -33,10 +33,12 @@ GOFLAGS += '-toolexec=env $(LAZY)'
 endif
 
 # Property tests draw the same cases in every quick run, so that a result depends on the code alone. test-long draws new ones.
-check test-unit test-race: export RAPID_SEED ?= 1
+check test-quick test-slow test-race: export RAPID_SEED ?= 1
 
 # go test, with a record of how long each test took: $(call tests,NAME) ARGUMENTS. Vetting is left to lint.
-tests = @mkdir -p $(BIN)/tests && $(TOOL) gotestsum --format standard-quiet --jsonfile $(BIN)/tests/$(1).json -- -vet=off
+FORMAT := pkgname
+tests = @mkdir -p $(BIN)/tests && $(TOOL) gotestsum --format $(FORMAT) --format-hide-empty-pkg --jsonfile $(BIN)/tests/$(1).json -- -vet=off
+test-main-job test-failover test-machine e2e-slow e2e-rest: FORMAT := testname
 
 # A target is listed if it has a comment with two hashes, under the last heading above it.
 .PHONY: help
@@ -45,27 +47,25 @@ help:
 
 ##@ Start here (root on Debian 12)
 
-# The demo calls no cloud, so it downloads and compiles no cloud's SDK, unless it would replace a binary that has them.
 .PHONY: demo
 demo: ## Boot a proven three-machine ZooKeeper pool on this host
-	@echo "building the tool that makes the machines' root file system"
-	@go build -o $(BIN)/prebuild ./server/provider/host/prebuild
-	@$(MAKE) --no-print-directory -j2 rootfs build \
-		TAGS=$$([[ $$(go version -m $(BIN)/provisionr 2>/dev/null) == *aws-sdk-go* ]] || echo noclouds)
 	@tools/demo up
 
-.PHONY: rootfs
-rootfs: prerequisites
-	@[ "$$(id -u)" != 0 ] || $(BIN)/prebuild
-
 .PHONY: test
-test: ## Run the tests: each capability once
-	@GOAL=1500 tools/stages prerequisites 'test-prerequisites build' 'test-machine meanwhile' 'test-unit test-race'
+test: ## Run the unit tests, the main job on booted machines and a failover (15 minutes at most)
+	@if obstacle=$$(tools/can-boot "$${TMPDIR:-/tmp}"); then \
+		GOAL=900 tools/stages 'test-quick rootfs' demo-programs test-main-job test-failover; \
+	else \
+		echo "$$obstacle"; \
+		[ "$${CI:-}" != true ] || exit 1; \
+		tools/stages test-quick demo-programs test-failover; \
+		echo "NOT RUN: the main job on booted machines. $$obstacle"; \
+	fi
+	@echo "To run the rest too (clouds, virtual machines, the console, the race detector, lint): make test-all"
 
-# Machines leave the processors idle while they wait. Work without deadlines takes that time.
-.PHONY: meanwhile
-meanwhile:
-	@nice -n 19 $(MAKE) --no-print-directory -j1 lint manual compile-race
+.PHONY: test-all
+test-all: ## Run all that CI runs (about an hour; installs some 50 Debian packages)
+	@.ci/run
 
 ##@ Build
 
@@ -74,10 +74,24 @@ prerequisites: ## Install what building and the demo need (Debian packages)
 	@tools/prerequisites
 
 .PHONY: build
-build: agent editor ## Build the server and CLI, the agent and its helper, into bin/
+build: editor ## Build the server and CLI, the agent and its helper, into bin/
+	@$(MAKE) --no-print-directory programs
+
+# The server embeds the console's editor if that has been built.
+.PHONY: programs
+programs: agent
 	@echo "building bin/provisionr (the first time takes a few minutes)"
 	@$(GOBUILD) -tags '$(TAGS)' -o $(BIN)/provisionr ./cmd/provisionr
 	@$(GOBUILD) -o $(BIN)/provisionr-wireguard-$(GOARCH) ./cmd/provisionr-wireguard
+
+# The demo and `make test` call no cloud, so they download and compile no cloud's SDK, unless they would replace a binary that has them.
+.PHONY: demo-build demo-programs
+demo-build demo-programs: demo-%:
+	@$(MAKE) --no-print-directory $* TAGS=$$([[ $$(go version -m $(BIN)/provisionr 2>/dev/null) == *aws-sdk-go* ]] || echo noclouds)
+
+.PHONY: rootfs
+rootfs: prerequisites
+	@go run ./server/provider/host/prebuild
 
 .PHONY: agent
 agent: ## Build the agent alone
@@ -87,8 +101,7 @@ agent: ## Build the agent alone
 .PHONY: editor
 editor: $(BUNDLE) ## Bundle the console's manifest editor, which the server embeds (needs npm)
 
-# Where prerequisites are being installed at the same time, npm may be one of them.
-$(BUNDLE): $(wildcard $(addprefix server/console/editor/,*.ts *.json bundle.mjs)) | $(if $(filter rootfs,$(MAKECMDGOALS)),prerequisites)
+$(BUNDLE): $(wildcard $(addprefix server/console/editor/,*.ts *.json bundle.mjs))
 	@command -v npm >/dev/null || { echo "the console's editor needs npm: run 'make prerequisites', or install Node.js 18 or newer" >&2; exit 1; }
 	@echo "building the console's editor"
 	@cd server/console/editor && $(NPM_CI) --omit=dev >/dev/null && node bundle.mjs
@@ -159,22 +172,46 @@ screenshots: test-prerequisites build ## Save the manual's pictures in docs/imag
 ##@ Run a part of the tests
 
 .PHONY: test-prerequisites
-test-prerequisites: ## Install what the tests need besides
+test-prerequisites: ## Install what `make test-all` needs beyond the demo's packages
 	@tools/prerequisites test
 
-.PHONY: test-unit
-test-unit: ## Run the tests that boot no machines
-	$(call tests,unit) -short -timeout 20m $$(go list ./... | grep -vxF "$$(go list $(CONCURRENT))")
+# $(call except,A,B) lists the packages that the patterns A match and the patterns B do not. With -find, no module is downloaded.
+except = $(filter-out $(shell go list -find $(2)),$(shell go list -find $(1)))
+
+# `make test` leaves out the unit tests that need a cloud's SDK or a program that the demo does not install, and those that take minutes.
+CLOUDS := $(addprefix ./server/provider/,aws azure gce hetzner openstack vsphere) ./server/cluster/backup ./cmd/provisionr
+LATER  := $(CLOUDS) ./e2e/...
+
+# RACE_FOLLOWS says that test-race will run too, so that its packages need not be tested twice.
+.PHONY: test-quick
+test-quick: ## Run the unit tests of `make test`
+	@echo "compiling and running the unit tests (the first results can take two minutes)"
+	$(call tests,quick) -short -tags noclouds $(call except,./...,$(LATER) $(if $(RACE_FOLLOWS),$(CONCURRENT)))
+
+.PHONY: test-main-job test-failover
+test-main-job:
+	$(call tests,$@) -short -count=1 -tags machine,noclouds -timeout 30m -run '^TestMainJob$$' ./e2e
+test-failover:
+	$(call tests,$@) -short -count=1 -tags machine,noclouds -run '^TestCluster$$' ./e2e
+
+.PHONY: test-rest
+test-rest: ## Run what `make test-all` adds to `make test` (root)
+	@tools/stages test-prerequisites build 'test-slow test-race' 'test-machine meanwhile'
+
+# Machines leave the processors idle while they wait. Work without deadlines takes that time.
+.PHONY: meanwhile
+meanwhile:
+	@nice -n 19 $(MAKE) --no-print-directory -j1 lint manual
+
+.PHONY: test-slow
+test-slow: ## Run the unit tests that `make test` leaves out, apart from those of test-race
+	$(call tests,slow) -short -timeout 20m $(call except,$(LATER),$(CONCURRENT))
 
 # Where goroutines share state. Cloud SDKs are left out: compiling them for the race detector takes longer than all the tests. So is
 # server/pool/reconcile, whose tests live through hours of virtual time: test-long has it.
 CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/dns/stub ./agent/converge/watch ./agent/converge/confirm ./dnsserver ./dnsserver/transfer \
 	./server ./server/api ./server/cluster/ca ./server/cluster ./server/cluster/consensus ./server/network/dnszone ./server/cluster/transport \
 	./server/api/rest ./server/machine/session ./server/state ./server/workflow
-
-.PHONY: compile-race
-compile-race:
-	@go list -race -export -test $(CONCURRENT) >/dev/null
 
 .PHONY: test-race
 test-race: ## Run the concurrent packages under the race detector
@@ -198,14 +235,14 @@ HEAVY := '^Test(Console|Hadoop)$$'
 # These two spend minutes waiting for watchdogs and for an emulated machine, so they start first and run beside all others.
 SLOW := '^Test(Lockout|Qemu)$$'
 
-# test-unit runs this one.
-UNBOOTED := '^TestAgentsAcceptWhatIsAdmitted$$'
+# `make test` and test-slow run these.
+ELSEWHERE := '^Test(MainJob|Cluster|AgentsAcceptWhatIsAdmitted)$$'
 
 .PHONY: e2e-slow e2e-rest
 e2e-slow:
 	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(SLOW) ./e2e
 e2e-rest:
-	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 4 -skip $(SLOW)'|'$(HEAVY)'|'$(UNBOOTED) ./e2e
+	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 4 -skip $(SLOW)'|'$(HEAVY)'|'$(ELSEWHERE) ./e2e
 
 # The suites of e2e/console: $(call console,SUITE).
 console = CONSOLE_SUITE=$(1) go test -count=1 -v -tags machine -timeout 30m -run '^TestConsole$$' ./e2e
@@ -254,7 +291,7 @@ test-s3: ## Test backups against a real S3 server (needs SeaweedFS's weed or mic
 test-keycloak: test-prerequisites ## Test single sign-on with a real Keycloak (long)
 	go test -count=1 -tags long -timeout 20m -run TestKeycloak ./cmd/provisionr/internal/host
 
-# The collector is vetted here, because compiling it would slow down lint and with it `make test`.
+# The collector is vetted here, because compiling it would slow down lint and with it `make test-all`.
 .PHONY: test-collector
 test-collector: ## Test traces with a real OpenTelemetry Collector (long)
 	go vet -C tools/collector .

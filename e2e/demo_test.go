@@ -13,10 +13,14 @@ import (
 )
 
 // TestDemo is what the README promises of `make demo` and `make demo-down`. In between, it changes the demo's ensemble.
+// It has its own directory, ports and subnet, so a demo that the user has started keeps running.
 // It is not parallel: it compares times, which the changing load of other tests would distort.
 // Safeguard: A change that needs restarts keeps a real ensemble in service.
 func TestDemo(t *testing.T) {
-	d := &dev{t: t, dir: t.TempDir()}
+	d := newDev(t)
+	d.disk = filepath.Join(d.dir, "demo")
+	d.removeIfInterrupted()
+	t.Setenv("DEMO_DIR", d.disk)
 	run := func(name string, args ...string) string {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), name, args...)
@@ -27,13 +31,15 @@ func TestDemo(t *testing.T) {
 		}
 		return string(out)
 	}
-	demo, folder := filepath.Join(repo, "tools", "demo"), filepath.Join(repo, ".demo")
-	if _, err := os.Stat(folder); err == nil {
-		t.Fatal("a demo runs already: make demo-down")
-	}
+	demo, folder := filepath.Join(repo, "tools", "demo"), d.disk
 	t.Cleanup(func() { output(t, demo, "down") }) // after a failure too
-	out := run(demo, "up")
-	for _, want := range []string{"zk-3.provisionr.internal", "mode: leader", "51 proven, 0 failed", "PTR  zk-1.provisionr.internal."} {
+	boot := append([]string{"boot"}, d.own()...)
+	run(demo, boot...)
+	out := run(demo, boot...) // A second run finds the first one's machines.
+	if lines := strings.Count(out, "\n"); lines > 50 {
+		t.Errorf("the demo printed %d lines, want at most 50:\n%s", lines, out)
+	}
+	for _, want := range []string{"zk-3.provisionr.internal", " leader\n", "51 proven, 0 failed", " zk-1.provisionr.internal. "} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the demo did not print %q:\n%s", want, out)
 		}
@@ -69,4 +75,20 @@ func traces(t *testing.T, mark string) string {
 		}
 	}
 	return found.String()
+}
+
+func TestDemoRefusesAHostThatCannotBootMachines(t *testing.T) {
+	t.Parallel()
+	for reason, wrapper := range map[string][]string{
+		"you are not root":                    {"unshare", "--map-user=1000"},
+		"it is an unprivileged container":     {"unshare", "--map-root-user"},
+		"root may not create namespaces here": {"setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin"},
+	} {
+		cmd := exec.CommandContext(t.Context(), wrapper[0], append(wrapper[1:], filepath.Join(repo, "tools", "demo"), "up")...)
+		cmd.Env = append(os.Environ(), "DEMO_DIR="+t.TempDir())
+		out, err := cmd.CombinedOutput()
+		if err == nil || !strings.HasPrefix(string(out), "This host cannot boot machines: "+reason) {
+			t.Errorf("the demo ended with %v, want it to fail at once because %s:\n%s", err, reason, out)
+		}
+	}
 }

@@ -73,7 +73,7 @@ func (m mutation) writeOverlay(dir string) (string, error) {
 	return overlay, os.WriteFile(overlay, content, 0o600)
 }
 
-// goTest runs a package's tests as `make test-unit` does, up to the first failure. Failed properties are neither shrunk nor saved.
+// goTest runs a package's tests as `make test` does, up to the first failure. Failed properties are neither shrunk nor saved.
 func goTest(ctx context.Context, pkg, flag string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", "test", "-trimpath", "-short", "-vet=off", "-failfast", flag, "./"+pkg)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "RAPID_SEED=1", "RAPID_NOFAILFILE=true", "RAPID_SHRINKTIME=0s")
