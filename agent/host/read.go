@@ -16,6 +16,9 @@ import (
 // maxRead bounds the size of a file that ReadFile accepts.
 const maxRead = 64 << 20
 
+// maxLinks bounds a chain of symbolic links, as Linux does (path_resolution(7)).
+const maxLinks = 40
+
 // ReadFlags open a file for reading, without waiting for a writer if it is a pipe.
 const ReadFlags = os.O_RDONLY | unix.O_NONBLOCK | unix.O_NOCTTY
 
@@ -66,7 +69,23 @@ func (h Host) openFile(name string) (*os.File, error) {
 		return nil, err
 	}
 	defer root.Close()
-	return root.OpenFile(relative(h.Resolve(name)), ReadFlags, 0)
+	// os.Root refuses a link with an absolute target, so such links are followed here.
+	for range maxLinks {
+		name = h.Resolve(name)
+		f, err := root.OpenFile(relative(name), ReadFlags, 0)
+		if err == nil {
+			return f, nil
+		}
+		target, linkErr := root.Readlink(relative(name))
+		if linkErr != nil {
+			return nil, err
+		}
+		if !path.IsAbs(target) {
+			target = path.Join(path.Dir(name), target)
+		}
+		name = target
+	}
+	return nil, &fs.PathError{Op: "open", Path: name, Err: unix.ELOOP}
 }
 
 // ReadAtMost returns the first n bytes of a file, or all of a shorter one. The name is for errors.

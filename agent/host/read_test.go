@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/host"
@@ -34,6 +35,24 @@ func TestOpenDirectLeavesLinksAndParentsToTheCaller(t *testing.T) {
 		}
 		if err == nil {
 			f.Close()
+		}
+	}
+}
+
+func TestReadFileFollowsLinksWithinTheRoot(t *testing.T) {
+	h := host.Host{Root: t.TempDir()}
+	err := errors.Join(h.MkdirAll("/etc", 0o755), h.WriteFile("/file", []byte("content"), host.Attributes{}))
+	for name, target := range map[string]string{
+		"absolute": "/file", "chain": "absolute", "above": "../../file", "outside": h.Root + "/file", "loop": "/etc/loop",
+	} {
+		err = errors.Join(err, os.Symlink(target, filepath.Join(h.Root, "etc", name)))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]error{"absolute": nil, "chain": nil, "above": nil, "outside": fs.ErrNotExist, "loop": syscall.ELOOP} {
+		if got, err := h.ReadFile("/etc/" + name); !errors.Is(err, want) || err == nil && string(got) != "content" {
+			t.Errorf("%s: got %q, %v, want error %v", name, got, err, want)
 		}
 	}
 }

@@ -28,12 +28,15 @@ type source struct {
 	mayBeSilent bool
 	// readsHosts is set if it may answer from /etc/hosts, as systemd-resolved does. It then returns the short name next to the full one.
 	readsHosts bool
+	// err says why the servers are not known.
+	err error
 }
 
 func (p *Prover) sources(s *desired.State) []source {
+	first, err := p.resolvConf()
 	list := []source{
 		{name: "stub", servers: []string{p.Stub}},
-		{name: "resolv.conf", servers: p.resolvConf(), readsHosts: true},
+		{name: "resolv.conf", servers: first, readsHosts: true, err: err},
 	}
 	if servers := s.Machine.GetDnsServers(); len(servers) > 0 {
 		list = append(list, source{name: "servers", servers: servers[:min(len(servers), maxServers)], mayBeSilent: true})
@@ -42,17 +45,17 @@ func (p *Prover) sources(s *desired.State) []source {
 }
 
 // resolvConf returns the first server that programs ask: glibc asks others only when it is silent (resolv.conf(5)).
-func (p *Prover) resolvConf() []string {
+func (p *Prover) resolvConf() ([]string, error) {
 	content, err := p.Host.ReadFile("/etc/resolv.conf")
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	for line := range strings.Lines(string(content)) {
 		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == "nameserver" {
-			return []string{net.JoinHostPort(fields[1], "53")}
+			return []string{net.JoinHostPort(fields[1], "53")}, nil
 		}
 	}
-	return nil
+	return nil, errors.New("no server")
 }
 
 // forward proves that a name resolves to exactly one address in every source.
@@ -132,8 +135,8 @@ func (p *Prover) askAll(ctx context.Context, list []source, name string, kind ui
 
 // askOne asks all servers of a source and returns what is wrong with it, or "".
 func (p *Prover) askOne(ctx context.Context, src source, name string, kind uint16, want string) string {
-	if len(src.servers) == 0 {
-		return "no server"
+	if src.err != nil {
+		return src.err.Error()
 	}
 	answers := make([]string, len(src.servers))
 	silent := make([]bool, len(src.servers))

@@ -2,6 +2,7 @@ package filesystem
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io/fs"
 	"path"
@@ -74,7 +75,10 @@ func observe(p *prove.Round) prove.Verdict {
 			mounted[unescape(left[4])] = [2]string{right[0], unescape(right[1])}
 		}
 	}
-	table, _ := p.Host.ReadFile("/etc/fstab") // A missing file is reported below as a missing entry.
+	table, err := p.Host.ReadFile("/etc/fstab")
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // A missing file is reported below as a missing entry.
+		return prove.Blind(expected, err)
+	}
 	ids := uuids(p)
 	var wrong []string
 	for _, f := range p.State.Pool.GetFilesystems() {
