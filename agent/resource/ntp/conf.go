@@ -28,12 +28,31 @@ func sources(servers, pools []string, outrank bool) []byte {
 	return []byte(b.String())
 }
 
-// prefers reports whether a configuration has a source that chronyd would choose over those without the option.
+// prefers reports whether a configuration has a source that chronyd would choose over ordinary servers: one with the option prefer,
+// or a reference clock, which is nearer than any server.
 func prefers(conf string) bool {
 	for line := range strings.Lines(conf) {
 		f := strings.Fields(line)
-		if slices.Contains(f, "prefer") && slices.Contains([]string{"server", "pool", "peer", "refclock"}, f[0]) {
+		if len(f) > 0 && f[0] == "refclock" || slices.Contains(f, "prefer") && slices.Contains([]string{"server", "pool", "peer"}, f[0]) {
 			return true
+		}
+	}
+	return false
+}
+
+// reads reports whether a configuration has a confdir or include directive that covers a file.
+func reads(conf, file string) bool {
+	for line := range strings.Lines(conf) {
+		switch f := strings.Fields(line); {
+		case len(f) < 2:
+		case strings.EqualFold(f[0], "confdir"):
+			if slices.ContainsFunc(f[1:], func(dir string) bool { return path.Clean(dir) == path.Dir(file) }) {
+				return true
+			}
+		case strings.EqualFold(f[0], "include"):
+			if matches, err := path.Match(f[1], file); err == nil && matches {
+				return true
+			}
 		}
 	}
 	return false
@@ -46,7 +65,7 @@ func timesyncdConf(servers, pools []string) []byte {
 }
 
 // editMainConf comments out the lines of chrony.conf that conflict with the agent's, including the sourcedir named by sources, and adds the
-// include line. Both may be empty. With off false, it reverts these edits.
+// include line unless its file is read already. Both may be empty. With off false, it reverts these edits.
 func editMainConf(now []byte, off bool, include, sources string) []byte {
 	var b strings.Builder
 	for line := range strings.Lines(string(now)) {
@@ -66,7 +85,7 @@ func editMainConf(now []byte, off bool, include, sources string) []byte {
 		}
 		b.WriteString(line)
 	}
-	if off && include != "" {
+	if off && include != "" && !reads(string(now), strings.TrimPrefix(include, "include ")) {
 		return conffile.WithLine(b.String(), include)
 	}
 	return []byte(b.String())

@@ -11,7 +11,7 @@ type daemon struct {
 	name, unit string
 	// mainPath is the distribution's own configuration of chrony; ownPath is ours, dropInPath changes the unit.
 	mainPath, ownPath, dropInPath string
-	// include is the line that makes mainPath read ownPath, if one is needed.
+	// include is the line that makes mainPath read ownPath. It is added unless mainPath reads that directory.
 	include string
 	// sources is a directory of additional sources, where Ubuntu keeps its defaults.
 	sources string
@@ -20,9 +20,10 @@ type daemon struct {
 }
 
 var (
-	// debianChrony is for Debian and Ubuntu, whose chrony.conf reads conf.d.
+	// debianChrony is for Debian and Ubuntu, whose chrony.conf reads conf.d, except in some of Debian's cloud images.
 	debianChrony = daemon{
 		name: "chrony", unit: "chrony.service", mainPath: "/etc/chrony/chrony.conf", ownPath: "/etc/chrony/conf.d/provisionr.conf",
+		include:    "include /etc/chrony/conf.d/provisionr.conf",
 		sources:    "/etc/chrony/sources.d",
 		dropInPath: "/etc/systemd/system/chrony.service.d/provisionr.conf", command: "!/usr/sbin/chronyd -x $DAEMON_OPTS",
 	}

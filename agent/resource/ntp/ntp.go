@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"syscall"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
@@ -37,7 +38,7 @@ ExecStart=%s
 
 // Kind registers the package with the agent.
 var Kind = resource.Kind{Name: "ntp", BeforeServices: true, New: New, Adopt: noteDaemon, Leave: leave, Validate: validate, Proofs: []prove.Proof{{
-	Name: agentv1.Proof_CLOCK,
+	Name: agentv1.Proof_CLOCK, Patient: true,
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
 		return p.UnlessFailing("ntp", p.Clock(ctx, p.State))
 	},
@@ -129,6 +130,9 @@ func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 	if c.ownSources {
 		d.sources = ""
 	}
+	if c.lists(d.mainPath) {
+		d.include = "" // The file's own resource would remove the line again.
+	}
 	now, err := conffile.Read(c.host, d.mainPath, maxMain)
 	switch {
 	case err == nil:
@@ -143,9 +147,24 @@ func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 	return conffile.NewSet(c.host, "ntp", files...), true, nil
 }
 
+// lists reports whether the manifest has a file at a path.
+func (c *clock) lists(name string) bool {
+	return slices.ContainsFunc(c.listed, func(f *agentv1.File) bool { return f.Path == name })
+}
+
 // imagePrefers reports whether the image has a preferred source in a file that the agent leaves in force. Cloud images name their cloud's
-// so: Ubuntu in conf.d, and Amazon Linux in /run/chrony.d. The machine would follow it, but be proven against the pool's servers.
+// so: Ubuntu in conf.d, and Amazon Linux in /run/chrony.d. Azure's have the hypervisor's clock in chrony.conf. The machine would
+// follow that source, but be proven against the pool's servers.
 func (c *clock) imagePrefers(d daemon) (bool, error) {
+	main, err := conffile.ReadOptional(c.host, d.mainPath, maxMain)
+	if err != nil {
+		return false, err
+	}
+	// Servers that an earlier agent has put in force stay as they are, because an upgrade must not restart chronyd.
+	inForce := reads(string(main), d.ownPath) && c.writtenWithoutRank(d)
+	if !inForce && !c.lists(d.mainPath) && prefers(string(editMainConf(main, true, "", ""))) {
+		return true, nil
+	}
 	dirs := []string{path.Dir(d.ownPath), "/run/chrony.d"}
 	if c.ownSources && d.sources != "" {
 		dirs = append(dirs, d.sources)
@@ -157,11 +176,15 @@ func (c *clock) imagePrefers(d daemon) (bool, error) {
 		}
 		for _, name := range names {
 			name = dir + "/" + name
-			if name == d.ownPath || slices.ContainsFunc(c.listed, func(f *agentv1.File) bool { return f.Path == name }) {
+			if name == d.ownPath || c.lists(name) {
 				continue
 			}
-			// These may be links. What cannot be read is no source for chronyd either.
-			if conf, err := c.host.ReadFile(name); err == nil && prefers(string(conf)) && !c.writtenBeside(d, name) {
+			// A link to nothing or to a directory is no source for chronyd either.
+			conf, err := c.host.ReadFile(name)
+			if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EISDIR) {
+				return false, err
+			}
+			if prefers(string(conf)) && !c.writtenBeside(d, name) {
 				return true, nil
 			}
 		}
@@ -172,13 +195,18 @@ func (c *clock) imagePrefers(d daemon) (bool, error) {
 // writtenBeside reports whether the pool's present servers were written without rank although a preferred source was there, as agents
 // of 0.2.0 did. They stay so until they change, because an upgrade must not restart chronyd.
 func (c *clock) writtenBeside(d daemon, preferred string) bool {
-	now, err := c.host.ReadFile(d.ownPath)
-	if err != nil || !slices.Equal(now, sources(c.servers, c.pools, false)) {
+	if !c.writtenWithoutRank(d) {
 		return false
 	}
 	own, ownErr := conffile.Stat(c.host, d.ownPath)
 	other, otherErr := conffile.Stat(c.host, preferred)
 	return ownErr == nil && otherErr == nil && own.Mtim.Nano() > other.Mtim.Nano()
+}
+
+// writtenWithoutRank reports whether the agent's file has the pool's present servers, and does not put them before other sources.
+func (c *clock) writtenWithoutRank(d daemon) bool {
+	now, err := c.host.ReadFile(d.ownPath)
+	return err == nil && slices.Equal(now, sources(c.servers, c.pools, false))
 }
 
 // Check implements converge.Resource.

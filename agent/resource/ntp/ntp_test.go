@@ -251,3 +251,49 @@ func TestModeOfTheDistributionsFileStays(t *testing.T) {
 		t.Errorf("mode %v, %v", st.Mode(), err)
 	}
 }
+
+func TestChronyReadsOurFileExactlyOnce(t *testing.T) {
+	for conf, added := range map[string]bool{
+		"server 192.0.2.1 prefer iburst\n":            true,
+		"# confdir /etc/chrony/conf.d\n":              true,
+		"confdir /run/chrony.d /etc/chrony/conf.d/\n": false,
+		"include /etc/chrony/conf.d/*.conf\n":         false,
+	} {
+		h, u := machine(t, "000001ffffffffff")
+		u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
+		hosttest.Write(t, *h, mainPath, conf)
+		settle(t, h, "10.0.0.1")
+		if got, err := h.ReadFile(mainPath); err != nil || strings.Contains(string(got), "include "+ownPath) != added {
+			t.Errorf("%q became %q, %v", conf, got, err)
+		}
+		settle(t, h)
+		if got, err := h.ReadFile(mainPath); err != nil || string(got) != conf {
+			t.Errorf("%q came back as %q, %v", conf, got, err)
+		}
+	}
+}
+
+func TestNamedServersOutrankTheHypervisor(t *testing.T) {
+	h, u := machine(t, "000001ffffffffff")
+	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
+	hosttest.Write(t, *h, mainPath, "refclock PHC /dev/ptp_hyperv poll 3 dpoll -2\n")
+	settle(t, h, "10.0.0.1")
+	if own, err := h.ReadFile(ownPath); err != nil || !strings.Contains(string(own), " prefer trust\n") {
+		t.Errorf("our part: %q, %v", own, err)
+	}
+}
+
+func TestTheManifestsOwnConfigurationGetsNoInclude(t *testing.T) {
+	const conf = "refclock PHC /dev/ptp0\n"
+	h, u := machine(t, "000001ffffffffff")
+	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
+	hosttest.Write(t, *h, mainPath, conf)
+	pool := &agentv1.PoolComponent{Files: []*agentv1.File{{Path: mainPath}}}
+	s := &desired.State{Machine: &agentv1.MachineComponent{NtpServers: []string{"10.0.0.1"}}, Pool: pool}
+	if err := New(s, h)[0].Apply(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := h.ReadFile(mainPath); err != nil || string(got) != conf {
+		t.Errorf("chrony.conf: %q, %v", got, err)
+	}
+}
