@@ -3,6 +3,7 @@ package host
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"strconv"
 	"strings"
 )
@@ -11,8 +12,15 @@ import (
 const capSysTime = 25
 
 // MaySetClock reports whether the machine may set its clock: whether CAP_SYS_TIME is in the bounding set of PID 1
-// (proc_pid_status(5)).
+// (proc_pid_status(5)). The capability has no effect in an unprivileged container, which maps only some user IDs (user_namespaces(7)).
 func (h *Host) MaySetClock() (bool, error) {
+	switch ids, err := h.ReadFile("/proc/1/uid_map"); {
+	case errors.Is(err, fs.ErrNotExist): // The kernel has no user namespaces.
+	case err != nil:
+		return false, fmt.Errorf("cannot read capabilities: %w", err)
+	case strings.Join(strings.Fields(string(ids)), " ") != "0 0 4294967295":
+		return false, nil
+	}
 	status, err := h.ReadFile("/proc/1/status")
 	if err != nil {
 		return false, fmt.Errorf("cannot read capabilities: %w", err)

@@ -2,115 +2,115 @@ package prove
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"sync"
+	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/desired"
-	"github.com/provisionr/provisionr/internal/machine/ntp"
+	"github.com/provisionr/provisionr/agent/prove/timedaemon"
 )
 
 const (
 	// defaultOffset is the tolerated clock offset if the pool sets none.
 	defaultOffset = 100 * time.Millisecond
-	// maxTimeServers bounds the servers that are queried. The best of timeTries samples is used.
-	maxTimeServers = 4
-	timeTries      = 3
+	// daemonTimeout bounds the questions to the time daemon. They start a program, which takes seconds on a busy machine.
+	daemonTimeout = 5 * time.Second
 )
 
-// Clock compares the machine's clock with the first of its time servers that answers.
+// Clock compares the machine's clock with its time source. It sets its own time limits, so a proof that calls it is Patient.
 func (p *Prover) Clock(ctx context.Context, s *desired.State) Verdict {
-	most := s.Pool.GetMaxClockOffset().AsDuration()
-	if most <= 0 {
-		most = defaultOffset
+	c := clockProof{Prover: p, servers: s.Machine.GetNtpServers(), pools: s.Machine.GetNtpPools()}
+	if c.tolerance = s.Pool.GetMaxClockOffset().AsDuration(); c.tolerance <= 0 {
+		c.tolerance = defaultOffset
 	}
-	expected := "within " + most.String() + " of its time servers"
 	note := ""
 	if may, err := p.Host.MaySetClock(); err == nil && !may {
-		note = "; observed only: this machine may not set its clock"
+		c.hostsClock, note = true, "; observed only: this machine may not set its clock"
 	}
-	servers := s.Machine.GetNtpServers()
-	server, best := p.firstTime(ctx, servers[:min(len(servers), maxTimeServers)])
-	if server == "" {
-		// A former server's answer would prove a change to servers that never answer, and the whole pool would fail minutes later.
-		if known, off := p.known.now(time.Now()); slices.Contains(servers, known) && off <= most {
-			return Proven(expected, "within "+most.String()+" of "+known+note)
-		}
-		return Unprovable(expected, "no time server answers"+note, "check that the machine reaches its time servers on UDP port 123")
-	}
-	p.known.set(server, best)
-	// A sample's error is half its round-trip time (RFC 5905 section 8).
-	switch off := best.Offset.Abs(); {
-	case off <= most:
-		return Proven(expected, "within "+most.String()+" of "+server+note)
-	case off <= most+best.RTT/2:
-		return Unprovable(expected, server+" answers too slowly for a measurement"+note, "use a time server that is nearer")
+	within := "within " + c.tolerance.String() + " of "
+	expected := within + "its time source"
+	r, ok := c.read(ctx)
+	switch {
+	case !ok:
+		return Unprovable(expected, strings.Join(c.problems, "; ")+note, c.remedy)
+	case r.within(c.tolerance):
+		return Proven(expected, within+r.source+note)
 	}
 	side := "behind"
-	if best.Offset < 0 {
+	if r.offset < 0 {
 		side = "ahead of"
 	}
-	remedy := "see chronyc sources and chronyc tracking on the machine"
-	if note != "" {
+	remedy := "see `chronyc sources` and `chronyc tracking` on the machine, or `timedatectl timesync-status` if it has no chrony"
+	if c.hostsClock {
 		remedy = "set the clock of the machine's host, or see whether the time server is right"
 	}
-	return Failed(expected, fmt.Sprintf("about %s %s %s", bucket(best.Offset.Abs()), side, server)+note, remedy)
+	return Failed(expected, fmt.Sprintf("about %s %s %s", bucket(r.offset.Abs()), side, r.source)+note, remedy)
 }
 
-// maxDrift is the assumed worst drift rate: the most that the kernel can correct (adjtimex(2)).
-const maxDrift = 500e-6
+// clockProof is one attempt to compare the clock with its source.
+type clockProof struct {
+	*Prover
+	servers, pools []string
+	tolerance      time.Duration
+	// hostsClock is set in a container, which shares its host's clock.
+	hostsClock bool
 
-// lastTime holds the last measured offset. While no time server answers, the proof holds until drift could exceed the tolerance.
-type lastTime struct {
-	mu     sync.Mutex
-	server string
-	off    time.Duration
-	at     time.Time
+	// problems say what was asked in vain, and remedy says what to do about it.
+	problems []string
+	remedy   string
 }
 
-func (l *lastTime) set(server string, a ntp.Answer) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.server, l.off, l.at = server, a.Offset.Abs()+a.RTT/2, time.Now()
-}
-
-// now returns the last server that answered, if any, and the largest possible offset from it now.
-func (l *lastTime) now(now time.Time) (server string, most time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	passed := now.Sub(l.at)
-	// A clock step shows as a difference between wall and monotonic time.
-	set := now.Round(0).Sub(l.at.Round(0)) - passed
-	return l.server, l.off + set.Abs() + time.Duration(float64(passed)*maxDrift)
-}
-
-// firstTime asks all servers at once and returns the first one in order that answered, with its best sample.
-func (p *Prover) firstTime(ctx context.Context, servers []string) (string, ntp.Answer) {
-	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
-	defer cancel()
-	best := make([]*ntp.Answer, len(servers))
-	var wg sync.WaitGroup
-	for i, server := range servers {
-		wg.Go(func() {
-			for range timeTries {
-				a, err := p.Time(ctx, server)
-				if err != nil {
-					return
-				}
-				if best[i] == nil || a.RTT < best[i].RTT {
-					best[i] = &a
-				}
-			}
-		})
+// read returns a reading that decides the proof. It asks the named servers, and then the source that the time daemon follows.
+func (c *clockProof) read(ctx context.Context) (reading, bool) {
+	c.remedy = "let the machine reach its time servers on UDP port 123, or name others in the pool's ntp.servers or the Network's ntpServers"
+	if r, ok := c.ask(ctx, c.servers...); ok {
+		return r, true
 	}
-	wg.Wait()
-	for i, a := range best {
-		if a != nil {
-			return servers[i], *a
+	limited, cancel := context.WithTimeout(ctx, daemonTimeout)
+	defer cancel()
+	source, err := timedaemon.Follows(limited, c.Host)
+	switch {
+	case len(c.servers) > 0 && len(c.pools) == 0:
+		// Another source must not count, or a change to servers that never answer would be proven and reach the whole pool.
+		named := slices.Contains(c.servers, source.Name) || slices.Contains(c.servers, source.Address)
+		return reading{source: source.Name, offset: source.Offset}, named && source.HasOffset
+	case errors.Is(err, timedaemon.ErrNone) && c.hostsClock && len(c.pools) > 0:
+		// A container needs no daemon, and systemd-timesyncd does not start in one.
+		return c.ask(ctx, c.pools...)
+	case err != nil:
+		if errors.Is(err, timedaemon.ErrNone) {
+			c.remedy = "install and start chrony (`journalctl -u chrony -u chronyd` says why it stopped), or name a server in the pool's ntp.servers"
+		}
+		c.problems = append(c.problems, err.Error())
+		return reading{}, false
+	}
+	// A measurement comes before the daemon's estimate, because the daemon may take many minutes to notice that the clock was set.
+	if source.Address != "" {
+		if r, ok := c.ask(ctx, source.Address); ok {
+			r.source = source.Name
+			return r, true
 		}
 	}
-	return "", ntp.Answer{}
+	return reading{source: source.Name, offset: source.Offset}, source.HasOffset
+}
+
+// ask returns the reading of the first server that decides the proof. If none does now, an earlier answer may still decide it.
+func (c *clockProof) ask(ctx context.Context, servers ...string) (reading, bool) {
+	asked := c.timeServers.ask(ctx, c.Time, servers, c.tolerance)
+	for _, server := range asked {
+		if server.problem == "" {
+			return server.last, true
+		}
+	}
+	for _, server := range asked {
+		if r, ok := server.remembered(c.tolerance); ok {
+			return r, true
+		}
+		c.problems = append(c.problems, server.problem)
+	}
+	return reading{}, false
 }
 
 // bucket rounds a duration to 1, 2 or 5 times a power of ten, so that a proof's text does not change with every sample.

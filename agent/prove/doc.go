@@ -15,8 +15,9 @@
 // blocked only if another port responds, because a dead machine is silent too.
 //
 // A proof's text changes only when the machine does (measurements are bucketed), so only changes are reported. A full set
-// finishes within [Timeout], except for a slow sshd and a Hadoop installation. In a pool of more than 20 members, each
+// finishes within [Timeout], except for a slow sshd or time daemon and a Hadoop installation. In a pool of more than 20 members, each
 // machine probes only its 4 successors in the ring of slots.
 //
-// Below it, package hadoop has the proofs of that profile, and health runs the checks that a pool's owner defines.
+// Below it, package hadoop has the proofs of that profile, health runs the checks that a pool's owner defines, and
+// timedaemon finds the source that the clock follows.
 package prove

@@ -60,8 +60,8 @@ type Prover struct {
 	Time     func(ctx context.Context, server string) (ntp.Answer, error)
 	Links    func() ([]Link, error)
 	Ping     func(ctx context.Context, address netip.Addr, size int) error
-	// known is the newest answer of a time server.
-	known lastTime
+	// timeServers has the newest answer of each time server.
+	timeServers timeServers
 	// failing has the IDs of the peers that had to answer in the last round and failed a proof.
 	failing atomic.Pointer[[]string]
 }

@@ -78,6 +78,11 @@ func TestOwnFaults(t *testing.T) {
 		{"not in the resolver", func(w *provetest.World, _ *desired.State) {
 			w.DNS["127.0.0.53:53 zk-1.example.internal"] = provetest.Answer{Err: errors.New("NXDOMAIN")}
 		}, "dns.forward", no, "resolv.conf: NXDOMAIN"},
+		{"resolv.conf is missing", func(w *provetest.World, _ *desired.State) {
+			if err := w.Host.Remove("/etc/resolv.conf"); err != nil {
+				t.Error(err)
+			}
+		}, "dns.forward", no, "no such file"},
 		{"servers away", func(w *provetest.World, _ *desired.State) {
 			w.DNS["10.0.0.250:53 zk-1.example.internal"], w.DNS["10.0.0.251:53 zk-1.example.internal"] = silence, silence
 		}, "dns.forward", yes, "zk-1.example.internal is 10.0.0.1"},
@@ -112,9 +117,9 @@ func TestOwnFaults(t *testing.T) {
 		{"observed and right", func(w *provetest.World, _ *desired.State) { w.Write(t, "proc/1/status", "CapBnd:\t0\n") }, "clock", yes, "within 100ms of 10.0.0.254; observed only"},
 		{"second time server", func(w *provetest.World, _ *desired.State) { delete(w.Clocks, "10.0.0.254") }, "clock", yes, "within 100ms of 10.0.0.253"},
 		{"slow way", func(w *provetest.World, _ *desired.State) {
+			delete(w.Clocks, "10.0.0.253")
 			w.Clocks["10.0.0.254"] = ntp.Answer{Offset: 150 * time.Millisecond, RTT: 300 * time.Millisecond}
 		}, "clock", maybe, "too slow"},
-		{"no time server", func(_ *provetest.World, s *desired.State) { s.Machine.NtpServers = nil }, "clock", maybe, "no time server answers"},
 		{"table changed", func(w *provetest.World, _ *desired.State) { w.Run.Outcomes[4].Diff = "changed from outside" }, "firewall", no, "changed from outside"},
 		{"no canary", func(w *provetest.World, _ *desired.State) { delete(w.Ports, "10.0.0.1:7447") }, "firewall", no, "does not answer on port 7447"},
 		{"foreign canary", func(w *provetest.World, _ *desired.State) { w.Ports["10.0.0.1:7447"] = provetest.Port{Line: "m-9\n"} }, "firewall", no, "port 7447"},

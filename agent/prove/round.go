@@ -34,8 +34,13 @@ func (p *Prover) startCheck(ctx context.Context) (run func() (*converge.Run, err
 	return func() (*converge.Run, error) {
 		select {
 		case <-done:
-			return r, err
 		case <-ctx.Done():
+		}
+		// A patient proof may ask after the deadline, and must still get the result of a check that has ended.
+		select {
+		case <-done:
+			return r, err
+		default:
 			return nil, errors.New("the resources are still being checked")
 		}
 	}, func() { <-done }

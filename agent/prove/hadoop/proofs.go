@@ -18,7 +18,7 @@ var Proofs = []prove.Proof{
 	{Name: agentv1.Proof_HADOOP_PTR, Wanted: hasProfile, Judge: onePointer},
 	{Name: agentv1.Proof_HADOOP_GETENT, Wanted: hasProfile, Judge: agreement},
 	{Name: agentv1.Proof_HADOOP_LOOPBACK, Wanted: hasProfile, Judge: neverLoopback},
-	{Name: agentv1.Proof_HADOOP_CLOCK, Wanted: hasProfile, Judge: clock},
+	{Name: agentv1.Proof_HADOOP_CLOCK, Wanted: hasProfile, Judge: clock, Patient: true},
 	ofInstallation(agentv1.Proof_HADOOP_JAVA, javaName),
 	ofInstallation(agentv1.Proof_HADOOP_NAMENODE, nameNodeView),
 	ofInstallation(agentv1.Proof_HADOOP_LIMITS, daemonLimits),

@@ -22,6 +22,13 @@ type Answer struct {
 	Stratum int
 }
 
+var (
+	// ErrRefused means that the server sent a kiss-o'-death that tells the client to ask less often, or not at all (RFC 5905 section 7.4).
+	ErrRefused = errors.New("server refuses")
+	// ErrNotSynchronised means that the server does not know the time itself.
+	ErrNotSynchronised = errors.New("server is not synchronised")
+)
+
 // timeout of a query whose context has no deadline.
 const timeout = 5 * time.Second
 
@@ -80,11 +87,11 @@ func query(ctx context.Context, server string) (Answer, error) {
 // evaluate checks an answer and computes offset and delay (RFC 5905 section 8). elapsed comes from the monotonic clock, so a step of the
 // wall clock does not affect it.
 func evaluate(p packet, sent time.Time, elapsed time.Duration) (Answer, error) {
-	switch {
-	case p.stratum == 0:
-		return Answer{}, fmt.Errorf("server refuses: kiss code %q", binary.BigEndian.AppendUint32(nil, p.referenceID))
-	case p.leap == notSynchronised, p.stratum > maxStratum:
-		return Answer{}, errors.New("server is not synchronised")
+	switch code := string(binary.BigEndian.AppendUint32(nil, p.referenceID)); {
+	case p.stratum == 0 && (code == "RATE" || code == "DENY" || code == "RSTR"):
+		return Answer{}, fmt.Errorf("%w: kiss code %q", ErrRefused, code)
+	case p.leap == notSynchronised, p.stratum == 0, p.stratum > maxStratum:
+		return Answer{}, ErrNotSynchronised
 	case p.transmit == 0, p.receive == 0:
 		return Answer{}, errors.New("server sent no time")
 	case p.transmit.sub(p.receive) < 0:
