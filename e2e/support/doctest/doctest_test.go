@@ -22,8 +22,8 @@ var notRun = map[string]string{
 	"make screenshots":      "rewrites the checkout",
 	"make bench-launch":     "is a benchmark",
 	"make check":            "runs tests",
-	"make manual":           "is part of make test",
-	"make test":             "runs tests",
+	"make manual":           "is part of make test-all",
+	"make test-all":         "runs tests",
 	"make test-long":        "runs tests",
 	"make walk":             "runs tests",
 }
