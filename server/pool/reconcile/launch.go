@@ -100,6 +100,7 @@ func (c caller) launch(ctx context.Context, a planner.Action) result {
 	}
 	ctx, cancel = context.WithDeadline(ctx, deadline.AsTime())
 	defer cancel()
+	called := time.Now()
 	var instance provider.Instance
 	data, err := userData(m.GetStatus().GetLaunch(), c.Tokens, c.capabilities.UserDataLimit)
 	if err == nil {
@@ -112,7 +113,9 @@ func (c caller) launch(ctx context.Context, a planner.Action) result {
 	if err != nil {
 		return c.launchFailed(ctx, m, err)
 	}
-	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", deadline.AsTime())
+	// The call may have spent minutes building or downloading an image, in which the machine could not boot.
+	bootBy := deadline.AsTime().Add(time.Since(called))
+	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", bootBy)
 	if c.capabilities.Adopted {
 		set.Failure = planner.Obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
 		set.Reason, set.Deadline, set.Failure.Next = findings.Line(set.Failure), nil, "nothing until a machine is adopted"
