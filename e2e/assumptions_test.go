@@ -36,7 +36,6 @@ spec:
   os: {distribution: debian, release: "12"}
   roles: [worker]
   variables: {ports: [80, 443]}
-  safety: {silentAfter: 300s}
   verify: {profiles: [hadoop]}
   repositories:
     - {name: further, uris: ["http://deb.debian.org/debian"], suites: [bookworm], components: [contrib],
@@ -69,6 +68,7 @@ spec:
   certificates: [{path: /etc/full-tls, owner: www-data}]
   timezone: Europe/Berlin
   locale: C.UTF-8
+  # This pool tests every field, so it has both kinds of time source. Only the server answers.
   ntp: {servers: ["%[1]s"], pools: [pool.invalid]}
   networking:
     addresses: [192.0.2.7/32]

@@ -29,7 +29,7 @@ spec:
         Restart=on-failure
   checks: [{name: database, command: [test, "!", -e, /run/database-down]}]
   safety: {maxUnavailable: 2}
-  rollout: {pause: true, healthyFor: 2s}
+  rollout: {pause: true}
 `
 
 func TestBrakes(t *testing.T) {

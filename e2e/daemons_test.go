@@ -53,6 +53,7 @@ func TestDaemons(t *testing.T) {
 	}
 	d := startDev(t)
 	d.drainQuickly()
+	d.disableBaking() // Each row has a pool of one machine, so baking would double the boots for images that nothing uses.
 
 	// The rows mostly wait, so three run at once whatever -parallel says.
 	booted := make(chan struct{}, 3)
@@ -142,7 +143,7 @@ func (row daemon) pool(service map[string]any, mark, lastLine string) string {
 			"files":     append([]any{object{"path": row.Path, "template": row.Config + lastLine + "\n"}}, row.Files...),
 			"services":  append([]any{service}, row.Services...),
 			"firewall":  object{"rules": []object{{"name": "client", "ports": []string{"8000"}, "from": []string{"any"}}}},
-			"rollout":   object{"healthyFor": "3s"},
+			"rollout":   object{"healthyFor": "3s"}, // Each row makes many changes, and the default watches each for 10s.
 		},
 	})
 	return string(text)

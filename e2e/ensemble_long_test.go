@@ -158,6 +158,7 @@ func TestEnsembleFails(t *testing.T) {
 	d := startDev(t)
 	good := zookeeper(t)
 	bad := strings.Replace(good, "tickTime=2000", "tickTime=soon", 1)
+	// This change is meant to fail, which could take ten minutes with the default deadline.
 	bad = strings.Replace(bad, "  rollout:\n", "  rollout:\n    deadline: 45s\n", 1)
 	d.pv("apply", "-f", d.manifest(good), "--yes", "--timeout", "15m")
 	e := d.watch(t, "zk", 3)

@@ -23,6 +23,7 @@ spec:
   scaling:
     max: 1
     every: 1s
+    # The test is about scaling, and waits for the pool to shrink.
     shrinkAfter: 0s
     demand: {url: %q, field: waiting, secret: queue}
 `

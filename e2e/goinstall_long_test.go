@@ -29,6 +29,5 @@ func TestGoInstall(t *testing.T) {
 	d.pv("apply", "--yes", "-f", d.manifest(debianPool("12")))
 	d.pv("wait", "machines", "--for", "status.agent.version="+version.Version, "--timeout", "1m")
 	d.drainQuickly()
-	d.pv("apply", "--yes", "-f", d.manifest(noBaking))
 	d.browse(t, "", "--project", "installed")
 }

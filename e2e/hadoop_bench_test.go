@@ -21,6 +21,7 @@ var hadoopRounds = flag.Int("hadoop-rounds", 1, "pairs of runs that BenchmarkHad
 // BenchmarkHadoop measures the time to the first finished job, alternating between apply and tools/baseline-hadoop.
 func BenchmarkHadoop(b *testing.B) {
 	h := startHadoop(b)
+	h.disableBaking() // The script installs everything in each round, so Provisionr must too.
 	// A client machine warms the package cache and renders the configuration for the script.
 	client, _, _ := strings.Cut(h.text, "---\n")
 	h.pv("apply", "--yes", "-f", h.manifest(strings.Replace(client, "size: 0", "size: 1", 1)))

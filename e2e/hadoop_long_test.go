@@ -21,6 +21,7 @@ const (
 // Safeguard: Replicated data survives the removal of a worker.
 func TestHadoopLife(t *testing.T) {
 	h := startHadoop(t, "--servers", "3")
+	// The test kills a machine, and by default would wait two minutes for its replacement to begin.
 	h.edit("maxUnavailable: 1", "maxUnavailable: 1, silentAfter: 40s")
 	h.apply()
 	h.allProven()

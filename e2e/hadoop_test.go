@@ -36,6 +36,7 @@ type hadoop struct {
 func TestHadoop(t *testing.T) {
 	t.Parallel()
 	h := startHadoop(t)
+	h.disableBaking() // A third machine would install Java for an image that this test never boots. TestHadoopLife bakes.
 	h.oneWorker()
 	h.apply()
 	h.allProven()

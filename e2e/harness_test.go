@@ -48,6 +48,9 @@ type dev struct {
 	args   []string
 	cmd    *exec.Cmd
 	exited chan error
+
+	// plainQemu has the server run QEMU as it does for users, without the speed-up of testdata/emulator.
+	plainQemu bool
 }
 
 // newDev reserves directories, subnets and the ports of three servers for a cluster.
@@ -80,14 +83,8 @@ func startDevOn(t testing.TB, disk string, args ...string) *dev {
 	}
 	t.Cleanup(d.down)
 	d.start()
-	if !slices.Contains(args, "--no-local") {
-		d.pv("apply", "-f", d.manifest(noBaking), "--yes")
-	}
 	return d
 }
-
-// noBaking saves the time that a baking machine would take from the tests. A pool can still set bake.
-const noBaking = "apiVersion: provisionr/v1\nkind: Provider\nmetadata: {name: local}\nspec: {local: {owner: s1}, bake: false}\n"
 
 // system is a release of Debian.
 type system struct{ release, codename string }
@@ -111,7 +108,10 @@ func (d *dev) start() {
 	}
 	defer log.Close()
 	d.cmd = exec.Command(cmp.Or(d.server, binary("provisionr")), d.args...)
-	d.cmd.Env = append(d.env(), "PATH="+filepath.Join(repo, "e2e", "testdata", "emulator")+":"+os.Getenv("PATH"))
+	d.cmd.Env = d.env()
+	if !d.plainQemu {
+		d.cmd.Env = append(d.cmd.Env, "PATH="+filepath.Join(repo, "e2e", "testdata", "emulator")+":"+os.Getenv("PATH"))
+	}
 	d.cmd.Stdout, d.cmd.Stderr = log, log
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := d.cmd.Start(); err != nil {

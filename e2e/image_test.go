@@ -17,7 +17,6 @@ kind: Pool
 metadata: {name: baked}
 spec:
   size: 0
-  bake: true
   os: {distribution: debian, release: "12"}
   packages: [memcached, ssl-cert]
   files:
@@ -36,16 +35,9 @@ func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 	}
 	d.pv("secret", "set", "password", "--from-file", file)
 	d.pv("apply", "-f", d.manifest(bakedPool), "--yes")
-	d.eventually("the image is baked", 5*time.Minute, func() error {
-		described := d.pv("describe", "pool", "baked")
-		if strings.Contains(described, "BakeFailed") {
-			t.Fatal(described)
-		}
-		if !strings.Contains(described, "each machine still installs ssl-cert; it is baked again after") {
-			return fmt.Errorf("the pool is described as\n%s", described)
-		}
-		return nil
-	})
+	if described := d.awaitImage("baked", 5*time.Minute); !strings.Contains(described, "each machine still installs ssl-cert;") {
+		t.Errorf("the pool is described as\n%s", described)
+	}
 	d.pv("scale", "baked", "2", "--yes")
 	d.waitReady("baked", 2)
 
@@ -94,4 +86,27 @@ func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// awaitImage waits until the pool's new machines boot from a baked image, and returns the pool's description.
+func (d *dev) awaitImage(pool string, within time.Duration) (described string) {
+	d.t.Helper()
+	d.eventually("the image is baked", within, func() error {
+		described = d.pv("describe", "pool", pool)
+		if strings.Contains(described, "BakeFailed") {
+			d.t.Fatal(described)
+		}
+		if !strings.Contains(described, "it is baked again after") {
+			return fmt.Errorf("the pool is described as\n%s", described)
+		}
+		return nil
+	})
+	return described
+}
+
+// disableBaking turns baking off for the provider local. Users have it on, so each caller says why it differs from them.
+func (d *dev) disableBaking() {
+	d.t.Helper()
+	const provider = "{apiVersion: provisionr/v1, kind: Provider, metadata: {name: local}, spec: {local: {owner: s1}, bake: false}}"
+	d.pv("apply", "-f", d.manifest(provider), "--yes")
 }

@@ -34,7 +34,7 @@ func buildRelease(t *testing.T, dist string) {
 	output(t, "make", "-C", repo, "release", "TARGETS=linux/amd64 linux/arm64", "DIST="+dist)
 }
 
-// installation is a server on a host of a site, with the pool of metal. Its deadlines allow for emulated hosts.
+// installation is a server on a host of a site, with the pool of metal.
 type installation struct {
 	site *site
 	host siteHost
@@ -65,8 +65,7 @@ func (i *installation) await(args string) (out string) {
 // apply applies the pool with a message of the day.
 func (i *installation) apply(motd, flags string) {
 	i.site.t.Helper()
-	const lenient = "  ntp: {maxOffset: 2s}\n  safety: {silentAfter: 1200s, repairDisabled: true}\n"
-	manifest := strings.Replace(i.site.first.subnet.Fill(metal), "{{ .Machine.FQDN }}", motd, 1) + lenient + i.spec
+	manifest := strings.Replace(i.site.first.subnet.Fill(metal), "{{ .Machine.FQDN }}", motd, 1) + i.spec
 	i.pv("apply --yes -f - " + flags + " <<'END'\n" + manifest + "\nEND")
 }
 

@@ -18,7 +18,6 @@ spec:
   os: {distribution: debian, release: "12"}
   hardware: {cpus: 1, memoryMib: 768, diskGib: 8}
   files: [{path: /etc/kernel/postinst.d/initramfs-tools, mode: "0755", content: "#!/bin/sh\n"}]
-  safety: {bootDeadline: 30m, silentAfter: 600s, repairDisabled: true}
 `
 
 // TestJobs runs examples/jobs from the console: console/jobs.ts.

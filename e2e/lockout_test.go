@@ -39,7 +39,6 @@ spec:
   size: 1
   os: {distribution: debian, release: "12"}
   vpn: {name: mesh}
-  safety: {silentAfter: 300s}
 %s
 `
 

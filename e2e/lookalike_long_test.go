@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// lookalikePool may only use port 443 to reach the outside. It is lenient about time, because its machine is emulated.
+// lookalikePool may only use port 443 to reach the outside.
 const lookalikePool = `
 apiVersion: provisionr/v1
 kind: Provider
@@ -27,6 +27,7 @@ kind: Network
 metadata: {name: cloud}
 spec:
   provider: cloud
+  # The test's network has neither Amazon's time service nor a route to Debian's mirrors, so its router stands in for both.
   ntpServers: [` + vpcRouter + `]
   httpProxy: http://` + vpcRouter + `:3142
 ---
@@ -47,8 +48,11 @@ spec:
   firewall:
     rules: [{name: web, ports: ["8080"], from: [any]}]
     egress: [{name: https, ports: ["443"], to: [any]}]
+  # An emulated machine on a busy host reads the answers of its time server late.
   ntp: {maxOffset: 2s}
   osPolicy: {reboot: coordinated}
+  # Emulated, a whole cloud image takes up to 12 minutes to be proven. The test boots a guest only for the first instance, so a
+  # replacement would never join.
   safety: {silentAfter: 1200s, bootDeadline: 1200s, repairDisabled: true}
 `
 

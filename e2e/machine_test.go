@@ -30,8 +30,6 @@ spec:
   files:
     - path: /etc/kept
       content: "as desired\n"
-  safety:
-    silentAfter: 8s
   %s
 `
 

@@ -50,6 +50,12 @@ func TestManual(t *testing.T) {
 	}
 }
 
+// TestGuideToLocal boots the pool that `provisionr init` writes.
+func TestGuideToLocal(t *testing.T) {
+	t.Parallel()
+	startDev(t).followPage(t, "reference/providers/local.md", strings.NewReplacer())
+}
+
 var (
 	codeBlock    = regexp.MustCompile("(?ms)^```(?:sh|yaml\n# (\\S+\\.yaml))\n(.*?)^```$")
 	statedExit   = regexp.MustCompile(` # .*exits with (\d+)`)

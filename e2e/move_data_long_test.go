@@ -12,6 +12,7 @@ const qemuPlace = `
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: %[1]s}
+# These tests bring images that have their packages already. A bake would emulate one more machine for minutes at each provider.
 spec: {qemu: {owner: s1}, bake: false}
 ---
 apiVersion: provisionr/v1
@@ -48,7 +49,7 @@ spec:
         ExecStart=/usr/lib/postgresql/15/bin/postgres -D /srv/postgres/data
         KillMode=mixed
         KillSignal=SIGINT
-  safety: {silentAfter: 600s, repairDisabled: true}
+  # The manual says to raise this for slow disks, and an emulated machine is slow to copy and verify even a small one.
   rollout: {deadline: 1800s}
 `
 

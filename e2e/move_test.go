@@ -15,7 +15,7 @@ func (d *dev) secondPlace() {
 	d.pv("apply", "--yes", "-f", d.manifest(fmt.Sprintf(`apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: far}
-spec: {local: {owner: s1}, bake: false}
+spec: {local: {owner: s1}}
 ---
 apiVersion: provisionr/v1
 kind: Network

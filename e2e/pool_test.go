@@ -39,6 +39,7 @@ spec:
   services:
     - name: nginx
   safety:
+    # The test kills a machine, and by default would wait two minutes for its replacement to begin.
     silentAfter: 8s
   firewall:
     rules:
@@ -95,6 +96,7 @@ func (d *dev) life(t *testing.T) {
 		}
 	})
 	t.Run("a machine reboots with its disk", func(t *testing.T) { d.rebooted(t, "web", "web-1", 3) })
+	d.awaitImage("web", 5*time.Minute) // Otherwise timing would decide which image the replacement boots from.
 	t.Run("a killed machine is replaced under its name", func(t *testing.T) { d.replaced(t, "web", "web-2", 3) })
 	t.Run("a killed server finds its machines again", func(t *testing.T) { d.adopted(t, "web", 3) })
 	t.Run("shrink", func(t *testing.T) {
@@ -153,7 +155,7 @@ func (d *dev) readme(t *testing.T) {
 // takes it away again.
 func (d *dev) fails(t *testing.T) {
 	bad := strings.Replace(fmt.Sprintf(web, 3), "    - name: nginx\n", "    - name: nginx\n    - {name: app, content: \"[Service]\\nExecStart=/bin/false\\n\"}\n", 1)
-	out, err := d.try("apply", "-f", d.manifest(bad), "--yes", "--timeout", "15s")
+	out, err := d.try("apply", "-f", d.manifest(bad), "--yes", "--timeout", "2m")
 	if err == nil || strings.Contains(out, "pool web is ready") || !strings.Contains(out, "app.service") {
 		t.Errorf("%v, without the reason or ready all the same:\n%s", err, out)
 	}

@@ -23,7 +23,6 @@ metadata:
   name: vms
 spec:
   qemu: {owner: s1}
-  bake: false
 ---
 apiVersion: provisionr/v1
 kind: Network
@@ -51,7 +50,6 @@ spec:
     - name: ops
       admin: true
       sshKeys: ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ0pZYmTbCSgtq6VGvFgYX5Ovv1dH4NfmtmxvHCaW6nX ops@example"]
-  safety: {silentAfter: 600s, repairDisabled: true}
 ` + hostGlobal
 
 // TestQemu boots a virtual machine through the real binaries. Without KVM it is emulated, and takes minutes.

@@ -113,10 +113,10 @@ func emulated(t *testing.T, manifest string, image poolImage, pools ...string) s
 			t.Fatal(err)
 		}
 		if spec := document["spec"].(object); document["kind"] == "Pool" {
+			// An emulated processor takes minutes to start each JVM, and the pools in containers wait for those services too.
 			fields := map[string]object{
-				"safety":  {"silentAfter": "20m", "bootDeadline": "20m", "convergeDeadline": "40m"},
+				"safety":  {"convergeDeadline": "40m"},
 				"rollout": {"deadline": "40m"},
-				"ntp":     {"maxOffset": "2s"},
 			}
 			if slices.Contains(pools, document["metadata"].(object)["name"].(string)) {
 				spec["provider"], spec["image"] = "vms", image

@@ -19,6 +19,7 @@ var rollouts = flag.Int("rollouts", 1, "changes of each kind that BenchmarkRollo
 // BenchmarkRollout measures what `make bench-rollout` says of real machines.
 func BenchmarkRollout(b *testing.B) {
 	d := startDev(b)
+	d.disableBaking() // A baking machine would slow down only the first measurements.
 	b.Run("a change that interrupts nothing", func(b *testing.B) {
 		pool := func(size, round int) string {
 			return strings.NewReplacer("plain", fmt.Sprintf("plain%d", size), "as desired", fmt.Sprintf("round %d", round)).Replace(fmt.Sprintf(plain, size, ""))

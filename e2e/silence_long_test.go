@@ -19,6 +19,7 @@ spec:
   size: 1
   os: {distribution: debian, release: "12"}
   users: [{name: ops, admin: true}]
+  # The tests are about this setting. With the default, a silent machine is restarted only after 20 minutes.
   safety: {silentAfter: 6s}
 `
 

@@ -61,6 +61,7 @@ spec:
         RuntimeDirectory=cache
         ExecStart=sh -c 'sleep $(cat /etc/warmup); touch /run/cache/warm; exec sleep infinity'
   checks: [{name: warm, command: [test, -e, /run/cache/warm]}]
+  # The test is about this deadline: a service that starts slowly may use all of it.
   rollout: {deadline: 20m, onFailure: undo}
 `
 

@@ -20,7 +20,6 @@ spec:
   mode: enforce
   os: {distribution: debian, release: "12"}
   roles: [worker]
-  safety: {silentAfter: 300s}
   verify: {profiles: [hadoop]}
   repositories:
     - {name: further, uris: ["http://deb.debian.org/debian"], suites: [bookworm], components: [contrib],
@@ -45,6 +44,7 @@ spec:
   sysctl: {net.core.somaxconn: "2048"}
   timezone: Europe/Berlin
   locale: C.UTF-8
+  # This pool tests every field, so it has both kinds of time source. Only the server answers.
   ntp: {servers: ["%[1]s"], pools: [pool.invalid]}
   networking:
     addresses: [192.0.2.7/32]

@@ -45,8 +45,9 @@ spec:
         Type=notify
         NotifyAccess=all
         ExecStart=/bin/bash /etc/store
+  # The test kills a machine, and by default would wait two minutes for its replacement to begin.
   safety: {silentAfter: 60s}
-  rollout: {pause: true, healthyFor: 0s}
+  rollout: {pause: true}
 `
 
 // walkPool is what the operator varies in the manifest.

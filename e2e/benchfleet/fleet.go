@@ -53,7 +53,9 @@ spec:
   services: [nginx]
   firewall: {rules: [{name: http, ports: ["80"], from: [any]}]}
   files: [{path: %s, %s}]
+  # The benchmark measures the servers' work on a rollout, so no wave waits for a fixed time.
   rollout: {healthyFor: 0s}
+  # One host launches and simulates thousands of machines, and none may fail for waiting its turn.
   safety: {bootDeadline: 2h}
 `
 

@@ -2,6 +2,7 @@
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: vms}
+# A bake would emulate a second machine for many minutes, for an image that this pool of one never boots.
 spec: {qemu: {owner: s1}, bake: false}
 ---
 apiVersion: provisionr/v1
@@ -24,7 +25,6 @@ spec:
   os: {distribution: debian, release: "12"}
   image: {url: IMAGE, sha256: "SHA256"}
   hardware: {cpus: 1, memoryMib: 1024, diskGib: 4, disks: [{sizeGib: 1}]}
-  safety: {silentAfter: 1200s, bootDeadline: 1200s, repairDisabled: true}
   osPolicy: {MODULE, reboot: coordinated, unattendedUpgrades: security}
   packages: [bind9]
   groups: [{name: crew}]
@@ -66,7 +66,6 @@ spec:
   modules: [{name: dummy, options: numdummies=0}]
   transparentHugePages: madvise
   timezone: Europe/Berlin
-  ntp: {maxOffset: 2s}
   networking: {addresses: [192.0.2.7/32]}
   vpn: {name: mesh}
   firewall:

@@ -3,7 +3,6 @@ kind: Provider
 metadata: {name: lab}
 spec:
   plugin: {name: haproxy, settings: {socket: /tmp/lab/haproxy.sock, data: /tmp/lab/data/s1}}
-  bake: false
 ---
 apiVersion: provisionr/v1
 kind: Network
@@ -19,6 +18,7 @@ spec:
   network: lab
   os: {distribution: debian, release: "12"}
   loadBalancers: [{name: web, port: 8080, drainTimeout: 5m}]
+  # Without a pause between waves, only the handling of the load balancer keeps requests from failing.
   rollout: {healthyFor: 0s}
   files:
     - path: /srv/web.py

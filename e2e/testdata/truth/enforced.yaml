@@ -5,6 +5,7 @@ metadata: {name: enforced}
 spec:
   size: 1
   os: {distribution: debian, release: "12"}
+  # Some rows stop the agent. The screens must show that soon, and the machine must stay as it is for the next row.
   safety: {silentAfter: 12s, repairDisabled: true}
   packages: [{name: lighttpd}, {name: webfs}]
   downloads:

@@ -19,7 +19,6 @@ spec:
   network: kernels
   os: {distribution: debian, release: "12"}
   hardware: {cpus: 1, memoryMib: 512, diskGib: 8, disks: [{sizeGib: 1, keep: true}]}
-  safety: {silentAfter: 600s, repairDisabled: true, bootDeadline: 18m}
   verify: {profiles: [hadoop], hadoopConfig: /etc/hadoop}
   users: [{name: ops, admin: true}]
   files:

@@ -1,0 +1,56 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/doctest"
+)
+
+// TestGuideToQemu applies what `provisionr init` writes for qemu, with only the subnet changed. A further machine then boots from a baked
+// image, has an identity of its own, and installs nothing. The image is deleted with the pool.
+func TestGuideToQemu(t *testing.T) {
+	t.Parallel()
+	d := newDev(t)
+	d.plainQemu, d.args = true, append([]string{"dev"}, d.own()...)
+	t.Cleanup(d.down)
+	d.start()
+
+	written := d.pv(append(doctest.Args(t, "reference/providers/qemu.md: init"), "--out", "-")...)
+	manifest := d.manifest(strings.Replace(written, "10.214.0.0/24", d.second.CIDR(), 1))
+	t.Log(d.pv(append(doctest.Args(t, "reference/providers/qemu.md: apply", "app.yaml", manifest), "--yes")...))
+	d.says("Hello from app-2", "exec", "app-1", "--", "curl", "-s", "app-2.provisionr.internal")
+
+	d.awaitImage("app", 20*time.Minute)
+	d.awaitOutput("cached", "audit", "cloud", "qemu")
+	d.pv("scale", "app", "3")
+	d.pv("wait", "pool/app", "--timeout", "20m")
+	d.waitReady("app", 3)
+
+	dir := filepath.Join(d.data(), "s1", "qemu", "qemu")
+	m := d.bySlot("app")["app-3"]
+	if links, _ := filepath.Glob(filepath.Join(dir, "machines", "*", "baked.qcow2")); len(links) != 1 || !strings.Contains(links[0], m.Metadata.Name) {
+		t.Errorf("only %s should be a layer on the image: %v", m.Metadata.Name, links)
+	}
+	if got := d.pv("exec", "app-3", "--", "sh", "-c", "cat /var/log/dpkg.log; nginx -v"); strings.Contains(got, " install nginx-light:") {
+		t.Errorf("the machine installed the package itself:\n%s", got)
+	}
+	for _, file := range []string{"/etc/machine-id", "/etc/hostname", "/etc/ssh/ssh_host_ed25519_key.pub"} {
+		if got := d.pv("exec", "app-3", "--", "cat", file); got == "" || got == d.pv("exec", "app-1", "--", "cat", file) {
+			t.Errorf("%s is %q", file, got)
+		}
+	}
+
+	d.pv("delete", "pool", "app", "--yes", "--wait")
+	d.eventually("the image is deleted", 2*time.Minute, func() error {
+		if left, _ := filepath.Glob(filepath.Join(dir, "images", "*")); len(left) > 0 {
+			return fmt.Errorf("left: %v", left)
+		}
+		return nil
+	})
+}
