@@ -34,7 +34,8 @@ func TestGuideToQemu(t *testing.T) {
 
 	dir := filepath.Join(d.data(), "s1", "qemu", "qemu")
 	m := d.bySlot("app")["app-3"]
-	if links, _ := filepath.Glob(filepath.Join(dir, "machines", "*", "baked.qcow2")); len(links) != 1 || !strings.Contains(links[0], m.Metadata.Name) {
+	links, _ := filepath.Glob(filepath.Join(dir, "machines", "*", "baked.qcow2"))
+	if len(links) != 1 || !strings.Contains(links[0], m.Metadata.Name) {
 		t.Errorf("only %s should be a layer on the image: %v", m.Metadata.Name, links)
 	}
 	if got := d.pv("exec", "app-3", "--", "sh", "-c", "cat /var/log/dpkg.log; nginx -v"); strings.Contains(got, " install nginx-light:") {

@@ -21,6 +21,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
+// emulatedBootFactor multiplies the boot deadline of an emulated machine. Its first boot takes about three minutes of a processor, which
+// it shares with the machines that start beside it.
+const emulatedBootFactor = 3
+
 // Tokens derives a machine's secrets; every member derives the same.
 type Tokens interface {
 	MachineToken(machineID string, attempt uint32) (string, error)
@@ -100,7 +104,11 @@ func (c caller) launch(ctx context.Context, a planner.Action) result {
 	}
 	ctx, cancel = context.WithDeadline(ctx, deadline.AsTime())
 	defer cancel()
-	called := time.Now()
+	// The call may spend minutes building or downloading an image, which must not shorten the time to boot.
+	timeToBoot := time.Until(deadline.AsTime())
+	if m.GetStatus().GetLaunch().GetChoice().GetExtra()[provider.AcceleratorKey] == provider.Emulation {
+		timeToBoot *= emulatedBootFactor
+	}
 	var instance provider.Instance
 	data, err := userData(m.GetStatus().GetLaunch(), c.Tokens, c.capabilities.UserDataLimit)
 	if err == nil {
@@ -113,9 +121,7 @@ func (c caller) launch(ctx context.Context, a planner.Action) result {
 	if err != nil {
 		return c.launchFailed(ctx, m, err)
 	}
-	// The call may have spent minutes building or downloading an image, in which the machine could not boot.
-	bootBy := deadline.AsTime().Add(time.Since(called))
-	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", bootBy)
+	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", time.Now().Add(timeToBoot))
 	if c.capabilities.Adopted {
 		set.Failure = planner.Obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
 		set.Reason, set.Deadline, set.Failure.Next = findings.Line(set.Failure), nil, "nothing until a machine is adopted"

@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -27,5 +29,27 @@ func TestSlowLaunchLeavesTheWholeBootDeadline(t *testing.T) {
 		if left := time.Until(deadline).Round(time.Minute); left != 10*time.Minute {
 			t.Errorf("the machine has %s to boot, want 10m", left)
 		}
+	})
+}
+
+// emulator is a provider that offers only emulated machines.
+type emulator struct{ provider.Provider }
+
+func (e emulator) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+	offer, err := e.Provider.Resolve(ctx, wish)
+	for _, choice := range offer.GetChoices() {
+		choice.Extra = map[string]string{provider.AcceleratorKey: provider.Emulation}
+	}
+	return offer, err
+}
+
+func TestEmulatedMachineMayBootSlowly(t *testing.T) {
+	reconciletest.Run(t, reconciletest.Config{
+		Providers: map[string]provider.Provider{"local": emulator{new(providertest.Cloud).Provider(reconciletest.ClusterID)}},
+		Boot:      25 * time.Minute,
+	}, func(ctx context.Context, w *reconciletest.World) {
+		w.Start(ctx, nil)
+		w.Pool("web", 1)
+		w.Until("the machine is ready", w.PoolReady("web", 1))
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
@@ -15,7 +16,7 @@ import (
 // The accelerators.
 const (
 	kvm = "kvm"
-	tcg = "tcg"
+	tcg = provider.Emulation
 )
 
 // machine describes a virtual machine. It is stored as JSON, for a restart after the host reboots.

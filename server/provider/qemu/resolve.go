@@ -21,8 +21,6 @@ const (
 	// Default sizes. The distribution boots in 512 MiB with room for its agent.
 	defaultMemoryMiB = 512
 	defaultDiskGiB   = 10
-	// acceleratorKey is the key of the accelerator in Choice.extra.
-	acceleratorKey = "accelerator"
 )
 
 // defaultCPUs is two if the host has that many, because booting benefits from parallelism.
@@ -57,7 +55,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 		c.PriceClass = "this host, emulated"
 	}
 	if proven {
-		c.Extra = map[string]string{acceleratorKey: accelerator}
+		c.Extra = map[string]string{provider.AcceleratorKey: accelerator}
 	}
 	if address := w.GetImage().GetUrl(); address != "" {
 		c.Image, c.ImageName = w.GetImage().GetSha256(), redact(address)
@@ -199,7 +197,7 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
 	for _, d := range h.GetDisks() {
 		o.dataDisks = append(o.dataDisks, int64(d.GetSizeGib())<<30)
 	}
-	switch a := request.GetChoice().GetExtra()[acceleratorKey]; a {
+	switch a := request.GetChoice().GetExtra()[provider.AcceleratorKey]; a {
 	case "", kvm, tcg:
 		o.accelerator = a
 	default:
