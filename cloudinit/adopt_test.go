@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -49,6 +50,7 @@ func adoptable(t *testing.T) string {
 
 func adopt(t *testing.T, root string, script []byte) (string, error) {
 	t.Helper()
+	need.Program(t, "curl")
 	command := exec.CommandContext(t.Context(), "/bin/sh")
 	command.Stdin = strings.NewReader(string(script))
 	command.Env = []string{"PROVISIONR_ROOT=" + root, "PATH=" + root + "/bin:" + os.Getenv("PATH")}
@@ -57,6 +59,7 @@ func adopt(t *testing.T, root string, script []byte) (string, error) {
 }
 
 func TestAdoptInstallsTheAgent(t *testing.T) {
+	need.Program(t, "ip")
 	const agent = "this is the agent"
 	server := newBootServer(t, func(w http.ResponseWriter, _ int) { _, _ = w.Write([]byte(agent)) })
 	sum := sha256.Sum256([]byte(agent))

@@ -15,6 +15,7 @@ import (
 	"testing/fstest"
 
 	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
 // bootServer answers like the boot endpoints and remembers the stages.
@@ -90,6 +91,7 @@ func machine(t *testing.T, agent string, endpoints ...string) string {
 
 func boot(t *testing.T, root string) {
 	t.Helper()
+	need.Program(t, "curl")
 	command := exec.CommandContext(t.Context(), "/bin/sh", root+"/usr/local/lib/provisionr/bootstrap")
 	command.Env = []string{"PROVISIONR_ROOT=" + root, "PATH=" + root + "/bin:" + os.Getenv("PATH")}
 	if out, err := command.CombinedOutput(); err != nil {
@@ -147,6 +149,7 @@ func TestBootstrapInstallsTheAgent(t *testing.T) {
 }
 
 func TestBootstrapWithWget(t *testing.T) {
+	need.Program(t, "wget")
 	const agent = "this is the agent"
 	server := newBootServer(t, func(w http.ResponseWriter, _ int) { _, _ = w.Write([]byte(agent)) })
 	root := machine(t, agent, server.endpoint())

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -63,6 +64,7 @@ type pair struct {
 }
 
 func newPair(t *testing.T) *pair {
+	need.Program(t, "rsync")
 	t.Parallel()
 	p := &pair{t: t, from: t.TempDir() + "/data", to: t.TempDir() + "/data"}
 	p.old = directories{usage: fixed(host.Usage{}), freeze: func() error { return nil }}

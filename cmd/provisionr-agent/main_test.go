@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/internal/version"
 )
 
@@ -43,6 +44,7 @@ func TestCommands(t *testing.T) {
 
 // TestBinary builds the agent as it is shipped, and checks what is promised of it.
 func TestBinary(t *testing.T) {
+	need.Program(t, "make")
 	dir := t.TempDir()
 	if out, err := exec.Command("make", "-C", "../..", "agent", "BIN="+dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

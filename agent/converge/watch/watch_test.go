@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
 const patience = 10 * time.Second
@@ -189,9 +190,7 @@ func TestFilesSayWhenTheyLost(t *testing.T) {
 func inNetwork(t *testing.T) {
 	t.Helper()
 	runtime.LockOSThread()
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		t.Fatalf("cannot make a network namespace, which takes root: %v", err)
-	}
+	need.Available(t, "root's right to make a network namespace", unix.Unshare(unix.CLONE_NEWNET))
 }
 
 func command(t *testing.T, argv ...string) {
@@ -226,6 +225,7 @@ func namespace(t *testing.T) int {
 }
 
 func TestNetwork(t *testing.T) {
+	need.Program(t, "ip")
 	ns := namespace(t)
 	n := &network{}
 	n.set([]string{""})
@@ -251,6 +251,7 @@ func TestKernelParameter(t *testing.T) {
 }
 
 func TestTables(t *testing.T) {
+	need.Program(t, "nft")
 	ns := namespace(t)
 	w := &tables{}
 	w.set([]string{"inet/ours", "inet/last"})
@@ -275,6 +276,7 @@ func TestTables(t *testing.T) {
 
 // TestNetlinkOverflow has the kernel drop messages.
 func TestNetlinkOverflow(t *testing.T) {
+	need.Program(t, "ip")
 	ns := namespace(t)
 	n := &network{}
 	n.set([]string{""})

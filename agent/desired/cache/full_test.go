@@ -7,13 +7,12 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/desired/cache"
+	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
 func TestFullDiskKeepsTheStateInMemory(t *testing.T) {
 	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"); err != nil {
-		t.Skipf("cannot mount: %v", err)
-	}
+	need.Available(t, "root's right to mount", syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"))
 	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
 	c, filler := open(t, dir), filepath.Join(dir, "filler")
 	fill(t, c, "one")

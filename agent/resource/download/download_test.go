@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -226,11 +227,13 @@ func TestTree(t *testing.T) {
 		w.Write([]byte("x"))
 	}
 	z.Close()
-	for name, archive := range map[string][]byte{
-		"tar": plain, "gzip": gz.Bytes(), "zip": zipped.Bytes(),
-		"xz": pipe(t, "xz", plain), "zstd": pipe(t, "zstd", plain), "bzip2": pipe(t, "bzip2", plain),
-	} {
+	packedByGo := map[string][]byte{"tar": plain, "gzip": gz.Bytes(), "zip": zipped.Bytes()}
+	for _, name := range []string{"tar", "gzip", "zip", "xz", "zstd", "bzip2"} {
 		t.Run(name, func(t *testing.T) {
+			archive, ok := packedByGo[name]
+			if !ok {
+				archive = pipe(t, name, plain)
+			}
 			h, _, _ := hosttest.New(t)
 			h.Commands = host.Processes{}
 			s := newSite(t, map[string][]byte{"/a": archive})
@@ -264,6 +267,7 @@ func TestTree(t *testing.T) {
 
 func pipe(t *testing.T, program string, in []byte) []byte {
 	t.Helper()
+	need.Program(t, program)
 	name := filepath.Join(t.TempDir(), "in")
 	if err := os.WriteFile(name, in, 0o600); err != nil {
 		t.Fatal(err)

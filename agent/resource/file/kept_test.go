@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/need"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -49,9 +50,7 @@ func TestWhatIsNotGivenStaysAsItWas(t *testing.T) {
 }
 
 func TestDirectoriesOnTheWayBelongToWhoHasFilesInThem(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("only root gives files away")
-	}
+	need.Root(t)
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, "etc/passwd", "asterisk:x:1234:1235::/:/bin/sh\n")
 	hosttest.Write(t, h, "etc/group", "asterisk:x:1235:\n")

@@ -14,11 +14,13 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/need"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // TestGateway has a member of a VPN reach a host behind a gateway that knows nothing of the VPN, and nothing else behind it.
 func TestGateway(t *testing.T) {
+	need.Program(t, "ip", "nft")
 	if !hosttest.InNamespace(t) {
 		return
 	}

@@ -12,10 +12,12 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
 // TestKernel loads rules into a real kernel, in a network namespace of its own.
 func TestKernel(t *testing.T) {
+	need.Program(t, "ip", "nft")
 	if !hosttest.InNamespace(t) {
 		return
 	}
@@ -76,6 +78,7 @@ func TestKernel(t *testing.T) {
 
 // Machines have the fingerprint on disk. With another, an upgraded agent would report drift and load the table again.
 func TestFingerprintKeepsItsForm(t *testing.T) {
+	need.Program(t, "ip", "nft")
 	if !hosttest.InNamespace(t) {
 		return
 	}

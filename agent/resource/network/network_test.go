@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/need"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -50,6 +51,7 @@ func sh(t *testing.T, script string) string {
 
 // TestKernel changes a real interface, in a network namespace of its own.
 func TestKernel(t *testing.T) {
+	need.Program(t, "ip")
 	if !hosttest.InNamespace(t) {
 		return
 	}
@@ -123,6 +125,7 @@ func TestBadConfig(t *testing.T) {
 
 // Safeguard: A route of the manifest never displaces one that the machine had before.
 func TestOnlyAReplacedRouteIsTakenBack(t *testing.T) {
+	need.Program(t, "ip")
 	if !hosttest.InNamespace(t) {
 		return
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/need"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -31,6 +32,9 @@ const stage = "PROVISIONR_TEST_VPN"
 func TestMesh(t *testing.T) {
 	switch os.Getenv(stage) {
 	case "":
+		need.Program(t, "ip", "nft", "mount")
+		need.UserNamespaces(t)
+		need.Command(t, "access to /dev/net/tun", "sh", "-c", "test -c /dev/net/tun && : <>/dev/net/tun")
 		program := filepath.Join(t.TempDir(), "provisionr-wireguard")
 		if out, err := exec.Command("go", "build", "-o", program, "github.com/provisionr/provisionr/cmd/provisionr-wireguard").CombinedOutput(); err != nil {
 			t.Fatalf("cannot build the program: %v\n%s", err, out)
@@ -54,7 +58,7 @@ func TestMesh(t *testing.T) {
 
 func reexec(which string) *exec.Cmd {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestMesh$", "-test.v")
-	cmd.Env = append(os.Environ(), stage+"="+which, "PATH=/usr/sbin:/sbin:"+os.Getenv("PATH"))
+	cmd.Env = append(os.Environ(), stage+"="+which)
 	return cmd
 }
 

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
 // TestBoto drives the server with the vendor's Python client (Debian: python3-boto3), so that the server and our provider
 // cannot share a misreading of the API.
 func TestBoto(t *testing.T) {
+	need.Command(t, "python3-boto3", "/usr/bin/python3", "-c", "import boto3")
 	s := ec2test.Start(t, ec2test.Config{BootTime: time.Second, ShutdownTime: time.Second})
 	// These the script provokes.
 	s.Expect("AuthFailure", "InvalidParameterCombination")

@@ -15,6 +15,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
 // The registered clients: a public one, and one with a secret.
@@ -33,12 +35,13 @@ type Issuer struct{ URL string }
 // Start installs the pinned packages and runs an issuer until the test ends.
 func Start(t testing.TB) *Issuer {
 	t.Helper()
+	need.Program(t, "npm", "node")
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, files))
 	install := exec.CommandContext(t.Context(), "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--no-update-notifier")
 	install.Dir = dir
 	if out, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("npm ci: %v (`tools/prerequisites test` installs npm)\n%s", err, out)
+		t.Fatalf("npm ci: %v\n%s", err, out)
 	}
 	node := exec.CommandContext(t.Context(), "node", "issuer.mjs")
 	node.Dir, node.Stderr = dir, t.Output()

@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/internal/machine/rtnl"
 )
 
@@ -28,6 +29,7 @@ func TestInterruptedDumpIsNeverAnAnswer(t *testing.T) {
 }
 
 func TestWhatIsAddedIsListedUntilDeleted(t *testing.T) {
+	need.Program(t, "ip")
 	if !hosttest.InNamespace(t) {
 		return
 	}

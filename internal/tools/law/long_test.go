@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
 // A part whose tests are gone would pass without running any.
@@ -20,6 +22,7 @@ func TestLongSuiteNamesTestsThatExist(t *testing.T) {
 }
 
 func TestLongSuiteRunsOnlyWhatHasNotPassedAtThisCommit(t *testing.T) {
+	need.Program(t, "git")
 	dir := t.TempDir()
 	if err := os.CopyFS(dir+"/tools/long", os.DirFS("../../../tools/long")); err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/dnsserver"
+	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -222,6 +223,7 @@ func TestExamplesAndManualMatchTheMetrics(t *testing.T) {
 }
 
 func TestPromtool(t *testing.T) {
+	need.Program(t, "promtool")
 	served := newRig(t).everything()
 	for _, args := range []string{"check metrics", "check config --syntax-only prometheus.yml", "check rules alerts.yml", "test rules alerts_test.yml"} {
 		cmd := exec.CommandContext(t.Context(), "promtool", strings.Fields(args)...)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
+	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
 // shows repeats a command until its output or error message matches a pattern.
@@ -66,6 +68,7 @@ func (s *site) startS3() (url string, download func(bucket string) string) {
 // TestRebuildFromScheduledBackup loses everything except a backup, written by a non-voting server, and its key.
 // Safeguard: A cluster that is rebuilt from a scheduled backup has its state intact.
 func TestRebuildFromScheduledBackup(t *testing.T) {
+	need.Program(t, "age-keygen")
 	s := newSite(t)
 	endpoint, download := s.startS3()
 	publicKey := s.expect(`age1\w+`, s.doc("how-to/servers/back-up.md: age-keygen"))

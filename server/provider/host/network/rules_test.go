@@ -10,10 +10,14 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
 // TestWhoReachesWhom loads the tables of several providers into a namespace, with one machine in each network.
 func TestWhoReachesWhom(t *testing.T) {
+	need.Program(t, "ip", "nft", "mount")
+	need.UserNamespaces(t)
 	all := []struct {
 		name, cluster, table string
 		routed               bool
@@ -53,7 +57,7 @@ try() { if ! answers $1 $3 2; then how=never; elif answers $1 $3 1; then how="as
 		script += fmt.Sprintf("try %s %s %d &\n", pair[0], pair[1], number[pair[1]])
 	}
 	cmd := exec.Command("unshare", "--map-root-user", "--net", "--mount", "sh", "-ec", script+"wait")
-	cmd.Env = append(os.Environ(), "LC_ALL=C", "PATH=/usr/sbin:/sbin:"+os.Getenv("PATH"))
+	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
