@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	serverdesired "github.com/provisionr/provisionr/server/machine/desired"
@@ -33,7 +34,7 @@ func TestAgentsAcceptWhatIsAdmitted(t *testing.T) {
 	}
 	// In short, each field is given four or five of the texts, the next one others.
 	every, tried, admitted := 1, 0, 0
-	if testing.Short() {
+	if !depth.Full() {
 		every = 13
 	}
 	for i, o := range objects {

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 	"google.golang.org/grpc"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -366,7 +367,7 @@ func TestRestoreOlderThanMember(t *testing.T) {
 	c.healthy("the first restore")
 	c.said("SnapshotRestored", "remain: c")
 	c.said("DataKeyWrapped", "for server c")
-	if testing.Short() {
+	if !depth.Full() {
 		return
 	}
 

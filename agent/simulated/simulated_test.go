@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/simulated"
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/e2e/support/agenttest"
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -104,7 +105,7 @@ func TestMachinesLive(t *testing.T) {
 	var machines sync.WaitGroup
 	defer machines.Wait()
 	count := 4
-	if testing.Short() {
+	if !depth.Full() {
 		count = 1
 	}
 	for range count {

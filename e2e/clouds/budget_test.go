@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/hetznertest"
 	"github.com/provisionr/provisionr/e2e/support/memnet"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
@@ -67,7 +68,7 @@ func TestCallBudget(t *testing.T) {
 		others bool
 	}
 	rounds, sizes := 1, map[string]size{"20": {20, 4, 2700, false}}
-	if !testing.Short() {
+	if depth.Full() {
 		rounds, sizes = 3, map[string]size{
 			"5": {5, 3, 2700, false}, "200": {200, 120, 2700, false}, "200_shared": {200, 30, 2700, true}, "1000": {1000, 150, 3600, false},
 		}

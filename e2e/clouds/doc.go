@@ -15,7 +15,7 @@
 // Time is virtual, and all connections are in memory. A run depends on its seed alone, but for the order in which the
 // scheduler runs what happens at the same time. One run alone:
 //
-//	go test ./e2e/clouds -run 'TestRuns/aws' -v -args -first 17 -runs 1
+//	TEST_DEPTH=full go test ./e2e/clouds -run 'TestRuns/aws' -v -args -first 17 -runs 1
 //
 // tools/fault-runs does the thousands.
 package clouds

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 )
 
@@ -72,7 +73,7 @@ func TestOneEach(t *testing.T) {
 		},
 	}
 	for _, what := range after {
-		if !testing.Short() {
+		if depth.Full() {
 			all[string(what)] = func() *script {
 				return &script{faults: map[kind][]fault{launches: {what}, ends: {what}}}
 			}

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/memnet"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -350,7 +351,7 @@ func (l *life) ends() {
 		return s.Pool(pool) == nil && len(l.remains(nil)) == 0
 	})
 	wait := 12 * time.Minute
-	if testing.Short() {
+	if !depth.Full() {
 		wait = longestHold + time.Minute // Every held call has arrived by then.
 	}
 	time.Sleep(wait)

@@ -14,12 +14,13 @@ import (
 	"testing/cryptotest"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 )
 
 var (
-	runs  = flag.Int("runs", 40, "seeded runs at each vendor")
-	moves = flag.Int("moves", 4, "seeded moves from each vendor")
+	runs  = flag.Int("runs", 40, "seeded runs at each vendor (at most 3 without TEST_DEPTH=full)")
+	moves = flag.Int("moves", 4, "seeded moves from each vendor (at most 1 without TEST_DEPTH=full)")
 	first = flag.Uint64("first", 0, "seed of the first run")
 )
 
@@ -45,9 +46,9 @@ func TestRuns(t *testing.T) {
 	}
 }
 
-// seeded makes n runs, the value of a flag, but at most short in a short test.
+// seeded makes n runs, the value of a flag, but at most short unless the tests run at full depth.
 func seeded(t *testing.T, flag string, n, short int, run func(*testing.T, uint64, *census)) {
-	if testing.Short() {
+	if !depth.Full() {
 		n = min(n, short)
 	}
 	ec2Credentials(t)
@@ -57,7 +58,7 @@ func seeded(t *testing.T, flag string, n, short int, run func(*testing.T, uint64
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Cleanup(func() {
 				if t.Failed() {
-					t.Logf("again: go test ./e2e/clouds -run '%s' -args -first %d -%s 1", name, seed, flag)
+					t.Logf("again: TEST_DEPTH=full go test ./e2e/clouds -run '%s' -args -first %d -%s 1", name, seed, flag)
 				}
 			})
 			cryptotest.SetGlobalRandom(t, seed)

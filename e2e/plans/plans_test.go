@@ -15,6 +15,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 
 	"github.com/provisionr/provisionr/client"
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/internal/manifest/firewall"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -22,13 +23,13 @@ import (
 
 var (
 	seed  = flag.Uint64("seed", 1, "seed of the manifests")
-	pairs = flag.Int("pairs", 0, "pairs of manifests (default 300, or 25 with -short)")
+	pairs = flag.Int("pairs", 0, "pairs of manifests (default 25, or 300 with TEST_DEPTH=full)")
 )
 
 // Safeguard: An apply does what its plan showed.
 func TestWhatIsApprovedHappens(t *testing.T) {
 	if *pairs == 0 {
-		*pairs = map[bool]int{false: 300, true: 25}[testing.Short()]
+		*pairs = map[bool]int{false: 25, true: 300}[depth.Full()]
 	}
 	c, random := newCluster(t), rand.New(rand.NewPCG(*seed, 0))
 	was := first(random)

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/examples"
 	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/internal/status/origin"
@@ -169,7 +170,7 @@ func TestConsoleShowsANewLossBeforeItApplies(t *testing.T) {
 func TestConsoleCreatesPoolsFromEveryExample(t *testing.T) {
 	c, browser, _ := editing(t)
 	for _, recipe := range examples.Recipes() {
-		if testing.Short() && recipe.Name != "postgresql" && recipe.Pool != "web" {
+		if !depth.Full() && recipe.Name != "postgresql" && recipe.Pool != "web" {
 			continue
 		}
 		editor := c.tab(browser, "/new?provider=local&example="+recipe.Name+"&name="+strings.Replace(recipe.Pool, "web", "shop", 1))

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -138,7 +139,7 @@ func TestEveryMethodWithEveryCaller(t *testing.T) {
 		if caller.refused != "" {
 			targets = targets[:1] // More would reach the rate limit for failed authentications.
 		}
-		if testing.Short() && caller.web <= caller.cluster {
+		if !depth.Full() && caller.web <= caller.cluster {
 			targets = targets[:1] // Without a grant, all targets are alike.
 		}
 		for m := range everyMethod {

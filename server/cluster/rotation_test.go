@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/internal/pki"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/ca"
@@ -59,7 +60,7 @@ func (k *keyed) signs() {
 // Safeguard: Overlapping rotations of the authority and the data key leave the cluster able to sign.
 func TestOverlappingRotationsLoseNoAuthority(t *testing.T) {
 	seeds := uint64(30)
-	if testing.Short() {
+	if !depth.Full() {
 		seeds = 5
 	}
 	for seed := range seeds {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -26,7 +27,7 @@ const (
 // Safeguard: A workflow's command starts at most once per attempt, even across a crash.
 func TestKills(t *testing.T) {
 	stride := 1
-	if testing.Short() {
+	if !depth.Full() {
 		stride = 13
 	}
 	for seed := 0; seed < 40*faultKinds; seed += stride {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -83,7 +84,7 @@ func mutated(random *rand.Rand, before *desired.State) *desired.State {
 
 func TestChangedReplicaEqualsAFreshOne(t *testing.T) {
 	seeds := uint64(8)
-	if testing.Short() {
+	if !depth.Full() {
 		seeds = 2
 	}
 	for seed := range seeds {

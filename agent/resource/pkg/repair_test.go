@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
@@ -133,7 +134,7 @@ func TestTorn(t *testing.T) {
 		{"another package's", infoDir + "/vim-runtime.list", "", true},
 	} {
 		// Each syncs the file system: in short, one of each kind.
-		if testing.Short() && !slices.Contains([]string{"a package installed since", "status zeroed", "alternative zeroed"}, c.name) {
+		if !depth.Full() && !slices.Contains([]string{"a package installed since", "status zeroed", "alternative zeroed"}, c.name) {
 			continue
 		}
 		m := newMachine(t)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/provisionr/provisionr/e2e/support/depth"
 )
 
 func must(t testing.TB, err error) {
@@ -42,7 +44,7 @@ func TestTornRecordIsDropped(t *testing.T) {
 	images := journalImages(t)
 	// Any subset of the second record's eight sectors may have reached the disk.
 	step := 1
-	if testing.Short() {
+	if !depth.Full() {
 		step = 15 // It divides 255, so the whole record is among them.
 	}
 	for written := 0; written < 256; written += step {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -18,7 +19,7 @@ import (
 func TestRestoreBesideWrites(t *testing.T) {
 	const joining = 40
 	rounds := 4
-	if testing.Short() {
+	if !depth.Full() {
 		rounds = 1
 	}
 	c := newCluster(t, 1)

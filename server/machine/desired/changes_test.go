@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/internal/machine/roster"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -158,7 +159,7 @@ func everything(c *Compiler, s *state.Snapshot, id string) string {
 
 func TestKeptStatesEqualFreshOnes(t *testing.T) {
 	seeds := uint64(10)
-	if testing.Short() {
+	if !depth.Full() {
 		seeds = 2
 	}
 	for seed := range seeds {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -23,7 +24,7 @@ import (
 // TestPlansEqualWholePlans disturbs two pools at random. The world audits every plan.
 func TestPlansEqualWholePlans(t *testing.T) {
 	seeds := uint64(60)
-	if testing.Short() {
+	if !depth.Full() {
 		seeds = 4
 	}
 	for seed := range seeds {

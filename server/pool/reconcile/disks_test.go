@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -102,7 +103,7 @@ func TestDiskOfAnotherZone(t *testing.T) {
 // TestKeptDisksOnAFaultyCloud kills leaders and machines while a fifth of all calls fail: no slot ever has a second disk.
 func TestKeptDisksOnAFaultyCloud(t *testing.T) {
 	seeds := uint64(5)
-	if testing.Short() {
+	if !depth.Full() {
 		seeds = 2
 	}
 	for seed := range seeds {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -17,7 +18,7 @@ import (
 // after they acted, lists late and takes machines back, while leaders change. In the end what is recorded is what there is.
 func TestFaultyCloud(t *testing.T) {
 	seeds := uint64(10)
-	if testing.Short() {
+	if !depth.Full() {
 		seeds = 2
 	}
 	for seed := range seeds {

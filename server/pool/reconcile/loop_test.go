@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -249,7 +250,7 @@ func TestCrash(t *testing.T) {
 	}
 	for n, point := range points {
 		// A short run crashes only between a call and the record of it, once for each kind of call.
-		if testing.Short() && (slices.Index(points, point) < n || !strings.HasSuffix(point, ".called")) {
+		if !depth.Full() && (slices.Index(points, point) < n || !strings.HasSuffix(point, ".called")) {
 			continue
 		}
 		scenario(t, n)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -64,7 +65,7 @@ func TestEndOfOutage(t *testing.T) {
 		before := ids(w, slots...)
 		c := cutOff(w, slots...)
 		outage := 5 * time.Hour
-		if testing.Short() {
+		if !depth.Full() {
 			outage = time.Hour // still longer than every grace period
 		}
 		time.Sleep(outage)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -33,7 +34,7 @@ func inNarrowWorld(t *testing.T, launch time.Duration, concurrency int, f func(c
 func TestPlansDoNotGrowWithThePool(t *testing.T) {
 	const goal = 45
 	sizes, concurrency := []int{100, 1000}, 16
-	if testing.Short() {
+	if !depth.Full() {
 		sizes, concurrency = []int{100}, 2
 	}
 	for _, size := range sizes {

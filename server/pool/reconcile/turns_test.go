@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -21,7 +22,7 @@ import (
 // machines are out of service by our doing than the pool allows, and in the end all have the last change.
 func TestTurnsStayWithinTheBudget(t *testing.T) {
 	runs := 500
-	if testing.Short() {
+	if !depth.Full() {
 		runs = 6
 	}
 	for seed := range runs {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
@@ -74,7 +75,7 @@ func TestCheckNamesEachMissingPermission(t *testing.T) {
 		"ssm:GetParameter", "servicequotas:GetServiceQuota",
 	}
 	for i, action := range policy {
-		if testing.Short() && i%5 != 0 {
+		if !depth.Full() && i%5 != 0 {
 			continue
 		}
 		c.Enforce(slices.Delete(slices.Clone(policy), i, i+1))

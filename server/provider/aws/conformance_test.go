@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ec2"
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -27,7 +28,7 @@ const noQuota = "EC2's API does not tell the quota of vCPUs (Service Quotas does
 
 func TestConforms(t *testing.T) {
 	c := suite(t, startCloud(t, ec2test.Config{Seed: 1, TerminatedFor: time.Second}))
-	if testing.Short() {
+	if !depth.Full() {
 		c.Many = 20 // TestConformsSlowly covers lists of several pages.
 	}
 	providertest.Run(t, c)

@@ -17,6 +17,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/network/armnetwork/v8"
 
 	"github.com/provisionr/provisionr/e2e/support/azuretest"
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/memnet"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -191,7 +192,7 @@ func TestConformance(t *testing.T) {
 				providertest.DuplicatesPruned: "a machine's VM has one name, so there cannot be two",
 			},
 		}
-		if testing.Short() {
+		if !depth.Full() {
 			c.Many = 260
 			c.Without[providertest.KeptDiskFaults] = "it takes seconds"
 		}

@@ -21,6 +21,7 @@ import (
 
 	"google.golang.org/api/compute/v1"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/gcetest"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -205,7 +206,7 @@ func serviceAccount(t *testing.T, status int) {
 
 func TestConformance(t *testing.T) {
 	c := newHarness(t, gcetest.Config{}).suite()
-	if testing.Short() {
+	if !depth.Full() {
 		c.Many = 510 // just over one page
 	}
 	providertest.Run(t, c)

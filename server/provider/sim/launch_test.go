@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -74,7 +75,7 @@ func polls(t *testing.T, machines int) (perSecond float64) {
 		w.Start(ctx, nil)
 		time.Sleep(2 * time.Minute) // the first lists of a new leader
 		span := 10 * time.Minute
-		if testing.Short() {
+		if !depth.Full() {
 			span = 2 * time.Minute
 		}
 		before := p.Cloud().Calls("")

@@ -10,6 +10,7 @@ import (
 	"github.com/vmware/govmomi/vim25"
 	"github.com/vmware/govmomi/vim25/types"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/vspheretest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -26,12 +27,12 @@ func TestConformance(t *testing.T) {
 	for _, c := range providertest.Images() {
 		without[c] = "it bakes no images"
 	}
-	if testing.Short() {
+	if !depth.Full() {
 		for _, slow := range []providertest.Case{
 			providertest.KeptDiskFaults, providertest.CancelAtEachCall, providertest.FailAtEachCall, providertest.CutOffLaunch,
 			providertest.Pagination, providertest.BrokenList, providertest.PartialBatch, providertest.DuplicatesPruned, providertest.SendsChoice,
 		} {
-			without[slow] = "it needs many machines, which is too much for -short"
+			without[slow] = "it needs many machines, so it runs only with TEST_DEPTH=full"
 		}
 	}
 	providertest.RunVirtual(t, func(t *testing.T) providertest.Config {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -176,7 +177,7 @@ func TestEverywhere(t *testing.T) {
 func TestReadyIsTrue(t *testing.T) {
 	t.Parallel()
 	tries := 20
-	if testing.Short() {
+	if !depth.Full() {
 		tries = 4
 	}
 	c := startCluster(t)
