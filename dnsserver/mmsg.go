@@ -63,7 +63,7 @@ func (b *batch) read(fd uintptr) bool {
 	for i := range b.count {
 		b.received[i].hdr.Namelen, b.received[i].hdr.Controllen = unix.SizeofSockaddrInet6, controlSize
 	}
-	n, errno := call(unix.SYS_RECVMMSG, fd, b.received[:])
+	n, errno := call(sysRecvmmsg, fd, b.received[:])
 	b.count, b.queued, b.used, b.done, b.unsent = n, 0, 0, 0, 0
 	return errno != unix.EAGAIN
 }
@@ -102,7 +102,7 @@ func (b *batch) answer(i int, msg []byte) {
 // write sends the queued answers. It returns false to wait for the socket.
 func (b *batch) write(fd uintptr) bool {
 	for b.done < b.queued {
-		switch n, errno := call(unix.SYS_SENDMMSG, fd, b.answers[b.done:b.queued]); errno {
+		switch n, errno := call(sysSendmmsg, fd, b.answers[b.done:b.queued]); errno {
 		case 0, unix.EINTR:
 			b.done += n
 		case unix.EAGAIN:

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package bake is all that the agent does on a baking machine: it installs a recipe, removes what no two machines may share, reports,
 // and powers the machine off. It never joins the cluster.
 //

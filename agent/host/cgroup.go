@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // hierarchies are where systemd's control groups may be: unified, hybrid, or legacy as on RHEL 8 (cgroups(7)).
@@ -39,7 +41,7 @@ func (h Host) beganBefore(pid string, moment time.Time) bool {
 	stat, _ := h.ReadFile("/proc/" + pid + "/stat")
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 	var uptime unix.Timespec
-	if len(fields) <= field || unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime) != nil {
+	if len(fields) <= field || unix.ClockGettime(linux.CLOCK_BOOTTIME, &uptime) != nil {
 		return false
 	}
 	ticks, err := strconv.ParseInt(fields[field], 10, 64)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // Attributes of a written file.
@@ -39,14 +41,14 @@ func (h Host) Open() (*os.Root, error) {
 // Resolve follows the symbolic links in a path's directories as in a chroot, but not its last element. If that fails,
 // it returns the path unchanged.
 func (h Host) Resolve(name string) string {
-	root, err := unix.Open(h.Root, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	root, err := unix.Open(h.Root, linux.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return name
 	}
 	defer unix.Close(root)
-	const flags = unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC
+	const flags = linux.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC
 	parent := "." + path.Dir(path.Clean("/"+name))
-	dir, err := unix.Openat2(root, parent, &unix.OpenHow{Flags: flags, Resolve: unix.RESOLVE_IN_ROOT})
+	dir, err := linux.Openat2(root, parent, &linux.OpenHow{Flags: flags, Resolve: linux.RESOLVE_IN_ROOT})
 	if err == unix.ENOSYS && h.Root == "/" {
 		// RHEL 8's kernel is older than openat2, and no link leads out of the real root.
 		dir, err = unix.Openat(root, parent, flags, 0)

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // maxRead bounds the size of a file that ReadFile accepts.
@@ -32,7 +34,7 @@ func (h Host) OpenDirect(name string, flags int) (*os.File, error) {
 		return nil, ErrIndirect
 	}
 	full := path.Join(h.Root, name)
-	fd, err := unix.Openat2(unix.AT_FDCWD, full, &unix.OpenHow{Flags: uint64(flags | unix.O_CLOEXEC), Resolve: unix.RESOLVE_NO_SYMLINKS})
+	fd, err := linux.Openat2(unix.AT_FDCWD, full, &linux.OpenHow{Flags: uint64(flags | unix.O_CLOEXEC), Resolve: linux.RESOLVE_NO_SYMLINKS})
 	switch err {
 	case nil:
 		return os.NewFile(uintptr(fd), full), nil

@@ -258,7 +258,7 @@ func (p *pass) greet(conn *tls.Conn, asked request) error {
 // unlinkDuplicates leaves each file of a file system its first name only. rsync restores the hard links that the old machine still has, but
 // would neither break nor report one that has been broken there since an earlier pass.
 func unlinkDuplicates(ctx context.Context, root string) error {
-	var device uint64
+	var top syscall.Stat_t
 	seen := map[uint64]bool{}
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err := cmp.Or(err, ctx.Err()); err != nil {
@@ -269,10 +269,10 @@ func unlinkDuplicates(ctx context.Context, root string) error {
 		case err != nil:
 			return &fs.PathError{Op: "lstat", Path: path, Err: err}
 		case path == root:
-			device = is.Dev
-		case entry.IsDir() && is.Dev != device:
+			top = is
+		case entry.IsDir() && is.Dev != top.Dev:
 			return filepath.SkipDir
-		case entry.IsDir(), is.Dev != device:
+		case entry.IsDir(), is.Dev != top.Dev:
 		case seen[is.Ino]:
 			return os.Remove(path)
 		case is.Nlink > 1:

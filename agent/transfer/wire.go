@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 const (
@@ -99,7 +100,7 @@ func runRsync(ctx context.Context, conn *tls.Conn, args []string, attach func(*e
 }
 
 func socketPair() (ours *net.UnixConn, theirs *os.File, err error) {
-	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|linux.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, os.NewSyscallError("socketpair", err)
 	}

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command provisionr-agent keeps one machine in its desired state and proves the result.
 //
 // Started without arguments, as by systemd, it joins its cluster and converges until it gets SIGTERM. On a baking machine

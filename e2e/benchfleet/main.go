@@ -1,3 +1,5 @@
+//go:build linux
+
 // Benchfleet measures what a server's work costs as its fleet grows. Start it with tools/bench-fleet, which describes its settings.
 //
 // The server is the real binary. The machines are slots of a static provider, adopted through the API, and their agents (package

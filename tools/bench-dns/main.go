@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command bench-dns measures our DNS server beside NSD and Knot, on the same names and queries. tools/bench-dns/run starts it.
 package main
 

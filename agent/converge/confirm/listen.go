@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/linux"
 	"github.com/provisionr/provisionr/internal/times"
 )
 
@@ -41,7 +42,7 @@ func Greet(ctx context.Context, address string, port uint16, machineID string, l
 func freeBind(_, _ string, c syscall.RawConn) error {
 	var failed error
 	err := c.Control(func(fd uintptr) {
-		failed = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_FREEBIND, 1)
+		failed = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, linux.IP_FREEBIND, 1)
 	})
 	return errors.Join(err, failed)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -64,7 +65,7 @@ type Store struct {
 type state struct {
 	inode        uint64
 	size         int64
-	mtime, ctime syscall.Timespec
+	mtime, ctime int64
 }
 
 // New returns the store of a host. With a nil fetcher, only stored programs are available.
@@ -123,7 +124,7 @@ func (s *Store) hasProgram(name string, sha []byte) bool {
 	}
 	var now state
 	if sys, ok := info.Sys().(*syscall.Stat_t); ok {
-		now = state{sys.Ino, sys.Size, sys.Mtim, sys.Ctim}
+		now = state{sys.Ino, sys.Size, linux.Mtime(sys).UnixNano(), linux.Ctime(sys).UnixNano()}
 	}
 	if was, ok := s.verified[name]; ok && was == now {
 		return true

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package scratch runs code in a throwaway copy of the machine's files.
 //
 // The copy is a private mount namespace in which each file system is the lower layer of an overlay, with the upper layers in memory.

@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // workPrefix begins the name of a restore's directory.
@@ -67,7 +69,7 @@ func (p place) rename(ctx context.Context, from, to string) error {
 	if _, err := os.Lstat(to); err == nil && within(to, p.aside()) {
 		to = filepath.Join(p.Work, "later-"+filepath.Base(from))
 	}
-	if unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE) == nil {
+	if linux.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, linux.RENAME_NOREPLACE) == nil {
 		return nil
 	}
 	if said, err := exec.CommandContext(ctx, "mv", "-T", "--backup=numbered", from, to).CombinedOutput(); err != nil {
@@ -93,5 +95,5 @@ func (p place) flush() error {
 		return err
 	}
 	defer f.Close()
-	return unix.Syncfs(int(f.Fd()))
+	return linux.Syncfs(int(f.Fd()))
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
 	"github.com/provisionr/provisionr/agent/resource/internal/render"
+	"github.com/provisionr/provisionr/internal/linux"
 	"github.com/provisionr/provisionr/internal/manifest/shebang"
 	"github.com/provisionr/provisionr/internal/text"
 )
@@ -49,7 +50,8 @@ func (t *tail) String() string { return strings.ToValidUTF8(string(t.data), "?")
 func command(ctx context.Context, env []string, argv ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Dir, cmd.WaitDelay = env, "/", grace
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	linux.SignalWhenParentDies(cmd, syscall.SIGKILL)
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	return cmd
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // merge moves a newly unpacked tree into the installed one, entry by entry. Exchanging the two would take the working directory and
@@ -55,7 +56,7 @@ func (d *download) mergeTree(dir *os.Root, fresh, base string, n *note, entries 
 	if err != nil {
 		return err
 	}
-	return errors.Join(unix.Syncfs(int(top.Fd())), top.Close())
+	return errors.Join(linux.Syncfs(int(top.Fd())), top.Close())
 }
 
 // disposable reports whether an entry holds nothing but what the installed archive put there.

@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/linux"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -195,9 +196,9 @@ func list(dir *os.Root, base string, skip func(name string) bool) ([]entry, erro
 		if !ok {
 			return fmt.Errorf("%s has no inode", name)
 		}
-		e := entry{Name: rel, Mode: st.Mode, UID: st.Uid, GID: st.Gid}
+		e := entry{Name: rel, Mode: uint32(st.Mode), UID: st.Uid, GID: st.Gid}
 		if info.Mode().IsRegular() {
-			e.Size, e.Time = st.Size, st.Mtim.Nano()
+			e.Size, e.Time = st.Size, linux.Mtime(st).UnixNano()
 		}
 		if info.Mode()&fs.ModeSymlink != 0 {
 			if e.Sum, err = dir.Readlink(name); err != nil {

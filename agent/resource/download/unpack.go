@@ -7,10 +7,9 @@ import (
 	"io/fs"
 	"os"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // unpack extracts a verified archive into a new directory and installs that. It returns the archive's entries.
@@ -95,7 +94,7 @@ func (d *download) extractInto(ctx context.Context, dir *os.Root, fresh, base, p
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(t.finish(), top.Chown(own.UID, own.GID), top.Chmod(d.mode()), unix.Syncfs(int(top.Fd())), top.Close())
+	err = errors.Join(t.finish(), top.Chown(own.UID, own.GID), top.Chmod(d.mode()), linux.Syncfs(int(top.Fd())), top.Close())
 	return t.dropped, err
 }
 
@@ -132,7 +131,7 @@ func swap(dir *os.Root, fresh, base string) error {
 	} else if err == nil {
 		var f *os.File
 		if f, err = dir.Open("."); err == nil {
-			err = errors.Join(unix.Renameat2(int(f.Fd()), fresh, int(f.Fd()), base, unix.RENAME_EXCHANGE), f.Close())
+			err = errors.Join(linux.Renameat2(int(f.Fd()), fresh, int(f.Fd()), base, linux.RENAME_EXCHANGE), f.Close())
 		}
 	}
 	if err != nil {

@@ -29,7 +29,7 @@ func (f *file) resolve() error {
 	if f.spec.GetDirectory() {
 		kind = syscall.S_IFDIR
 	}
-	if errors.Is(err, fs.ErrNotExist) || err == nil && was.Mode&syscall.S_IFMT != kind {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && uint32(was.Mode)&syscall.S_IFMT != kind {
 		return nil
 	}
 	if err != nil {
@@ -42,7 +42,7 @@ func (f *file) resolve() error {
 		own.GID = int(was.Gid)
 	}
 	if f.want.Mode == 0 {
-		f.want.Mode = conffile.Mode(was.Mode)
+		f.want.Mode = conffile.Mode(uint32(was.Mode))
 	}
 	return nil
 }

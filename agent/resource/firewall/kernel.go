@@ -1,3 +1,5 @@
+//go:build linux
+
 package firewall
 
 import (
@@ -52,14 +54,6 @@ var meaningful = map[uint16][]uint16{
 	getChain: {1, 3, 4, 5, 7, 10}, // table, name, hook, policy, type, flags
 	getRule:  {1, 2, 4, 7},        // table, chain, expressions, userdata (the comment)
 	getSet:   {1, 2, 3, 4, 5},     // table, name, flags, type and length of keys
-}
-
-// loaded is the state of our table in the kernel.
-type loaded struct {
-	// fingerprint is a hash of everything except the elements of member sets.
-	fingerprint string
-	// members are the elements of those sets, sorted.
-	members map[string][]netip.Addr
 }
 
 // readKernelTable asks the kernel for our table; nil if there is none.
@@ -188,13 +182,6 @@ func addresses(elements []string) ([]netip.Addr, error) {
 	}
 	slices.SortFunc(all, netip.Addr.Compare)
 	return all, nil
-}
-
-// Counter is how much a rule matched since our table was loaded.
-type Counter struct {
-	// Name is in-RULE, out-RULE or drop-RULE for a manifest's rule. Traffic that no rule allows counts as in-refused or out-refused.
-	Name           string
-	Packets, Bytes uint64
 }
 
 // Counters returns the counters of our table sorted by name, or none if the table is missing.

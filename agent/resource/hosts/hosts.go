@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
@@ -16,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 const (
@@ -94,7 +93,7 @@ func setKernelName(h *host.Host, name string) error {
 	defer root.Close()
 	err = root.WriteFile(strings.TrimPrefix(kernelName, "/"), []byte(name), 0o644)
 	if err != nil && h.Root == "/" {
-		err = unix.Sethostname([]byte(name))
+		err = linux.Sethostname([]byte(name))
 	}
 	if err != nil {
 		return errs.New(errs.Internal, "cannot set the host name %s: %w", name, err)

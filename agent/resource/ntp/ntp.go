@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
+	"github.com/provisionr/provisionr/internal/linux"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -200,7 +201,7 @@ func (c *clock) writtenBeside(d daemon, preferred string) bool {
 	}
 	own, ownErr := conffile.Stat(c.host, d.ownPath)
 	other, otherErr := conffile.Stat(c.host, preferred)
-	return ownErr == nil && otherErr == nil && own.Mtim.Nano() > other.Mtim.Nano()
+	return ownErr == nil && otherErr == nil && linux.Mtime(&own).After(linux.Mtime(&other))
 }
 
 // writtenWithoutRank reports whether the agent's file has the pool's present servers, and does not put them before other sources.

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 	"github.com/provisionr/provisionr/internal/machine/distro"
 )
 
@@ -118,7 +119,7 @@ func (p *pending) modTime(name string) time.Time {
 	if err != nil {
 		return time.Time{}
 	}
-	return time.Unix(st.Mtim.Unix())
+	return linux.Mtime(&st)
 }
 
 // startQuery starts a background query. It runs at normal priority, because it holds the package manager's lock.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 const (
@@ -62,7 +63,7 @@ func bootTime(h *host.Host) time.Time {
 // changedSince reports whether a file changed after boot. If an older change has not taken effect, another reboot will not help.
 func changedSince(h *host.Host, name string, booted time.Time) bool {
 	st, err := conffile.Stat(h, h.Resolve(name))
-	return err == nil && time.Unix(st.Ctim.Unix()).After(booted)
+	return err == nil && linux.Ctime(&st).After(booted)
 }
 
 // newestKernel returns a newer kernel of the same flavour that was installed since boot, or "".

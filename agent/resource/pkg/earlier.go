@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // This file cleans up after an agent of feature level 5 or lower that was interrupted in a transaction.
@@ -46,7 +47,7 @@ func (a *apt) restoreManIndex() error {
 func (a *apt) unpackedSince(name string, began time.Time) bool {
 	st, err := conffile.Stat(a.host, infoDir+"/"+name+".list")
 	// Allow for file times, which lag the clock by a tick.
-	return err == nil && !began.IsZero() && time.Unix(st.Ctim.Unix()).After(began.Add(-time.Second))
+	return err == nil && !began.IsZero() && linux.Ctime(&st).After(began.Add(-time.Second))
 }
 
 // rollBack restores the journal's copy of dpkg's database, unless someone has used the database since, and installs the targets.

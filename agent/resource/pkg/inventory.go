@@ -14,6 +14,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
+	"github.com/provisionr/provisionr/internal/linux"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -120,7 +121,7 @@ func statAll(h *host.Host, patterns ...string) (all []*syscall.Stat_t) {
 func fingerprint(h *host.Host, patterns []string) string {
 	var b strings.Builder
 	for _, st := range statAll(h, patterns...) {
-		fmt.Fprintln(&b, st.Ino, st.Size, st.Ctim.Nano())
+		fmt.Fprintln(&b, st.Ino, st.Size, linux.Ctime(st).UnixNano())
 	}
 	return b.String()
 }
@@ -128,7 +129,7 @@ func fingerprint(h *host.Host, patterns []string) string {
 // lastModified returns the latest mtime of the files that match, or zero.
 func lastModified(h *host.Host, patterns ...string) (last time.Time) {
 	for _, st := range statAll(h, patterns...) {
-		if t := time.Unix(st.Mtim.Unix()); t.After(last) {
+		if t := linux.Mtime(st); t.After(last) {
 			last = t
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // dpkgFormat is explained in dpkg-query(1).
@@ -103,7 +104,7 @@ func parseAptPolicy(output string) (newer map[string]*newerVersions, hasSecurity
 func aptRefreshed(h *host.Host) time.Time {
 	var times []time.Time
 	for _, st := range statAll(h, packager.ListsDir+"/[^_]*Release") { // The lists of local sources begin with an underscore.
-		times = append(times, time.Unix(st.Ctim.Unix()))
+		times = append(times, linux.Ctime(st))
 	}
 	if published := lastModified(h, packager.ListsDir+"/*-security_InRelease", packager.ListsDir+"/*-security_Release"); !published.IsZero() {
 		times = append(times, published)

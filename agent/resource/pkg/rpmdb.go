@@ -112,7 +112,7 @@ func (d *dnf) key() (string, error) {
 				continue
 			}
 			if st, ok := info.Sys().(*syscall.Stat_t); ok {
-				fmt.Fprintf(&b, "%d %d %d.%09d;", st.Ino, st.Size, st.Mtim.Sec, st.Mtim.Nsec)
+				fmt.Fprintf(&b, "%d %d %d.%09d;", st.Ino, st.Size, info.ModTime().Unix(), info.ModTime().Nanosecond())
 			}
 		}
 		if err := dir.Close(); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 const (
@@ -52,7 +53,7 @@ func (s *status) read() (*installed, error) {
 
 // unchanged compares what changes with every write: dpkg renames a new status file into place.
 func unchanged(a, b *syscall.Stat_t) bool {
-	return a.Ino == b.Ino && a.Size == b.Size && a.Mtim == b.Mtim && a.Ctim == b.Ctim
+	return a.Ino == b.Ino && a.Size == b.Size && linux.Mtime(a).Equal(linux.Mtime(b)) && linux.Ctime(a).Equal(linux.Ctime(b))
 }
 
 // interrupted reports whether dpkg stopped in mid-transaction: its journal holds numbered files then.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 const (
@@ -69,8 +70,8 @@ func (a *apt) sync() error {
 			return err
 		}
 		var st unix.Stat_t
-		if err = unix.Fstat(int(dir.Fd()), &st); err == nil && !slices.Contains(done, st.Dev) {
-			done, err = append(done, st.Dev), unix.Syncfs(int(dir.Fd()))
+		if err = unix.Fstat(int(dir.Fd()), &st); err == nil && !slices.Contains(done, uint64(st.Dev)) {
+			done, err = append(done, uint64(st.Dev)), linux.Syncfs(int(dir.Fd()))
 		}
 		if err := errors.Join(err, dir.Close()); err != nil {
 			return err

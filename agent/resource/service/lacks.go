@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/linux"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -56,7 +57,7 @@ func inherited(pool *agentv1.PoolComponent) []string {
 func writtenSince(h *host.Host, since time.Time, paths []string) []string {
 	return slices.DeleteFunc(paths, func(path string) bool {
 		st, err := conffile.Stat(h, path)
-		return err != nil || !time.Unix(st.Mtim.Unix()).After(since)
+		return err != nil || !linux.Mtime(&st).After(since)
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 const (
@@ -61,7 +62,7 @@ func inspectFile(h *host.Host, path string) (swapFile, error) {
 	defer f.Close()
 	found := swapFile{exists: true, size: info.Size(), mode: info.Mode().Perm()}
 	if onBtrfs(f) {
-		flags, err := unix.IoctlGetInt(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+		flags, err := unix.IoctlGetInt(int(f.Fd()), linux.FS_IOC_GETFLAGS)
 		found.copyOnWrite = err == nil && flags&noCopy == 0
 	}
 	for _, page := range pages {
@@ -76,18 +77,21 @@ func inspectFile(h *host.Host, path string) (swapFile, error) {
 // onBtrfs reports whether a file is on btrfs.
 func onBtrfs(f *os.File) bool {
 	var st unix.Statfs_t
-	return unix.Fstatfs(int(f.Fd()), &st) == nil && st.Type == unix.BTRFS_SUPER_MAGIC
+	return unix.Fstatfs(int(f.Fd()), &st) == nil && st.Type == linux.BTRFS_SUPER_MAGIC
 }
 
 // writeInPlace disables copy-on-write for an empty file (btrfs(5), "Swapfile support").
 func writeInPlace(f *os.File) error {
-	flags, err := unix.IoctlGetInt(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+	flags, err := unix.IoctlGetInt(int(f.Fd()), linux.FS_IOC_GETFLAGS)
 	if err != nil {
 		return err
 	}
 	// btrfs rejects NOCOW with compression flags, which must be cleared in a separate call.
 	flags &^= compression
-	return errors.Join(unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, flags), unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, flags|noCopy))
+	return errors.Join(
+		unix.IoctlSetPointerInt(int(f.Fd()), linux.FS_IOC_SETFLAGS, flags),
+		unix.IoctlSetPointerInt(int(f.Fd()), linux.FS_IOC_SETFLAGS, flags|noCopy),
+	)
 }
 
 // allocate creates a file without holes, since the kernel cannot swap to a sparse file.
@@ -98,15 +102,16 @@ func allocate(ctx context.Context, dir *os.Root, name string, size int64) error 
 	}
 	defer f.Close()
 	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(f.Fd()), &st); err == nil && int64(st.Bavail)*st.Bsize < size+spare {
-		return errs.New(errs.Exhausted, "its file system has %d MiB left, and %d MiB are needed", int64(st.Bavail)*st.Bsize>>20, (size+spare)>>20)
+	if err := unix.Fstatfs(int(f.Fd()), &st); err == nil && int64(st.Bavail)*int64(st.Bsize) < size+spare {
+		return errs.New(errs.Exhausted, "its file system has %d MiB left, and %d MiB are needed",
+			int64(st.Bavail)*int64(st.Bsize)>>20, (size+spare)>>20)
 	}
 	if onBtrfs(f) {
 		if err := writeInPlace(f); err != nil {
 			return err
 		}
 	}
-	err = unix.Fallocate(int(f.Fd()), 0, 0, size)
+	err = linux.Fallocate(int(f.Fd()), 0, 0, size)
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
 		err = fill(ctx, f, size)
 	}

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package libvirttest runs a real libvirtd for one test, with tools/libvirtd. It needs root.
 package libvirttest
 

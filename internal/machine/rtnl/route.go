@@ -6,6 +6,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // metric6 is the kernel's default metric for IPv6 routes (IP6_RT_PRIO_USER).
@@ -25,18 +27,18 @@ type Route struct {
 
 // Routes returns the main table's unicast routes that have a single interface.
 func Routes() ([]Route, error) {
-	list, err := Dump(func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_ALL) })
+	list, err := Dump(func() ([]netlink.Route, error) { return netlink.RouteList(nil, unix.AF_UNSPEC) })
 	if err != nil {
 		return nil, fmt.Errorf("cannot list routes: %w", err)
 	}
 	var routes []Route
 	for _, r := range list {
 		to := Prefix(r.Dst)
-		if r.Type != unix.RTN_UNICAST || r.LinkIndex == 0 || !to.IsValid() {
+		if r.Type != linux.RTN_UNICAST || r.LinkIndex == 0 || !to.IsValid() {
 			continue
 		}
 		via, _ := netip.AddrFromSlice(r.Gw)
-		routes = append(routes, Route{To: to, Via: via, Link: r.LinkIndex, Metric: uint32(r.Priority), Kernel: r.Protocol == unix.RTPROT_KERNEL})
+		routes = append(routes, Route{To: to, Via: via, Link: r.LinkIndex, Metric: uint32(r.Priority), Kernel: r.Protocol == linux.RTPROT_KERNEL})
 	}
 	return routes, nil
 }
@@ -61,9 +63,9 @@ func ReplaceRoute(r Route) error { return putRoute(r, netlink.RouteReplace) }
 
 func putRoute(r Route, put func(*netlink.Route) error) error {
 	request := r.request()
-	request.Protocol = unix.RTPROT_STATIC
+	request.Protocol = linux.RTPROT_STATIC
 	if !r.Via.IsValid() && r.To.Addr().Is4() {
-		request.Scope = netlink.SCOPE_LINK
+		request.Scope = linux.RT_SCOPE_LINK
 	}
 	return failure(put(request), "add route to "+r.To.String())
 }
@@ -71,10 +73,10 @@ func putRoute(r Route, put func(*netlink.Route) error) error {
 // DeleteRoute removes a route, whatever its protocol and scope.
 func DeleteRoute(r Route) error {
 	request := r.request()
-	request.Scope = netlink.SCOPE_NOWHERE
+	request.Scope = linux.RT_SCOPE_NOWHERE
 	return failure(netlink.RouteDel(request), "delete route to "+r.To.String(), unix.ESRCH, unix.ENODEV)
 }
 
 func (r Route) request() *netlink.Route {
-	return &netlink.Route{Type: unix.RTN_UNICAST, Dst: IPNet(r.To.Masked()), Gw: r.Via.AsSlice(), LinkIndex: r.Link, Priority: int(r.metric())}
+	return &netlink.Route{Type: linux.RTN_UNICAST, Dst: IPNet(r.To.Masked()), Gw: r.Via.AsSlice(), LinkIndex: r.Link, Priority: int(r.metric())}
 }

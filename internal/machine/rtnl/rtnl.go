@@ -9,6 +9,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // maxTries bounds the attempts at a dump that concurrent changes interrupt.
@@ -21,7 +23,7 @@ func Dump[T any](list func() ([]T, error)) ([]T, error) {
 		if err == nil {
 			return all, nil
 		}
-		if !errors.Is(err, netlink.ErrDumpInterrupted) || try == maxTries {
+		if !errors.Is(err, errDumpInterrupted) || try == maxTries {
 			return nil, err
 		}
 	}
@@ -96,7 +98,7 @@ type Address struct {
 
 // Addresses returns the addresses of all interfaces.
 func Addresses() ([]Address, error) {
-	list, err := Dump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	list, err := Dump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, unix.AF_UNSPEC) })
 	if err != nil {
 		return nil, fmt.Errorf("cannot list addresses: %w", err)
 	}
@@ -126,7 +128,7 @@ func DeleteAddress(a Address) error {
 func (a Address) request() *netlink.Addr {
 	r := &netlink.Addr{IPNet: IPNet(a.Prefix), Broadcast: net.IPv4zero}
 	if !a.Prefix.Addr().Is4() {
-		r.Flags = unix.IFA_F_NODAD
+		r.Flags = linux.IFA_F_NODAD
 	}
 	return r
 }

@@ -164,7 +164,7 @@ func TestCommandLineIsPortable(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for dep := range strings.FieldsSeq(string(out)) {
-		if below(dep, "server") || below(dep, "agent") {
+		if below(dep, "server") || below(dep, "agent") || below(dep, "internal/linux") {
 			t.Errorf("the command line links %s", dep)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"golang.org/x/sys/unix"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // The layout of a journal, in bytes.
@@ -111,7 +111,7 @@ func (j *journal) write(record []byte) (sync func() error, err error) {
 	j.end = journalSize
 	_, err = j.file.WriteAt(buffer, int64(offset))
 	return func() error {
-		err := unix.Fdatasync(int(j.file.Fd()))
+		err := linux.Fdatasync(int(j.file.Fd()))
 		if err == nil {
 			j.end = offset + len(buffer)
 		}

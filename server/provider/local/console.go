@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/linux"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/files"
@@ -95,7 +96,7 @@ func (p *Provider) journal(ctx context.Context, id string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", script, "sh", recorded.Lower, strconv.Itoa(host.IDBase(id)))
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
 	cmd.ExtraFiles = []*os.File{logs}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	linux.UnshareMounts(cmd)
 	cmd.WaitDelay = time.Second
 	out := &bounded{limit: outputLimit}
 	cmd.Stdout, cmd.Stderr = out, out

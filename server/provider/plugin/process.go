@@ -18,6 +18,7 @@ import (
 	goplugin "github.com/hashicorp/go-plugin"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/provisionr/provisionr/internal/linux"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -78,7 +79,7 @@ func (g program) start(ctx context.Context) (*process, error) {
 	})
 	started, reaped := make(chan error), make(chan struct{})
 	go func() {
-		// The kernel sends Pdeathsig when the starting thread ends, so no other goroutine may lock and end that thread.
+		// The kernel sends the signal when the starting thread ends, so no other goroutine may lock and end that thread.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		_, err := client.Start()
@@ -124,7 +125,8 @@ func command(ctx context.Context, path, sockets string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, path)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PROVISIONR_JOIN_TOKEN=") })
 	cmd.Env = append(cmd.Env, goplugin.EnvUnixSocketDir+"="+sockets)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	linux.SignalWhenParentDies(cmd, syscall.SIGKILL)
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd
 }

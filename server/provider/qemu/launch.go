@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/linux"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
@@ -189,7 +190,8 @@ func spawn(ctx context.Context, group cgroup.Group, m machine) error {
 	cmd.Dir, cmd.Stdout, cmd.Stderr = m.Dir, &out, &out
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")} // It must be the QEMU whose help was read.
 	// A session of its own: no signal of the server's terminal reaches the machine.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, UseCgroupFD: true, CgroupFD: int(dir.Fd())}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	linux.StartInCgroup(cmd, int(dir.Fd()))
 	cmd.WaitDelay = time.Second
 	if err := cmd.Run(); err != nil {
 		text := bytes.TrimSpace(out.Bytes())

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // maxLinks bounds the symbolic links in one path, as the kernel does (path_resolution(7)).
@@ -60,7 +61,7 @@ func openDir(h *host.Host, name string, create bool, owner *host.Owner) (*os.Roo
 
 // openDirDirect opens a directory whose path has no links.
 func openDirDirect(h *host.Host, name string) (*os.Root, error) {
-	f, err := h.OpenDirect(name, unix.O_PATH|unix.O_DIRECTORY)
+	f, err := h.OpenDirect(name, linux.O_PATH|unix.O_DIRECTORY)
 	if err != nil {
 		return nil, err
 	}

@@ -96,7 +96,7 @@ func (f *File) attributes(st *syscall.Stat_t, mode fs.FileMode) (diffs []string)
 	if own := f.owner(); own != ownerOf(st) {
 		diffs = append(diffs, fmt.Sprintf("%s: owner %d:%d, wanted %d:%d", f.Path, st.Uid, st.Gid, own.UID, own.GID))
 	}
-	if got := Mode(st.Mode); got != mode {
+	if got := Mode(uint32(st.Mode)); got != mode {
 		diffs = append(diffs, fmt.Sprintf("%s: mode %#o, wanted %#o", f.Path, unixMode(got), unixMode(mode)))
 	}
 	return diffs
@@ -105,7 +105,7 @@ func (f *File) attributes(st *syscall.Stat_t, mode fs.FileMode) (diffs []string)
 func compare(st *syscall.Stat_t, content []byte, f *File) string {
 	diffs := f.attributes(st, f.mode())
 	if !bytes.Equal(content, f.Content) {
-		diffs = append(diffs, f.contents(content, Mode(st.Mode)))
+		diffs = append(diffs, f.contents(content, Mode(uint32(st.Mode))))
 	}
 	return textdiff.Join(diffs...)
 }
@@ -193,6 +193,6 @@ func Edited(h *host.Host, name string, content []byte) (File, error) {
 	case err == nil && kind != syscall.S_IFREG:
 		return f, errs.New(errs.Conflict, "cannot edit %s: not a regular file", name)
 	}
-	f.Mode, f.Owner = Mode(st.Mode), &host.Owner{UID: int(st.Uid), GID: int(st.Gid)}
+	f.Mode, f.Owner = Mode(uint32(st.Mode)), &host.Owner{UID: int(st.Uid), GID: int(st.Gid)}
 	return f, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // StateDir holds the agent's persistent state.
@@ -147,7 +148,7 @@ func Stat(h *host.Host, name string) (syscall.Stat_t, error) {
 		err := syscall.Stat(h.Root, &st)
 		return st, err
 	}
-	if f, err := h.OpenDirect(name, unix.O_PATH|unix.O_NOFOLLOW); err == nil {
+	if f, err := h.OpenDirect(name, linux.O_PATH|unix.O_NOFOLLOW); err == nil {
 		defer f.Close()
 		err = syscall.Fstat(int(f.Fd()), &st)
 		return st, err

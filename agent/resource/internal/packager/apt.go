@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 const (
@@ -98,7 +99,7 @@ func Asked(h *host.Host) (Answer, error) {
 			return a, err
 		}
 		if err == nil {
-			*at = time.Unix(st.Mtim.Unix())
+			*at = linux.Mtime(&st)
 		}
 	}
 	return a, nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // Stale reports whether the package lists are missing or older than the sources. A list's mtime comes from the archive, so its ctime
@@ -40,7 +41,7 @@ func Stale(h *host.Host) (bool, error) {
 // changeTime returns a file's ctime, which unlike its mtime cannot be set.
 func changeTime(info fs.FileInfo) time.Time {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		return time.Unix(st.Ctim.Unix())
+		return linux.Ctime(st)
 	}
 	return info.ModTime()
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 	"github.com/provisionr/provisionr/server/cluster"
 	"github.com/provisionr/provisionr/server/cluster/hosting"
 	"github.com/provisionr/provisionr/server/provider/qemu"
@@ -154,7 +155,7 @@ func stopProcess(ctx context.Context, file, data string) error {
 	if err != nil || !runsCluster(pid, file, data) {
 		return nil
 	}
-	fd, err := unix.PidfdOpen(pid, 0)
+	fd, err := linux.PidfdOpen(pid, 0)
 	if errors.Is(err, unix.ESRCH) || !runsCluster(pid, file, data) {
 		return nil
 	}
@@ -163,7 +164,7 @@ func stopProcess(ctx context.Context, file, data string) error {
 	}
 	defer unix.Close(fd)
 	for _, signal := range []unix.Signal{unix.SIGTERM, unix.SIGKILL} {
-		if err := unix.PidfdSendSignal(fd, signal, nil, 0); errors.Is(err, unix.ESRCH) {
+		if err := linux.PidfdSendSignal(fd, signal, nil, 0); errors.Is(err, unix.ESRCH) {
 			return nil
 		} else if err != nil {
 			return errs.New(errs.Internal, "cannot stop process %d: %w", pid, err)

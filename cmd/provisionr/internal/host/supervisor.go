@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 	"github.com/provisionr/provisionr/internal/times"
 	"github.com/provisionr/provisionr/server/cluster"
 )
@@ -94,9 +95,9 @@ func (s *supervisor) runOnce(ctx context.Context, c *child) (killed bool, err er
 	cmd.Stdout, cmd.Stderr = s.streams.Out, s.streams.Err
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = stopTimeout
-	// A server that outlived this process would keep its ports. The kernel sends Pdeathsig when the parent thread exits, so
+	// A server that outlived this process would keep its ports. The kernel sends the signal when the parent thread exits, so
 	// the thread is pinned.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
+	linux.SignalWhenParentDies(cmd, syscall.SIGTERM)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	err = cmd.Run()

@@ -16,13 +16,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // Root finds where the cgroup2 hierarchy is mounted: /sys/fs/cgroup, or unified below it on hybrid hosts.
 func Root() (string, error) {
 	for _, dir := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
 		var fs unix.Statfs_t
-		if err := unix.Statfs(dir, &fs); err == nil && fs.Type == unix.CGROUP2_SUPER_MAGIC {
+		if err := unix.Statfs(dir, &fs); err == nil && fs.Type == linux.CGROUP2_SUPER_MAGIC {
 			return dir, nil
 		}
 	}

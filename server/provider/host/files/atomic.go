@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // WriteJSON replaces a file by the value, indented, as [Write] does.
@@ -60,7 +60,7 @@ func SyncAll(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
+	return errors.Join(linux.Syncfs(int(f.Fd())), f.Close())
 }
 
 // ReadJSON reads what WriteJSON wrote. An absent file is fs.ErrNotExist.

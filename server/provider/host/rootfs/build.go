@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
@@ -100,7 +101,8 @@ func (b *Builder) build(ctx context.Context, dir string) error {
 	// The kernel package would otherwise spend half a minute on an initial RAM disk for the build host (initramfs-tools(7)).
 	cmd.Env = append(os.Environ(), "INITRD=No")
 	// Use a process group, so that cancellation also stops apt and dpkg. SIGTERM lets mmdebstrap clean up.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Unshareflags: syscall.CLONE_NEWNS}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	linux.UnshareMounts(cmd)
 	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGTERM) }
 	cmd.WaitDelay = 10 * time.Second
 	out, in := io.Pipe()

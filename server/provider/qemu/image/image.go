@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linux"
 )
 
 // Image is a disk to boot from.
@@ -47,9 +48,9 @@ func Run(ctx context.Context, name string, args ...string) ([]byte, error) {
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", &stdout, &stderr
-	// Kill the program if the server dies, so that it cannot corrupt the next server's files. Pdeathsig is tied to the starting
+	// Kill the program if the server dies, so that it cannot corrupt the next server's files. The signal is tied to the starting
 	// thread.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	linux.SignalWhenParentDies(cmd, syscall.SIGKILL)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if err := cmd.Run(); err != nil {

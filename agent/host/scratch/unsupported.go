@@ -1,0 +1,8 @@
+//go:build !linux
+
+package scratch
+
+import "errors"
+
+// Run fails, because only Linux has mount namespaces.
+func Run(func() error) error { return errors.ErrUnsupported }

@@ -1,0 +1,14 @@
+//go:build !linux
+
+package firewall
+
+import (
+	"errors"
+
+	"github.com/provisionr/provisionr/agent/host"
+)
+
+// Only Linux has nftables.
+
+func readKernelTable() (*loaded, error)      { return nil, errors.ErrUnsupported }
+func Counters(*host.Host) ([]Counter, error) { return nil, errors.ErrUnsupported }

@@ -1,0 +1,5 @@
+package rtnl
+
+import "github.com/vishvananda/netlink"
+
+var errDumpInterrupted = netlink.ErrDumpInterrupted
