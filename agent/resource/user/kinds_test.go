@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/user"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -95,8 +96,11 @@ func TestSudoCommands(t *testing.T) {
 		if calls := m.commands.Calls(); calls[len(calls)-1].Stdin != m.read("etc/sudoers.d/provisionr-bob") {
 			t.Error("visudo saw something else")
 		}
-		// An edit is drift.
-		m.write("etc/sudoers.d/provisionr-bob", "bob ALL=(ALL) NOPASSWD: ALL\n")
+		// An edit is drift. The file is read-only, so it is replaced.
+		edited := []byte("bob ALL=(ALL) NOPASSWD: ALL\n")
+		if err := m.host.WriteFile("/etc/sudoers.d/provisionr-bob", edited, host.Attributes{Mode: 0o440}); err != nil {
+			t.Fatal(err)
+		}
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
 			t.Errorf("%q: the edit was not found: %v", c.command, err)
 		}
