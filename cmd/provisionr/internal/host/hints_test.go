@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -111,7 +112,8 @@ func TestDevSuggestsItsOwnFlagsForATakenPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	root := commandTree()
-	root.SetArgs([]string{"dev", "--no-local", "--port", port, "--data", t.TempDir(), "--agent-dir", agents})
+	dnsPort := strconv.Itoa(int(porttest.Reserve(t)))
+	root.SetArgs([]string{"dev", "--no-local", "--port", port, "--dns-port", dnsPort, "--data", t.TempDir(), "--agent-dir", agents})
 	dev, err := root.ExecuteContextC(t.Context())
 	if hint := errs.HintOf(err); !strings.Contains(hint, "--port") || unknownFlags(dev, hint) != nil {
 		t.Errorf("%v, with the hint %q", err, hint)
