@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/e2e/support/doctest"
+	"github.com/provisionr/provisionr/e2e/support/labtest"
 )
 
 // livedIn is a machine with the history of testdata/adopt/history.sh.
@@ -33,8 +34,8 @@ func moveIn(t *testing.T, b *bare) *livedIn {
 		t.Fatal(err)
 	}
 	password := rand.Text()
-	b.must(t, fmt.Sprintf("PROXY=%s ADDRESS=%s PASSWORD=%s KEY='%s'\n%s",
-		b.request.HttpProxy, b.address, password, ssh.MarshalAuthorizedKey(key.PublicKey()), read(t, "testdata/adopt/history.sh")))
+	b.must(t, fmt.Sprintf("ADDRESS=%s PASSWORD=%s KEY='%s'\n%s",
+		b.address, password, ssh.MarshalAuthorizedKey(key.PublicKey()), read(t, "testdata/adopt/history.sh")))
 	return &livedIn{b, map[string]ssh.AuthMethod{"alice": ssh.Password(password), "bob": ssh.PublicKeys(key)}}
 }
 
@@ -223,9 +224,10 @@ func TestAdoptServerInUse(t *testing.T) {
 func TestAdoptOneByOne(t *testing.T) {
 	t.Parallel()
 	first := prepareBare(t, "t-two", "m-firstaaaaaaaaaaa")
-	second := &bare{first.p, "m-secondaaaaaaaaaa", first.subnet, first.subnet.Address(21), proto.CloneOf(first.request)}
+	second := &bare{first.p, "m-secondaaaaaaaaaa", first.subnet, first.subnet.Address(21), proto.CloneOf(first.request), first.lab}
 	second.request.MachineId, second.request.Address = second.id, second.address
 	d := startDev(t, "--no-local", "--network-host", "rack="+first.subnet.Gateway())
+	// The deadline is short so that the machines outlast it while they audit.
 	pool := strings.Replace(bareMetal(first), "size: 1", "size: 2", 1) + `  safety: {convergeDeadline: 20s}
   vpn: {name: mesh}
   timers: [{name: tidy, schedule: "0 1 * * *", run: "true"}]
@@ -239,8 +241,8 @@ func TestAdoptOneByOne(t *testing.T) {
 		b.awaitBoot(t, d)
 	}
 	// The first has a plain resolv.conf, and Debian's usual time daemon.
-	first.must(t, "set -e; apt='apt-get -qq -o Acquire::http::Proxy="+first.request.HttpProxy+`'; $apt update; $apt install --purge systemd-timesyncd
-		echo NTP=`+first.subnet.Gateway()+` >>/etc/systemd/timesyncd.conf
+	first.must(t, `set -e; apt-get -qq update; apt-get -qq install --purge systemd-timesyncd
+		echo NTP=`+labtest.Address(first.subnet)+` >>/etc/systemd/timesyncd.conf
 		cp --remove-destination /run/systemd/resolve/resolv.conf /etc/resolv.conf; systemctl disable --now systemd-resolved`)
 	resolver := first.must(t, "cat /etc/resolv.conf")
 	first.adopt(t, d, "machine", "adopt", "db-1", "--address", first.address)
@@ -264,7 +266,7 @@ func TestAdoptOneByOne(t *testing.T) {
 		t.Errorf("its resolver is\n%s\nwant\n%s", got, resolver)
 	}
 	first.must(t, "systemctl start timer-tidy.service && ! ip link show pvn0 && ! systemctl list-unit-files | grep provisionr")
-	first.must(t, "chronyd -p | grep 'server "+first.subnet.Gateway()+" iburst prefer'")
+	first.must(t, "chronyd -p | grep 'server "+labtest.Address(first.subnet)+" iburst prefer'")
 
 	first.adopt(t, d, "machine", "adopt", "db-1", "--address", first.address, "--audit")
 	second.adopt(t, d, "machine", "adopt", "db-2", "--address", second.address, "--audit")
@@ -297,7 +299,9 @@ func TestAdoptedByRelease(t *testing.T) {
 	b.awaitBoot(t, d)
 	b.must(t, "hostname shop; hostname >/etc/hostname; echo 127.0.1.1 shop >/etc/hosts; mkdir /var/www /var/lib/redis")
 	settings := b.must(t, showSettings)
-	d.pv("apply", "-f", d.manifest(bareMetal(b)), "--yes", "--no-wait")
+	// The agent of that release proves its clock only against servers that the manifest names.
+	pool := bareMetal(b) + "  ntp: {servers: [" + labtest.Address(b.subnet) + "]}\n"
+	d.pv("apply", "-f", d.manifest(pool), "--yes", "--no-wait")
 	d.awaitOutput("curl", "machine", "adopt", "db-1", "--address", b.address)
 	b.must(t, d.pv("machine", "adopt", "db-1"))
 	d.waitReady("db", 1)
@@ -309,8 +313,8 @@ func TestAdoptedByRelease(t *testing.T) {
 	if _, err := d.try("machine", "leave", "db-1", "--yes"); err == nil || !strings.Contains(err.Error(), "too old") {
 		t.Fatalf("with the old agent: %v", err)
 	}
-	d.pv("apply", "-f", d.manifest(bareMetal(b)+"  mode: audit\n"), "--yes")
-	if out, _ := d.try("plan", "-f", d.manifest(bareMetal(b))); !strings.Contains(out, "which ones is unknown, because the agent is too old") {
+	d.pv("apply", "-f", d.manifest(pool+"  mode: audit\n"), "--yes")
+	if out, _ := d.try("plan", "-f", d.manifest(pool)); !strings.Contains(out, "which ones is unknown, because the agent is too old") {
 		t.Errorf("the plan to enforce is\n%s", out)
 	}
 	d.pv("agents", "upgrade", "pool/db")

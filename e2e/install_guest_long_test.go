@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/doctest"
+	"github.com/provisionr/provisionr/e2e/support/labtest"
 	"github.com/provisionr/provisionr/server/provider/host/archive"
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
@@ -26,7 +27,7 @@ func TestContainerImage(t *testing.T) {
 	s.fetch(host, "provisionr_*_linux_amd64.tar.gz")
 	s.put(host, "packaging/Containerfile")
 	s.on(host, "mkdir dist && mv *.tar.gz dist && podman import /srv/base.tar debian:13-slim")
-	s.on(host, "http_proxy="+s.first.request.GetHttpProxy()+" "+doctest.Line(t, "how-to/servers/install.md: podman build")+" --pull=never --network=host")
+	s.on(host, doctest.Line(t, "how-to/servers/install.md: podman build")+" --pull=never --network=host")
 
 	run := doctest.Line(t, "how-to/servers/install.md: podman run") + "\n" +
 		doctest.Line(t, "how-to/servers/install.md: server --bootstrap --name s1 --advertise s1.example.com --dns-port 8053", "s1.example.com", host.address)
@@ -77,7 +78,7 @@ func TestArm64(t *testing.T) {
 	host := s.host(1)
 	s.install(host)
 	s.on(host, "provisionr server setup --bootstrap --name s1")
-	i = &installation{site: s, host: host, program: "provisionr", spec: nearTheKernel}
+	i = &installation{site: s, host: host, program: "provisionr", spec: nearTheKernel + emulatedClock}
 	i.adopt(arm, arm.address)
 	s.prints(host, "provisionr exec db-1 -- uname -m", "aarch64")
 	s.prints(arm, "sysctl -n vm.swappiness; grep -c ^dummy /proc/modules; grep -c swapfile /proc/swaps", "11\n1\n1")
@@ -100,6 +101,9 @@ const nearTheKernel = `
   services: [ssh]
 `
 
+// emulatedClock is for a machine whose processor is emulated. It may need longer than the default of 100 ms to read a time server's answer.
+const emulatedClock = "  ntp: {maxOffset: 2s}\n"
+
 // cachedGuest runs a script that makes a disk once, and returns the path that it prints last.
 func cachedGuest(t *testing.T, script string, args ...string) string {
 	out := output(t, script, append(args, filepath.Join(hostCache, "guests"))...)
@@ -114,7 +118,7 @@ type siteGuest struct{ dir, address string }
 func (s *site) bootGuest(disk, kernel, console, emulator string) *siteGuest {
 	t, subnet := s.t, s.first.subnet
 	g := &siteGuest{dir: t.TempDir(), address: subnet.Address(40)}
-	output(t, "unshare", "--mount", "testdata/guests/prepare", disk, g.dir, g.address, subnet.Gateway())
+	output(t, "unshare", "--mount", "testdata/guests/prepare", disk, g.dir, g.address, subnet.Gateway(), labtest.Address(subnet))
 	args := strings.Fields(emulator + ` -nodefaults -display none -serial file:console -m 2048 -device virtio-rng-pci
 		-drive if=none,id=root,cache=unsafe,format=raw,file=disk -device nvme,drive=root,serial=root
 		-netdev tap,id=net,script=./attach,downscript=no -device virtio-net-pci,netdev=net,romfile=`)

@@ -58,11 +58,7 @@ func TestProduction(t *testing.T) {
 	s.here(doctest.Line(t, "how-to/servers/install.md: context use"))
 	s.awaitMembers(3, 0)
 
-	gateway := s1.subnet.Gateway()
-	s.save("app.yaml", strings.NewReplacer(
-		"192.0.2.0/24", s1.subnet.CIDR(),
-		"192.0.2.1}", fmt.Sprintf(`%s, ntpServers: [%[1]s], httpProxy: "http://%[1]s:3142"}`, gateway),
-	).Replace(codeBlock.FindAllStringSubmatch(doctest.Page(t, "tutorial/three-servers.md"), -1)[1][2]))
+	s.save("app.yaml", machine.fillAddresses(t, doctest.Manifest(t, "tutorial/three-servers.md")))
 	s.here(doctest.Line(t, "tutorial/three-servers.md: apply"))
 	s.on(machine, s.pv(doctest.Args(t, "tutorial/three-servers.md: machine adopt", "192.0.2.11", machine.address)...))
 	s.awaitOutput("follows its pool", append(doctest.Args(t, "tutorial/three-servers.md: machine enforce"), "--yes")...)

@@ -9,11 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/doctest"
+	"github.com/provisionr/provisionr/e2e/support/labtest"
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
@@ -34,8 +34,6 @@ spec:
   provider: metal
   cidr: SUBNET.0/24
   gateway: SUBNET.1
-  ntpServers: [SUBNET.1]
-  httpProxy: http://SUBNET.1:3142
 ---
 apiVersion: provisionr/v1
 kind: Pool
@@ -57,6 +55,7 @@ type bare struct {
 	subnet  porttest.Subnet
 	address string
 	request *provisionrv1.LaunchRequest
+	lab     *labtest.Lab
 }
 
 func newBare(t *testing.T, id string) *bare {
@@ -66,7 +65,7 @@ func newBare(t *testing.T, id string) *bare {
 	return b
 }
 
-// prepareBare creates the network of a machine that is not booted yet. Parallel tests need different owners.
+// prepareBare creates the network and the lab of a machine that is not booted yet. Parallel tests need different owners.
 func prepareBare(t *testing.T, owner, id string) *bare {
 	t.Helper()
 	subnet := porttest.ReserveSubnet(t)
@@ -87,7 +86,7 @@ func prepareBare(t *testing.T, owner, id string) *bare {
 			t.Error(err)
 		}
 	})
-	network, err := p.EnsureNetwork(t.Context(), &provisionrv1.Network{
+	_, err = p.EnsureNetwork(t.Context(), &provisionrv1.Network{
 		Metadata: &provisionrv1.Metadata{Name: "rack"}, Spec: &provisionrv1.NetworkSpec{Cidr: cidr, Provider: "local", Gateway: gateway, Managed: true},
 	})
 	if err != nil {
@@ -96,19 +95,19 @@ func prepareBare(t *testing.T, owner, id string) *bare {
 	if _, err := p.Prepare(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	running.Go(func() {
-		if err := p.Run(ctx); err != nil {
-			t.Error(err)
-		}
-	})
-	t.Cleanup(func() { cancel(); running.Wait() })
-	return &bare{p, id, subnet, address, &provisionrv1.LaunchRequest{
+	// The provider is never run, so the gateway has neither its package proxy nor its time server.
+	lab := labtest.Start(t, subnet, labtest.ThisHost, p.Networks.Bridge("rack"))
+	return &bare{p: p, id: id, subnet: subnet, address: address, lab: lab, request: &provisionrv1.LaunchRequest{
 		MachineId: id, ClusterId: owner, ClusterName: "bare", Attempt: 1, Pool: "old", Slot: "old-1", Fqdn: "old-1.example.internal",
 		Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Network: "rack", Address: address, PrefixLength: 24,
-		Gateway: gateway, DnsServers: network.GetDnsServers(), HttpProxy: network.GetHttpProxy(),
+		Gateway: gateway, DnsServers: []string{labtest.Address(subnet)},
 	}}
+}
+
+// fillAddresses replaces the manual's example addresses with those of the machine's network.
+func (b *bare) fillAddresses(t *testing.T, manifest string) string {
+	t.Helper()
+	return doctest.Fill(t, manifest, "192.0.2.", string(b.subnet)+".")
 }
 
 func (b *bare) boot(t *testing.T, userData string) {
@@ -179,6 +178,11 @@ func TestStatic(t *testing.T) {
 	if out := d.pv("audit", "cloud", "metal"); !strings.Contains(out, "1 matched, 0 expected, 0 missing, 0 orphans") {
 		t.Errorf("the ledger is\n%s", out)
 	}
+	t.Run("the lab routes nothing from the machine", func(t *testing.T) {
+		if output(t, "cat", "/proc/sys/net/ipv4/conf/"+b.p.Networks.Bridge("rack")+"/forwarding") != "0" {
+			t.Error("the host forwards packets from the machine's bridge")
+		}
+	})
 	t.Run("the line works once", func(t *testing.T) {
 		if out, err := b.sh(t, line); err == nil && strings.Contains(out, "joins as") {
 			t.Errorf("run again: %s", out)
@@ -214,7 +218,7 @@ func TestStatic(t *testing.T) {
 	})
 	t.Run("the example", func(t *testing.T) {
 		network, own := "192.0.2.", string(b.subnet)+"."
-		example := d.manifest(strings.ReplaceAll(string(read(t, filepath.Join(repo, "examples/static.yaml"))), network, own))
+		example := d.manifest(b.fillAddresses(t, string(read(t, filepath.Join(repo, "examples/static.yaml")))))
 		d.script(t, doctest.Line(t, "reference/providers/static.md: apply", "examples/static.yaml", example))
 		d.awaitOutput("curl", doctest.Args(t, "reference/providers/static.md: machine adopt", network, own)...)
 		d.script(t, doctest.Line(t, "how-to/tools/ssh-and-ansible.md: machine userdata", network, own)+" && grep -q '#cloud-config' user-data")

@@ -25,7 +25,7 @@ spec: {static: {}}
 apiVersion: provisionr/v1
 kind: Network
 metadata: {name: rack}
-spec: {provider: metal, cidr: SUBNET.0/24, gateway: SUBNET.1, ntpServers: [SUBNET.1], httpProxy: "http://SUBNET.1:3142"}
+spec: {provider: metal, cidr: SUBNET.0/24, gateway: SUBNET.1}
 ---
 apiVersion: provisionr/v1
 kind: Pool

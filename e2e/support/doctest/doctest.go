@@ -36,12 +36,31 @@ func Line(t testing.TB, ref string, oldnew ...string) string {
 	if len(found) != 1 {
 		t.Fatalf("%q must match one command, but matches %q", ref, found)
 	}
+	return Fill(t, found[0], oldnew...)
+}
+
+// Fill replaces placeholders in a command or a manifest. oldnew holds pairs of a placeholder and its value. The test fails if a
+// placeholder is missing.
+func Fill(t testing.TB, text string, oldnew ...string) string {
+	t.Helper()
 	for pair := range slices.Chunk(oldnew, 2) {
-		if !strings.Contains(found[0], pair[0]) {
-			t.Fatalf("%s: %q does not contain %q", page, found[0], pair[0])
+		if !strings.Contains(text, pair[0]) {
+			t.Fatalf("%q does not contain %q", text, pair[0])
 		}
 	}
-	return strings.NewReplacer(oldnew...).Replace(found[0])
+	return strings.NewReplacer(oldnew...).Replace(text)
+}
+
+// Manifest returns the first manifest on a page.
+func Manifest(t testing.TB, page string) string {
+	t.Helper()
+	for _, block := range fenced.FindAllStringSubmatch(Page(t, page), -1) {
+		if block[1] == "yaml" && strings.Contains(block[2], "apiVersion:") {
+			return block[2]
+		}
+	}
+	t.Fatalf("%s has no manifest", page)
+	return ""
 }
 
 // Args returns the arguments of a Line that uses no shell syntax.

@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Daemon has the storage pool "default", and the network "lab" on the bridge lab0.
+// Daemon has the storage pool "default", and the network "machines" on the bridge lab0.
 type Daemon struct {
 	// Socket is the read-write socket, and Images the directory of the storage pool.
 	Socket, Images string
@@ -24,7 +24,8 @@ type Daemon struct {
 }
 
 // Start runs libvirtd until the test ends. repository is the root of the source, and address that of the bridge, with a prefix length.
-func Start(t *testing.T, repository, address string) Daemon {
+// The network's DNS server asks resolver. If that is "", the network has no DNS server.
+func Start(t *testing.T, repository, address, resolver string) Daemon {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "libvirtd-") // The test's own directory may be too long for a socket.
 	if err != nil {
@@ -40,7 +41,7 @@ func Start(t *testing.T, repository, address string) Daemon {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	cmd := exec.Command(filepath.Join(repository, "tools", "libvirtd"), dir, address)
+	cmd := exec.Command(filepath.Join(repository, "tools", "libvirtd"), dir, address, resolver)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -57,7 +58,7 @@ func Start(t *testing.T, repository, address string) Daemon {
 	err = provider.Await(t.Context(), 10*time.Millisecond, time.Second, func() (bool, error) {
 		// libvirtd listens before it has started its network.
 		_, errSocket := os.Stat(d.Socket)
-		_, errNetwork := os.Stat(filepath.Join(dir, "run", "libvirt", "network", "lab.xml"))
+		_, errNetwork := os.Stat(filepath.Join(dir, "run", "libvirt", "network", "machines.xml"))
 		err := errors.Join(errSocket, errNetwork)
 		if time.Now().After(deadline) {
 			return true, err

@@ -2,7 +2,7 @@
 # Gives a new machine a history: a name, a web server, a database, cron jobs, firewalls of its own, and people who log in.
 set -eu
 export DEBIAN_FRONTEND=noninteractive
-apt="apt-get -qq -o Acquire::http::Proxy=$PROXY -o Dpkg::Options::=--force-unsafe-io --no-install-recommends"
+apt="apt-get -qq -o Dpkg::Options::=--force-unsafe-io --no-install-recommends"
 $apt update
 $apt install nginx-light redis-server cron ufw fail2ban python3-systemd docker.io busybox-static nftables chrony tzdata openssh-server
 

@@ -38,7 +38,7 @@ func (h *host) conformance(t *testing.T) {
 		Name: "libvirt", New: h.start, Network: labNetwork(), Wish: smallWish(), Many: 10, Cloud: h.controls(t),
 		Typos: []providertest.Typo{
 			{Name: "an image", Nearest: blankImage, Change: misspellImage},
-			{Name: "a network", Nearest: "lab", Change: func(w *provisionrv1.Wish) { w.Network.Spec.Id = "labs" }},
+			{Name: "a network", Nearest: "machines", Change: func(w *provisionrv1.Wish) { w.Network.Spec.Id = "machine" }},
 		},
 		Without: map[providertest.Case]string{
 			providertest.ResolveType: "there are no machine types", providertest.ResolveSpot: "there is no spot capacity",

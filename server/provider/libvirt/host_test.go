@@ -55,7 +55,7 @@ func check(t *testing.T, err error) {
 }
 
 func newHost(t *testing.T) *host {
-	h := &host{Daemon: libvirttest.Start(t, "../../..", "10.88.0.1/16"), program: plugintest.Build(t, ".")}
+	h := &host{Daemon: libvirttest.Start(t, "../../..", "10.88.0.1/16", ""), program: plugintest.Build(t, ".")}
 	h.proxy = newProxy(t, h.Socket)
 	h.api = libvirt.NewWithDialer(dialers.NewLocal(dialers.WithSocket(h.Socket)))
 	check(t, h.api.Connect())
@@ -99,7 +99,7 @@ func newID() string { return "m-" + strings.ToLower(rand.Text()) }
 
 func labNetwork() *provisionrv1.Network {
 	return &provisionrv1.Network{
-		Metadata: &provisionrv1.Metadata{Name: "lab"}, Spec: &provisionrv1.NetworkSpec{Id: "lab", Cidr: "10.88.0.0/16", Managed: true},
+		Metadata: &provisionrv1.Metadata{Name: "lab"}, Spec: &provisionrv1.NetworkSpec{Id: "machines", Cidr: "10.88.0.0/16", Managed: true},
 	}
 }
 
