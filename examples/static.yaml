@@ -22,5 +22,3 @@ spec:
   provider: metal
   network: rack
   os: {distribution: debian, release: "12"}
-  # Provisionr cannot launch a replacement, so it should not give up on a silent machine.
-  safety: {repairDisabled: true}

@@ -53,9 +53,6 @@ spec:
     - name: admin
       admin: true
 
-  ntp:
-    maxOffset: 100ms
-
   firewall:
     rules:
       - {name: clients, ports: ["2181"], from: [network]}
