@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -28,7 +29,7 @@ func TestLibvirt(t *testing.T) {
 		t.Fatalf("the plan lacks the image: %v\n%s", err, plan)
 	}
 	d.awaitPlugins(0)
-	d.proveOnLibvirt("app", manifest)
+	d.proveOnLibvirt(daemon, "app", manifest)
 	m := d.bySlot("app")["app-1"]
 
 	if err := syscall.Kill(d.awaitPlugins(1)[0], syscall.SIGKILL); err != nil {
@@ -61,9 +62,10 @@ func TestLibvirt(t *testing.T) {
 // TestLibvirtEverywhere proves the pool that every provider launches.
 func TestLibvirtEverywhere(t *testing.T) {
 	t.Parallel()
-	d, _, manifest := startLibvirt(t)
+	d, daemon, manifest := startLibvirt(t)
 	d.pv("apply", "-f", d.manifest(manifest), "--only", "Provider,Network", "--yes")
-	d.proveOnLibvirt("everywhere", doctest.Fill(t, string(read(t, "testdata/everywhere.yaml")), "PROVIDER", "libvirt", "NETWORK", "libvirt"))
+	pool := doctest.Fill(t, string(read(t, "testdata/everywhere.yaml")), "PROVIDER", "libvirt", "NETWORK", "libvirt")
+	d.proveOnLibvirt(daemon, "everywhere", pool)
 }
 
 // startLibvirt starts a libvirtd with an image and a lab, and a server with the plugin. manifest is the starter, filled in for them.
@@ -84,9 +86,11 @@ func startLibvirt(t *testing.T) (d *dev, daemon libvirttest.Daemon, manifest str
 }
 
 // proveOnLibvirt applies a manifest and waits until every proof of its pool holds.
-func (d *dev) proveOnLibvirt(pool, manifest string) {
+func (d *dev) proveOnLibvirt(daemon libvirttest.Daemon, pool, manifest string) {
 	d.t.Helper()
-	if out, err := d.try("apply", "-f", d.manifest(manifest), "--yes", "--timeout", "30m"); err != nil {
+	d.pv("apply", "-f", d.manifest(manifest), "--yes", "--no-wait")
+	d.favourGuests(daemon, pool)
+	if out, err := d.try("wait", "pool/"+pool, "--timeout", "30m"); err != nil {
 		console, _ := d.try("console", pool+"-1")
 		d.t.Fatalf("%v\n%s\n%s", err, out, console)
 	}
@@ -95,6 +99,24 @@ func (d *dev) proveOnLibvirt(pool, manifest string) {
 		_, err := d.try("verify", pool)
 		return err
 	})
+}
+
+// favourGuests does for a pool on libvirt what favourEmulator does on qemu. On a busy host, the agents' probes would otherwise time out.
+func (d *dev) favourGuests(daemon libvirttest.Daemon, pool string) {
+	d.t.Helper()
+	var pids []string
+	d.eventually("QEMU runs for every machine", 5*time.Minute, func() error {
+		out, err := exec.Command("pgrep", "--ns", strconv.Itoa(daemon.PID), "--nslist", "net", "-f", "guest=provisionr_").Output()
+		if pids = strings.Fields(string(out)); len(pids) < len(d.machines(pool)) {
+			return fmt.Errorf("it runs for %d", len(pids))
+		}
+		return err
+	})
+	for _, pid := range pids {
+		if err := os.WriteFile("/proc/"+pid+"/autogroup", []byte("-10"), 0); err != nil {
+			d.t.Logf("the emulator keeps its share: %v", err)
+		}
+	}
 }
 
 // awaitPlugins waits until the server has so many child processes, and returns them.
