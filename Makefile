@@ -180,7 +180,9 @@ except = $(filter-out $(shell go list -find $(2)),$(shell go list -find $(1)))
 
 # `make test` leaves out the unit tests that need a cloud's SDK or a program that the demo does not install, and those that take minutes.
 CLOUDS := $(addprefix ./server/provider/,aws azure gce hetzner openstack vsphere) ./server/cluster/backup ./cmd/provisionr
-LATER  := $(CLOUDS) ./e2e/...
+NEEDY  := ./agent/transfer ./agent/resource/download ./cloudinit ./server/monitoring/metrics ./server/access/signin
+SLOWER := ./e2e/... $(addprefix ./cmd/provisionr/internal/,host released agentdir) ./server/pool/reconcile ./internal/tools/law
+LATER  := $(CLOUDS) $(NEEDY) $(SLOWER)
 
 # RACE_FOLLOWS says that test-race will run too, so that its packages need not be tested twice.
 .PHONY: test-quick

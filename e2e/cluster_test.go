@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -250,6 +251,7 @@ func (c *servers) writeThroughFollowers(t *testing.T) {
 
 // restore saves, changes and restores through a follower.
 func (c *servers) restore(t *testing.T) {
+	need.Program(t, "dig")
 	follower := c.leader()%3 + 1
 	server, file := "--server="+c.api(follower), filepath.Join(c.dir, "saved")
 	zone := func(address string) {

@@ -81,6 +81,7 @@ func startDevOn(t testing.TB, disk string, args ...string) *dev {
 	if slices.Contains(args, "--no-local") { // DNS is then on loopback, which all clusters share.
 		d.args = append(d.args, "--dns-port", fmt.Sprint(d.dnsPort(1)))
 	}
+	d.removeIfInterrupted()
 	t.Cleanup(d.down)
 	d.start()
 	return d

@@ -16,11 +16,10 @@ import (
 func TestMainJob(t *testing.T) {
 	t.Parallel()
 	d := startDev(t, "--servers", "3")
-	_, manifest, _ := strings.Cut(doctest.Page(t, "tutorial/first-pool.md"), "# web.yaml\n")
-	manifest, _, _ = strings.Cut(manifest, "```")
+	manifest := doctest.Manifest(t, "tutorial/first-pool.md")
 	// Each step builds on the one before it.
 	step := func(name string, run func(d *dev)) {
-		if !t.Run(name, func(t *testing.T) { inStep := *d; inStep.t = t; run(&inStep) }) {
+		if !t.Run(name, func(t *testing.T) { run(d.in(t)) }) {
 			t.FailNow()
 		}
 	}

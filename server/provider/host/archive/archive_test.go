@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
@@ -63,5 +64,19 @@ func TestProxyKnowsItsHosts(t *testing.T) {
 	}
 	if path, err := a.Build(t.Context(), ready.Dir, rootfs.Container(rootfs.Default())); err != nil || path != ready.Path() {
 		t.Errorf("what is built was built again: %s, %v", path, err)
+	}
+}
+
+func TestUbuntuHostGetsTheBuildersMirror(t *testing.T) {
+	need.Root(t)
+	need.Program(t, "mmdebstrap")
+	apt := t.TempDir()
+	if err := os.WriteFile(filepath.Join(apt, "sources.list"), []byte("deb http://ubuntu.example/ubuntu noble main\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	a := Open(Config{CacheDir: t.TempDir(), AptDir: apt})
+	sources := a.Builder(t.TempDir(), rootfs.Container(rootfs.Default())).Sources
+	if len(sources) == 0 || sources[0].URL.Path != "/debian" || sources[0].Suites[0] != "bookworm" {
+		t.Errorf("the image would be built from %v (%v), want Debian's archive of bookworm", sources, a.err)
 	}
 }
