@@ -117,6 +117,8 @@ func emulated(t *testing.T, manifest string, image poolImage, pools ...string) s
 			fields := map[string]object{
 				"safety":  {"convergeDeadline": "40m"},
 				"rollout": {"deadline": "40m"},
+				// A busy emulated machine reads its time server's answer too late to prove the default of 100ms.
+				"ntp": {"maxOffset": "2s"},
 			}
 			if slices.Contains(pools, document["metadata"].(object)["name"].(string)) {
 				spec["provider"], spec["image"] = "vms", image

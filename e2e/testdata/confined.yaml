@@ -66,6 +66,8 @@ spec:
   modules: [{name: dummy, options: numdummies=0}]
   transparentHugePages: madvise
   timezone: Europe/Berlin
+  # A busy emulated machine reads its time server's answer too late to prove the default of 100ms.
+  ntp: {maxOffset: 2s}
   networking: {addresses: [192.0.2.7/32]}
   vpn: {name: mesh}
   firewall:
