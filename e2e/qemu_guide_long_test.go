@@ -12,8 +12,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// TestGuideToQemu applies what `provisionr init` writes for qemu, with only the subnet changed. A further machine then boots from a baked
-// image, has an identity of its own, and installs nothing. The image is deleted with the pool.
+// TestGuideToQemu applies what `provisionr init` writes for qemu, with only the subnet changed.
 func TestGuideToQemu(t *testing.T) {
 	t.Parallel()
 	d := newDev(t)
@@ -25,7 +24,12 @@ func TestGuideToQemu(t *testing.T) {
 	manifest := d.manifest(strings.Replace(written, "10.214.0.0/24", d.second.CIDR(), 1))
 	t.Log(d.pv(append(doctest.Args(t, "reference/providers/qemu.md: apply", "app.yaml", manifest), "--yes")...))
 	d.says("Hello from app-2", "exec", "app-1", "--", "curl", "-s", "app-2.provisionr.internal")
+	t.Run("baked image", func(t *testing.T) { d.in(t).bootFromBakedImage(t) })
+}
 
+// bootFromBakedImage adds a machine to the starter's pool. It must boot from a baked image, have an identity of its own, and install
+// nothing. The image must be deleted with the pool.
+func (d *dev) bootFromBakedImage(t *testing.T) {
 	d.awaitImage("app", 20*time.Minute)
 	d.awaitOutput("cached", "audit", "cloud", "qemu")
 	d.pv("scale", "app", "3")
