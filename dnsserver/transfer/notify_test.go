@@ -33,6 +33,8 @@ type notified struct {
 type followers struct {
 	t     *testing.T
 	start time.Time
+	// silent is a secondary that never answers.
+	silent netip.AddrPort
 
 	mu  sync.Mutex
 	got []notified
@@ -54,7 +56,7 @@ func (f *followers) dial(_ context.Context, to netip.AddrPort) (net.Conn, error)
 			f.got = append(f.got, notified{time.Since(f.start), to, m.Question[0].Name, m.Answer[0].(*dns.SOA).Serial})
 			answer := f.answer
 			f.mu.Unlock()
-			if answer == nil {
+			if answer == nil || to == f.silent {
 				continue
 			}
 			for _, msg := range answer(slices.Clone(buf[:n]), m) {
@@ -228,14 +230,7 @@ func TestNotifyOthers(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world, f *followers) {
 		other := netip.MustParseAddrPort("[2001:db8::1]:53")
 		w.policy[origin] = transfer.Policy{Secondaries: []transfer.Secondary{{Address: follower}, {Address: other}}}
-		f.set(func(msg []byte, m *dns.Msg) [][]byte {
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			if f.got[len(f.got)-1].to == follower {
-				return nil
-			}
-			return reply(dns.RcodeSuccess)(msg, m)
-		})
+		f.silent = follower
 		for range 3 {
 			w.Notify(origin, "unknown.test.")
 			time.Sleep(2 * time.Second)
