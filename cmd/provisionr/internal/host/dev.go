@@ -129,6 +129,9 @@ func (f *devFlags) run(ctx context.Context, s render.Streams) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && errors.Is(op, unix.EADDRINUSE) {
 		return errs.New(errs.Conflict, "cannot listen: %w", op).WithHint("stop the program that uses the port, or choose another with --port or --dns-port")
 	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && errors.Is(op, unix.EACCES) {
+		return errs.New(errs.Denied, "cannot listen: %w", op).WithHint("only root may use ports below 1024: add --dns-port 5300")
+	}
 	return cmp.Or(err, readyErr)
 }
 
