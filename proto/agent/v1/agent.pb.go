@@ -37,18 +37,20 @@ const (
 	FailureKind_FAILURE_KIND_CONTESTED   FailureKind = 4
 	FailureKind_FAILURE_KIND_STARTING    FailureKind = 5
 	FailureKind_FAILURE_KIND_JOB         FailureKind = 6
+	FailureKind_FAILURE_KIND_EXPIRY      FailureKind = 14
 )
 
 // Enum value maps for FailureKind.
 var (
 	FailureKind_name = map[int32]string{
-		0: "FAILURE_KIND_UNSPECIFIED",
-		1: "FAILURE_KIND_STEP",
-		2: "FAILURE_KIND_UNIT",
-		3: "FAILURE_KIND_CRASH_LOOP",
-		4: "FAILURE_KIND_CONTESTED",
-		5: "FAILURE_KIND_STARTING",
-		6: "FAILURE_KIND_JOB",
+		0:  "FAILURE_KIND_UNSPECIFIED",
+		1:  "FAILURE_KIND_STEP",
+		2:  "FAILURE_KIND_UNIT",
+		3:  "FAILURE_KIND_CRASH_LOOP",
+		4:  "FAILURE_KIND_CONTESTED",
+		5:  "FAILURE_KIND_STARTING",
+		6:  "FAILURE_KIND_JOB",
+		14: "FAILURE_KIND_EXPIRY",
 	}
 	FailureKind_value = map[string]int32{
 		"FAILURE_KIND_UNSPECIFIED": 0,
@@ -58,6 +60,7 @@ var (
 		"FAILURE_KIND_CONTESTED":   4,
 		"FAILURE_KIND_STARTING":    5,
 		"FAILURE_KIND_JOB":         6,
+		"FAILURE_KIND_EXPIRY":      14,
 	}
 )
 
@@ -8950,7 +8953,9 @@ type Facts struct {
 	// The root file system and those that the pool lists.
 	Filesystems []*FilesystemUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
 	// Set if the machine is to be backed up.
-	Backup        *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
+	Backup *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
+	// The port of sshd, if the machine's own configuration keeps it off its pool's.
+	SshPort       uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9055,6 +9060,13 @@ func (x *Facts) GetBackup() *BackupReport {
 	return nil
 }
 
+func (x *Facts) GetSshPort() uint32 {
+	if x != nil {
+		return x.SshPort
+	}
+	return 0
+}
+
 type ReportAck struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -9122,7 +9134,9 @@ type Proof struct {
 	// Details of a failed proof, if there is more to say than what was found.
 	Failure *Failure `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
 	// For a check that must pass on any machine or on one: whether it passes on this one.
-	Holds         *bool `protobuf:"varint,8,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
+	Holds *bool `protobuf:"varint,8,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
+	// For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, all the same.
+	StillServes   bool `protobuf:"varint,9,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9209,6 +9223,13 @@ func (x *Proof) GetFailure() *Failure {
 func (x *Proof) GetHolds() bool {
 	if x != nil && x.Holds != nil {
 		return *x.Holds
+	}
+	return false
+}
+
+func (x *Proof) GetStillServes() bool {
+	if x != nil {
+		return x.StillServes
 	}
 	return false
 }
@@ -10416,7 +10437,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x1a\n" +
 	"\bevidence\x18\x04 \x03(\tR\bevidence\x12\x12\n" +
 	"\x04next\x18\x05 \x01(\tR\x04next\x12\x18\n" +
-	"\acommand\x18\x06 \x01(\tR\acommand\"\xf5\x02\n" +
+	"\acommand\x18\x06 \x01(\tR\acommand\"\x90\x03\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -10430,10 +10451,11 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12;\n" +
 	"\vfilesystems\x18\t \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\x12.\n" +
 	"\x06backup\x18\n" +
-	" \x01(\v2\x16.agent.v1.BackupReportR\x06backup\"L\n" +
+	" \x01(\v2\x16.agent.v1.BackupReportR\x06backup\x12\x19\n" +
+	"\bssh_port\x18\x14 \x01(\rR\asshPort\"L\n" +
 	"\tReportAck\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12#\n" +
-	"\rproofs_digest\x18\x02 \x01(\fR\fproofsDigest\"\xed\a\n" +
+	"\rproofs_digest\x18\x02 \x01(\fR\fproofsDigest\"\x90\b\n" +
 	"\x05Proof\x12\x1e\n" +
 	"\n" +
 	"assumption\x18\x01 \x01(\tR\n" +
@@ -10444,7 +10466,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05found\x18\x05 \x01(\tR\x05found\x12\x16\n" +
 	"\x06remedy\x18\x06 \x01(\tR\x06remedy\x12+\n" +
 	"\afailure\x18\a \x01(\v2\x11.agent.v1.FailureR\afailure\x12\x19\n" +
-	"\x05holds\x18\b \x01(\bH\x00R\x05holds\x88\x01\x01\"\xe1\x05\n" +
+	"\x05holds\x18\b \x01(\bH\x00R\x05holds\x88\x01\x01\x12!\n" +
+	"\fstill_serves\x18\t \x01(\bR\vstillServes\"\xe1\x05\n" +
 	"\x04Name\x12\x14\n" +
 	"\x10NAME_UNSPECIFIED\x10\x00\x12\x06\n" +
 	"\x02OS\x10\x01\x12\f\n" +
@@ -10529,7 +10552,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x1c\n" +
 	"\n" +
 	"VerifyDone\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id*\xc3\x01\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id*\xdc\x01\n" +
 	"\vFailureKind\x12\x1c\n" +
 	"\x18FAILURE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11FAILURE_KIND_STEP\x10\x01\x12\x15\n" +
@@ -10537,7 +10560,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x17FAILURE_KIND_CRASH_LOOP\x10\x03\x12\x1a\n" +
 	"\x16FAILURE_KIND_CONTESTED\x10\x04\x12\x19\n" +
 	"\x15FAILURE_KIND_STARTING\x10\x05\x12\x14\n" +
-	"\x10FAILURE_KIND_JOB\x10\x06*u\n" +
+	"\x10FAILURE_KIND_JOB\x10\x06\x12\x17\n" +
+	"\x13FAILURE_KIND_EXPIRY\x10\x0e*u\n" +
 	"\n" +
 	"ProofState\x12\x1b\n" +
 	"\x17PROOF_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +

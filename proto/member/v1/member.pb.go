@@ -391,10 +391,12 @@ func (x *SessionsRequest) GetRevision() uint64 {
 }
 
 type SessionsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Unchanged     bool                   `protobuf:"varint,2,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
-	Machines      []string               `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Revision  uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Unchanged bool                   `protobuf:"varint,2,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	Machines  []string               `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
+	// Set while the member is behind, so that agents may have no session through no fault of their own.
+	Behind        bool `protobuf:"varint,4,opt,name=behind,proto3" json:"behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -448,6 +450,13 @@ func (x *SessionsResponse) GetMachines() []string {
 		return x.Machines
 	}
 	return nil
+}
+
+func (x *SessionsResponse) GetBehind() bool {
+	if x != nil {
+		return x.Behind
+	}
+	return false
 }
 
 type ExecRequest struct {
@@ -3367,11 +3376,12 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
 	"\tcommitted\x18\x02 \x01(\v2\x16.member.v1.LogPositionR\tcommitted\"-\n" +
 	"\x0fSessionsRequest\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"h\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\x80\x01\n" +
 	"\x10SessionsResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x12\x1a\n" +
-	"\bmachines\x18\x03 \x03(\tR\bmachines\"p\n" +
+	"\bmachines\x18\x03 \x03(\tR\bmachines\x12\x16\n" +
+	"\x06behind\x18\x04 \x01(\bR\x06behind\"p\n" +
 	"\vExecRequest\x12\x1d\n" +
 	"\n" +
 	"machine_id\x18\x01 \x01(\tR\tmachineId\x12\x12\n" +

@@ -1372,7 +1372,7 @@ func (x *OsPolicy) GetApparmor() string {
 // Ntp configures time synchronisation.
 type Ntp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Host names or addresses of NTP servers. Default: the network's ntpServers.
+	// Host names or addresses of NTP servers. Default, unless pools is set: the network's ntpServers, or else the image's own time sources.
 	Servers []string `protobuf:"bytes,1,rep,name=servers,proto3" json:"servers,omitempty"`
 	// The largest offset from the time source at which the clock proof passes. Default: 0.1s.
 	MaxOffset *durationpb.Duration `protobuf:"bytes,2,opt,name=max_offset,json=maxOffset,proto3" json:"max_offset,omitempty"`

@@ -53,6 +53,8 @@ const (
 	FailureKind_FAILURE_KIND_BOOT FailureKind = 12
 	// The provider has announced that it will reboot, move or reclaim the machine, which stays in service until then.
 	FailureKind_FAILURE_KIND_NOTICE FailureKind = 13
+	// A key or certificate that Provisionr does not renew expires soon, or has expired. The machine stays in service.
+	FailureKind_FAILURE_KIND_EXPIRY FailureKind = 14
 )
 
 // Enum value maps for FailureKind.
@@ -72,6 +74,7 @@ var (
 		11: "FAILURE_KIND_DISK",
 		12: "FAILURE_KIND_BOOT",
 		13: "FAILURE_KIND_NOTICE",
+		14: "FAILURE_KIND_EXPIRY",
 	}
 	FailureKind_value = map[string]int32{
 		"FAILURE_KIND_UNSPECIFIED": 0,
@@ -88,6 +91,7 @@ var (
 		"FAILURE_KIND_DISK":        11,
 		"FAILURE_KIND_BOOT":        12,
 		"FAILURE_KIND_NOTICE":      13,
+		"FAILURE_KIND_EXPIRY":      14,
 	}
 )
 
@@ -241,7 +245,7 @@ const file_provisionr_v1_failure_proto_rawDesc = "" +
 	"\acommand\x18\a \x01(\tR\acommand\x12\x1e\n" +
 	"\n" +
 	"generation\x18\b \x01(\x04R\n" +
-	"generation*\xed\x02\n" +
+	"generation*\x86\x03\n" +
 	"\vFailureKind\x12\x1c\n" +
 	"\x18FAILURE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11FAILURE_KIND_STEP\x10\x01\x12\x15\n" +
@@ -257,7 +261,8 @@ const file_provisionr_v1_failure_proto_rawDesc = "" +
 	"\x12\x15\n" +
 	"\x11FAILURE_KIND_DISK\x10\v\x12\x15\n" +
 	"\x11FAILURE_KIND_BOOT\x10\f\x12\x17\n" +
-	"\x13FAILURE_KIND_NOTICE\x10\rBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\x13FAILURE_KIND_NOTICE\x10\r\x12\x17\n" +
+	"\x13FAILURE_KIND_EXPIRY\x10\x0eBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_failure_proto_rawDescOnce sync.Once

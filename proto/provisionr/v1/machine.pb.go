@@ -620,7 +620,8 @@ type MachineStatus struct {
 	Failure *Failure `protobuf:"bytes,36,opt,name=failure,proto3" json:"failure,omitempty"`
 	// What needs attention although the machine stays in service: a failed job of a timer, or a disk that is filling up.
 	Warnings []*Failure `protobuf:"bytes,37,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// True if the machine is unreachable but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names.
+	// True if the machine is degraded or unreachable, but nothing shows that it has stopped serving. It then stays in its pool's shared
+	// DNS names, member lists and load balancers.
 	StillServes bool `protobuf:"varint,38,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	// The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
 	Restart *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
@@ -1189,7 +1190,9 @@ type Facts struct {
 	// The root file system and those that the pool lists. Small changes are not reported.
 	Filesystems []*DiskUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
 	// Set if the machine is to be backed up.
-	Backup        *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
+	Backup *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
+	// The port of sshd, if the machine's own configuration keeps it off its pool's.
+	SshPort       uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1292,6 +1295,13 @@ func (x *Facts) GetBackup() *BackupReport {
 		return x.Backup
 	}
 	return nil
+}
+
+func (x *Facts) GetSshPort() uint32 {
+	if x != nil {
+		return x.SshPort
+	}
+	return 0
 }
 
 // DiskUsage is how full a file system is.
@@ -2822,7 +2832,9 @@ type Proof struct {
 	// For a check that must pass on any machine or on one: whether it passes on this one.
 	Holds *bool `protobuf:"varint,11,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
 	// Set if the observer cannot repeat the proof now. The state is then unspecified, and found describes the past. Never stored.
-	Missing       *MissingProof `protobuf:"bytes,12,opt,name=missing,proto3" json:"missing,omitempty"`
+	Missing *MissingProof `protobuf:"bytes,12,opt,name=missing,proto3" json:"missing,omitempty"`
+	// For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, all the same.
+	StillServes   bool `protobuf:"varint,13,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2939,6 +2951,13 @@ func (x *Proof) GetMissing() *MissingProof {
 		return x.Missing
 	}
 	return nil
+}
+
+func (x *Proof) GetStillServes() bool {
+	if x != nil {
+		return x.StillServes
+	}
+	return false
 }
 
 // MissingProof says why a proof is not current, and how old its last result is.
@@ -3108,7 +3127,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\x85\x03\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xa6\x03\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -3122,7 +3141,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12@\n" +
 	"\vfilesystems\x18\t \x03(\v2\x18.provisionr.v1.DiskUsageB\x04\xb0\xed\x18\x06R\vfilesystems\x129\n" +
 	"\x06backup\x18\n" +
-	" \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\"\xaa\x01\n" +
+	" \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\x12\x1f\n" +
+	"\bssh_port\x18\x14 \x01(\rB\x04\xb0\xed\x18\bR\asshPort\"\xaa\x01\n" +
 	"\tDiskUsage\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
 	"\n" +
@@ -3283,7 +3303,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\ragent_version\x18\x05 \x01(\tR\fagentVersion\x1a>\n" +
 	"\x10AgentSha256Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x03\n" +
 	"\x05Proof\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x1e\n" +
 	"\n" +
@@ -3299,7 +3319,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\afailure\x18\n" +
 	" \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x12\x1f\n" +
 	"\x05holds\x18\v \x01(\bB\x04\xb0\xed\x18\x06H\x00R\x05holds\x88\x01\x01\x125\n" +
-	"\amissing\x18\f \x01(\v2\x1b.provisionr.v1.MissingProofR\amissingB\b\n" +
+	"\amissing\x18\f \x01(\v2\x1b.provisionr.v1.MissingProofR\amissing\x12'\n" +
+	"\fstill_serves\x18\r \x01(\bB\x04\xb0\xed\x18\bR\vstillServesB\b\n" +
 	"\x06_holds\"\x8d\x01\n" +
 	"\fMissingProof\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x126\n" +

@@ -1015,7 +1015,7 @@ type PoolSpec struct {
 	// structuredVariables.
 	// No digit is lost: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.
 	Variables map[string]string `protobuf:"bytes,17,rep,name=variables,proto3" json:"variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Additional DNS names that resolve to the pool's ready machines. The pool's own name always does.
+	// Additional DNS names that resolve to the pool's machines that serve. The pool's own name always does.
 	Aliases []string `protobuf:"bytes,18,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	// The roles of the pool's machines, for example datanode. Firewall rules and DNS names can refer to all pools that share a
 	// role.
@@ -1071,7 +1071,7 @@ type PoolSpec struct {
 	OsPolicy *OsPolicy `protobuf:"bytes,51,opt,name=os_policy,json=osPolicy,proto3" json:"os_policy,omitempty"`
 	// Additional DNS records in the pool's zone. They are deleted with the pool.
 	Records []*StaticRecord `protobuf:"bytes,52,rep,name=records,proto3" json:"records,omitempty"`
-	// Services to publish as SRV records (RFC 2782) that point to the ready machines, for example _zookeeper._tcp.zk.
+	// Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk.
 	Endpoints []*PoolEndpoint `protobuf:"bytes,53,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
 	// Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML
 	// or JSON omits size. It is never stored.

@@ -3751,7 +3751,9 @@ type AdoptMachineRequest struct {
 	Address   string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// The machine only reports differences until EnforceMachine, whatever its pool's mode.
-	Audit         bool `protobuf:"varint,4,opt,name=audit,proto3" json:"audit,omitempty"`
+	Audit bool `protobuf:"varint,4,opt,name=audit,proto3" json:"audit,omitempty"`
+	// Enforce the pool even if that locks people out. Otherwise such a machine only reports differences until EnforceMachine.
+	AllowLockout  bool `protobuf:"varint,5,opt,name=allow_lockout,json=allowLockout,proto3" json:"allow_lockout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3810,6 +3812,13 @@ func (x *AdoptMachineRequest) GetRequestId() string {
 func (x *AdoptMachineRequest) GetAudit() bool {
 	if x != nil {
 		return x.Audit
+	}
+	return false
+}
+
+func (x *AdoptMachineRequest) GetAllowLockout() bool {
+	if x != nil {
+		return x.AllowLockout
 	}
 	return false
 }
@@ -11901,14 +11910,15 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x06losses\x18\x01 \x03(\tR\x06losses\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\rR\x04size\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x120\n" +
-	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\x84\x01\n" +
+	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xa9\x01\n" +
 	"\x13AdoptMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\aaddress\x18\x02 \x01(\tB\n" +
 	"\xbaH\a\xd8\x01\x01r\x02p\x01R\aaddress\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x14\n" +
-	"\x05audit\x18\x04 \x01(\bR\x05audit\"x\n" +
+	"\x05audit\x18\x04 \x01(\bR\x05audit\x12#\n" +
+	"\rallow_lockout\x18\x05 \x01(\bR\fallowLockout\"x\n" +
 	"\x14AdoptMachineResponse\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x120\n" +
 	"\amachine\x18\x02 \x01(\v2\x16.provisionr.v1.MachineR\amachine\x12\x14\n" +

@@ -4088,6 +4088,11 @@ components:
           type:
             - string
             - "null"
+        allowLockout:
+          description: Enforce the pool even if that locks people out. Otherwise such a machine only reports differences until EnforceMachine.
+          type:
+            - boolean
+            - "null"
         audit:
           description: The machine only reports differences until EnforceMachine, whatever its pool's mode.
           type:
@@ -7163,6 +7168,12 @@ components:
           items:
             type: string
           type: array
+        sshPort:
+          description: The port of sshd, if the machine's own configuration keeps it off its pool's.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
         vpnPublicKey:
           description: The machine's WireGuard public key, in base64.
           type: string
@@ -7176,6 +7187,7 @@ components:
         - cpus
         - memoryMib
         - filesystems
+        - sshPort
       type: object
     FactsInput:
       additionalProperties: false
@@ -7233,6 +7245,14 @@ components:
             type: string
           type:
             - array
+            - "null"
+        sshPort:
+          description: The port of sshd, if the machine's own configuration keeps it off its pool's.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
             - "null"
         vpnPublicKey:
           description: The machine's WireGuard public key, in base64.
@@ -7346,6 +7366,7 @@ components:
         - FAILURE_KIND_DISK
         - FAILURE_KIND_BOOT
         - FAILURE_KIND_NOTICE
+        - FAILURE_KIND_EXPIRY
       type: string
     FieldChange:
       description: FieldChange is a change to one spec field, identified by its path in the manifest.
@@ -9937,7 +9958,7 @@ components:
           format: date-time
           type: string
         stillServes:
-          description: True if the machine is unreachable but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names.
+          description: True if the machine is degraded or unreachable, but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names, member lists and load balancers.
           type: boolean
         turn:
           $ref: '#/components/schemas/Turn'
@@ -10185,7 +10206,7 @@ components:
             - string
             - "null"
         stillServes:
-          description: True if the machine is unreachable but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names.
+          description: True if the machine is degraded or unreachable, but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names, member lists and load balancers.
           type:
             - boolean
             - "null"
@@ -10706,6 +10727,9 @@ components:
         backupError:
           description: Why the member's latest backup attempt failed. Empty if it succeeded.
           type: string
+        behind:
+          description: Why the member has recently been too slow to serve its agents, for example a pause of its process. Empty if it keeps up.
+          type: string
         certificateExpires:
           description: When the member's certificate expires. It is renewed halfway through its lifetime.
           format: date-time
@@ -10757,6 +10781,7 @@ components:
         - fault
         - backupError
         - auditError
+        - behind
         - diskSizeBytes
         - diskAvailableBytes
         - dnsQueries
@@ -11310,7 +11335,7 @@ components:
             type: string
           type: array
         servers:
-          description: 'Host names or addresses of NTP servers. Default: the network''s ntpServers.'
+          description: 'Host names or addresses of NTP servers. Default, unless pools is set: the network''s ntpServers, or else the image''s own time sources.'
           items:
             type: string
           type: array
@@ -11339,7 +11364,7 @@ components:
             - array
             - "null"
         servers:
-          description: 'Host names or addresses of NTP servers. Default: the network''s ntpServers.'
+          description: 'Host names or addresses of NTP servers. Default, unless pools is set: the network''s ntpServers, or else the image''s own time sources.'
           items:
             maxLength: 253
             pattern: ^[A-Za-z0-9.:-]+$
@@ -12504,7 +12529,7 @@ components:
       description: PoolSpec is the desired state of a pool.
       properties:
         aliases:
-          description: Additional DNS names that resolve to the pool's ready machines. The pool's own name always does.
+          description: Additional DNS names that resolve to the pool's machines that serve. The pool's own name always does.
           items:
             type: string
           type: array
@@ -12535,7 +12560,7 @@ components:
             $ref: '#/components/schemas/Download'
           type: array
         endpoints:
-          description: Services to publish as SRV records (RFC 2782) that point to the ready machines, for example _zookeeper._tcp.zk.
+          description: Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk.
           items:
             $ref: '#/components/schemas/PoolEndpoint'
           type: array
@@ -12778,7 +12803,7 @@ components:
       description: PoolSpec is the desired state of a pool.
       properties:
         aliases:
-          description: Additional DNS names that resolve to the pool's ready machines. The pool's own name always does.
+          description: Additional DNS names that resolve to the pool's machines that serve. The pool's own name always does.
           items:
             maxLength: 63
             pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -12830,7 +12855,7 @@ components:
             - array
             - "null"
         endpoints:
-          description: Services to publish as SRV records (RFC 2782) that point to the ready machines, for example _zookeeper._tcp.zk.
+          description: Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk.
           items:
             $ref: '#/components/schemas/PoolEndpointInput'
           maxItems: 32
@@ -13495,6 +13520,9 @@ components:
           type: string
         state:
           $ref: '#/components/schemas/ProofState'
+        stillServes:
+          description: 'For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, all the same.'
+          type: boolean
       required:
         - machine
         - assumption
@@ -13504,6 +13532,7 @@ components:
         - found
         - remedy
         - desiredHash
+        - stillServes
       type: object
     ProofState:
       description: ProofState is the outcome of a proof.
