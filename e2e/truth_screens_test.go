@@ -29,6 +29,8 @@ func (s screens) list() []string {
 var (
 	fine   = screens{"exit 0, proven", "ready, pool ready", "exit 0", "ready, proven", "ready, proven", "listed"}
 	broken = screens{"exit 1, failed", "degraded, pool degraded", "exit 1", "degraded, failed", "degraded, failed", "not listed"}
+	// A machine whose services run and whose checks pass keeps its name, whatever else fails.
+	mismatched = screens{"exit 1, failed", "degraded, pool degraded", "exit 1", "degraded, failed", "degraded, failed", "listed"}
 	// A silent agent alone does not decide about the name.
 	silent = screens{"exit 1, missing", "unreachable, pool degraded", "exit 1", "unreachable, missing", "unreachable, missing", "listed"}
 	dead   = screens{"exit 1, missing", "unreachable, pool degraded", "exit 1", "unreachable, missing", "unreachable, missing", "not listed"}

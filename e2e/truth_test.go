@@ -19,7 +19,7 @@ type row struct {
 	name string
 	// proofs names the proofs that the difference concerns, separated by spaces.
 	proofs string
-	// want is what the screens must show. Default: broken.
+	// want is what the screens must show. Default: mismatched.
 	want screens
 	// change makes the difference, and undo removes it. The default of undo is "restore".
 	change, undo string
@@ -68,7 +68,7 @@ func TestTruthCoversEveryProof(t *testing.T) {
 	var falsified []string
 	for _, l := range lanes() {
 		for _, r := range l.rows {
-			if cmp.Or(r.want, broken) == broken {
+			if want := cmp.Or(r.want, mismatched); want == mismatched || want == broken {
 				falsified = append(falsified, strings.Fields(r.proofs)...)
 			}
 		}
@@ -135,7 +135,7 @@ func (l *lane) boot(manifest string) {
 
 // play makes a row's difference, compares the screens with it, and does the same for its undo.
 func (l lane) play(t *testing.T, r row) {
-	l.dev, r.want = l.in(t), cmp.Or(r.want, broken)
+	l.dev, r.want = l.in(t), cmp.Or(r.want, mismatched)
 	if l.sh(r, r.sign) == nil {
 		t.Fatal("the difference is there before the change")
 	}

@@ -214,7 +214,7 @@ func answer(name agentv1.Proof_Name, machine string, judge func() Verdict) (resu
 			v.Found, v.Remedy = cmp.Or(v.Found, "nothing"), cmp.Or(v.Remedy, "see the machine's events")
 		}
 		result = &agentv1.Proof{
-			Assumption: name.Assumption(), Machine: machine, State: v.State,
+			Assumption: name.Assumption(), Machine: machine, State: v.State, StillServes: v.StillServes,
 			Expected: bounded(cmp.Or(v.Expected, name.Assumption())), Found: bounded(v.Found), Remedy: bounded(v.Remedy), Failure: v.Failure,
 		}
 	}()

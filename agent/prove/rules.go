@@ -55,7 +55,9 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	}
 	switch {
 	case reached(canary):
-		return Failed(expected, fmt.Sprintf("port %d is open", CanaryPort), "see the firewall proof of the machine: nft list table inet provisionr")
+		v := Failed(expected, fmt.Sprintf("port %d is open", CanaryPort), "see the firewall proof of the machine: nft list table inet provisionr")
+		v.StillServes = reached(allowed)
+		return v
 	case reached(allowed):
 		return Proven(expected, expected)
 	case allowed == Mute:

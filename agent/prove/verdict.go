@@ -16,16 +16,18 @@ type Verdict struct {
 	Expected, Found, Remedy string
 	// Failure is set if more is known about a failed proof than what was found.
 	Failure *agentv1.Failure
+	// StillServes is set on a failed proof of services or of a peer's firewall if clients are served all the same.
+	StillServes bool
 }
 
 // Proven is the verdict on an assumption that holds.
 func Proven(expected, found string) Verdict {
-	return Verdict{agentv1.ProofState_PROOF_STATE_PROVEN, expected, found, "", nil}
+	return Verdict{State: agentv1.ProofState_PROOF_STATE_PROVEN, Expected: expected, Found: found}
 }
 
 // Failed is the verdict on an assumption that does not hold.
 func Failed(expected, found, remedy string) Verdict {
-	return Verdict{agentv1.ProofState_PROOF_STATE_FAILED, expected, found, remedy, nil}
+	return Verdict{State: agentv1.ProofState_PROOF_STATE_FAILED, Expected: expected, Found: found, Remedy: remedy}
 }
 
 // FailedWith is a failed verdict that leads with the failure's cause.
@@ -37,7 +39,7 @@ func FailedWith(expected string, f *agentv1.Failure) Verdict {
 
 // Unprovable is the verdict when the answer is not available now, or on this machine.
 func Unprovable(expected, found, remedy string) Verdict {
-	return Verdict{agentv1.ProofState_PROOF_STATE_UNPROVABLE, expected, found, remedy, nil}
+	return Verdict{State: agentv1.ProofState_PROOF_STATE_UNPROVABLE, Expected: expected, Found: found, Remedy: remedy}
 }
 
 // Both combines a resource's own check with an independent observation. Either can fail the proof. The observation alone proves it if the

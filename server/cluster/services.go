@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/text"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // keepServices creates the authority for services when a pool first needs it and completes its rotations, while this member leads.
@@ -57,13 +57,13 @@ func wantsCertificates(s *state.Snapshot) bool {
 	return false
 }
 
-// machinesBehind returns the ready machines that may not have the current authorities in use, as one that waits for its turn. The next
+// machinesBehind returns the working machines that may not have the current authorities in use, as one that waits for its turn. The next
 // step of a rotation would make them and their peers reject each other.
 func machinesBehind(s *state.Snapshot) (slots []string) {
 	var compiler desired.Compiler
 	for m := range s.Machines() {
 		pool := s.PoolOf(m).GetSpec()
-		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY || len(pool.GetCertificates()) == 0 || pool.GetMode() == "audit" {
+		if !poolview.Works(m) || len(pool.GetCertificates()) == 0 || pool.GetMode() == "audit" {
 			continue
 		}
 		if agent := m.GetStatus().GetAgent(); !agent.GetConverged() || agent.GetDesiredHash() != compiler.Hash(s, m.GetMetadata().GetName()) {

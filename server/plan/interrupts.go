@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // Sample is the machines of a pool that predict what a change interrupts.
@@ -44,7 +45,7 @@ func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected 
 		switch status := r.After.Machine(p.Id).GetStatus(); {
 		case old[p.Machine]:
 			e.silent(p.Machine, agentTooOld)
-		case p.Error != "" || status.GetPhase() != provisionrv1.Phase_PHASE_READY:
+		case p.Error != "" || !poolview.Works(r.After.Machine(p.Id)):
 			// It will be replaced, or is not in service.
 		case role < provisionrv1.Role_ROLE_OPERATOR:
 			e.silent(p.Machine, "previewing a manifest on machines requires the operator role")

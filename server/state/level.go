@@ -100,6 +100,8 @@ const (
 	levelRetries = 7
 	// LevelUndone is the feature level from which a pool's history keeps what a second undo goes back to.
 	LevelUndone = 7
+	// LevelServing keeps a degraded machine in service unless its proofs show that it does not serve.
+	LevelServing = 8
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

@@ -34,6 +34,7 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 	// Finding the cause of a failure may take longer than the other proofs have. The monitor sets its own limit.
 	ctx, monitor := context.WithoutCancel(ctx), p.State.Monitor(p.Host)
 	var reloaded []string
+	allUp := true
 	for _, want := range p.State.Pool.GetServices() {
 		if !vitals.Followed(want) {
 			continue
@@ -46,7 +47,11 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 			return prove.Unprovable(v.Expected, prove.FirstLine(err.Error()), "see whether systemd answers on the machine")
 		}
 		resource := "service/" + want.GetName()
-		if status.Failure == nil || status.Unstarted && !reached(last, resource) {
+		if status.Unstarted && !reached(last, resource) {
+			continue
+		}
+		allUp = allUp && err == nil && steadilyUp(status)
+		if status.Failure == nil {
 			continue
 		}
 		// A change that waits for its turn has no failure. It will be excused, and must not take a failure with it.
@@ -58,7 +63,13 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		v.Found = "running, but nothing confirms that the last reload took effect: " + strings.Join(reloaded, ", ")
 		v.Remedy = "give the service a `confirm` command that asks the program, or name the files in restartOn"
 	}
+	v.StillServes = allUp && v.State == agentv1.ProofState_PROOF_STATE_FAILED
 	return noteLacks(ctx, p, v)
+}
+
+// steadilyUp reports whether a unit and its parts are up, and have been for long enough to count on them. A timer's job may have failed.
+func steadilyUp(status vitals.Status) bool {
+	return !status.Shaky && (status.Failure == nil || status.Failure.Kind == agentv1.FailureKind_FAILURE_KIND_JOB)
 }
 
 // reached reports whether a run has dealt with a resource, instead of predating or deferring it.

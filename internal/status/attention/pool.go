@@ -69,6 +69,9 @@ func ofMachines(machines []*provisionrv1.Machine, now time.Time) (troubles, warn
 			continue
 		}
 		if state, what, detail := machineTrouble(m, now); state != "" {
+			if s.GetStillServes() && s.GetQuarantined() == "" {
+				what += "; " + findings.StillServes
+			}
 			troubles = append(troubles, ofMachine(m, state, what, detail, s.GetFailure()))
 		} else if len(s.GetWarnings()) > 0 && !findings.Leaves(m) {
 			warnings = append(warnings, ofMachine(m, Warning, "stays in service", "", s.GetWarnings()[0]))
@@ -96,8 +99,6 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 		// It is out of service on purpose.
 	case s.GetQuarantined() != "":
 		return "quarantined", "is no longer trusted", s.GetQuarantined()
-	case s.GetStillServes():
-		return "unreachable", "does not answer; " + findings.StillServes, s.GetReason()
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
 		return "unreachable", "does not answer", s.GetReason()
 	case s.GetTurn() != nil && s.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_STARTING:

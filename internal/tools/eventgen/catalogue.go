@@ -90,7 +90,7 @@ var catalogue = []group{
 		{"ProofFailed", warning, "An assumption no longer holds on a machine that was ready.",
 			"`provisionr describe machine NAME` shows the evidence."},
 		{"ProofRecovered", normal, "A proof that had failed no longer does.", ""},
-		{"MachineDegraded", warning, "A machine that has been ready now fails, and is out of service.",
+		{"MachineDegraded", warning, "A machine that has been ready now fails a proof. It leaves service only if it does not serve.",
 			"`provisionr why NAME` shows the cause and what to try."},
 		{"ResourceFailed", warning, "The agent could not apply a resource, or had to undo a change. Repetitions raise the event's `count`.",
 			"Mend the manifest or the machine, as the message says."},

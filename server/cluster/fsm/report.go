@@ -108,7 +108,7 @@ func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
 	proof := &provisionrv1.Proof{
 		Machine: id, Assumption: assumption, Observer: observer, State: p.GetState(), Expected: clip(p.GetExpected(), maxDetail),
 		Found: clip(p.GetFound(), maxDetail), Remedy: clip(p.GetRemedy(), maxDetail), At: a.now, DesiredHash: clip(p.GetDesiredHash(), 128),
-		Failure: rules.CleanFailure(p.GetFailure()), Holds: p.Holds,
+		Failure: rules.CleanFailure(p.GetFailure()), Holds: p.Holds, StillServes: p.GetStillServes(),
 	}
 	if present != nil {
 		// The same outcome keeps its time, also under another desired state.

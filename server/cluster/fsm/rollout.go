@@ -99,7 +99,7 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	if err := a.checkBudget(m); err != nil {
 		return err
 	}
-	if s.GetPhase() != provisionrv1.Phase_PHASE_READY && !poolview.Spares(&a.Snapshot, pool) {
+	if !poolview.Works(m) && !poolview.Spares(&a.Snapshot, pool) {
 		if budget := a.view(pool).Budget; !budget.MayRepair() {
 			return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, budget.Repairing)
 		}
@@ -113,11 +113,11 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	return nil
 }
 
-// checkBudget refuses to interrupt a ready machine if that would exceed maxUnavailable. The FSM must check this, because two concurrent
+// checkBudget refuses to interrupt a working machine if that would exceed maxUnavailable. The FSM must check this, because two concurrent
 // decisions each see the other's machine as ready.
 func (a *applier) checkBudget(m *provisionrv1.Machine) *errs.Error {
 	pool := a.Pool(m.GetSpec().GetPool())
-	if pool == nil || m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY || poolview.Spares(&a.Snapshot, pool) {
+	if pool == nil || !poolview.Works(m) || poolview.Spares(&a.Snapshot, pool) {
 		return nil
 	}
 	return a.view(pool).RefuseInterruption(m)

@@ -13,6 +13,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // maxNamed bounds the machines that an event names.
@@ -101,8 +102,8 @@ func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leave
 	return state.Leave(present, numbers[size:], members == size)
 }
 
-// serving reports whether a slot's machine is ready, or is down only for a turn or a reboot.
+// serving reports whether a slot's machine works, or is down only for a turn or a reboot.
 func (a *applier) serving(slot *provisionrv1.Slot) bool {
-	s := a.Machine(slot.GetHolder()).GetStatus()
-	return s.GetPhase() == provisionrv1.Phase_PHASE_READY || s.GetTurn() != nil || s.GetReboot() != nil
+	m := a.Machine(slot.GetHolder())
+	return poolview.Works(m) || m.GetStatus().GetTurn() != nil || m.GetStatus().GetReboot() != nil
 }

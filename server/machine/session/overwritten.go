@@ -34,7 +34,7 @@ func (h *Hub) endOverwritten() (read int) {
 		case s.commands.Load() > 0:
 		case s.overwritten:
 			s.end(errs.New(errs.Unavailable, "a restore or another report replaced this session's report: reconnect"))
-		case s.lowered && snapshot.FeatureLevel() >= state.LevelFailures:
+		case s.loweredTo != 0 && snapshot.FeatureLevel() > s.loweredTo:
 			s.end(errs.New(errs.Unavailable, "the servers can store all of this session's report now: reconnect"))
 		}
 	}

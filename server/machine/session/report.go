@@ -254,9 +254,10 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 			e.Subject = ""
 		}
 	}
-	if level := snapshot.FeatureLevel(); level < state.LevelFailures {
-		c = proto.CloneOf(c)
-		s.lowered = lower(c, level) || s.lowered
+	if level := snapshot.FeatureLevel(); level < state.LevelServing {
+		if c = proto.CloneOf(c); lower(c, level) {
+			s.loweredTo = level
+		}
 	}
 	known, allowance := snapshot.Machine(s.machine).GetStatus().GetFacts(), s.machine
 	if !proto.Equal(c.Facts.GetBackup(), known.GetBackup()) {
@@ -290,11 +291,11 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	return nil
 }
 
-// lower removes from a report what servers of a feature level cannot store, and reports whether there was anything. They take a machine
-// out of service for any failed proof, so one that is only a warning holds for them.
+// lower removes from a report what servers of a feature level cannot store, and reports whether there was anything. Below
+// [state.LevelFailures] they know no warnings, so a proof that is only a warning holds for them.
 func lower(c *raftlogv1.ReportMachine, level uint32) bool {
 	for _, p := range c.GetProofs() {
-		if poolview.Warning(p) {
+		if level < state.LevelFailures && poolview.Warning(p) {
 			p.State = provisionrv1.ProofState_PROOF_STATE_PROVEN
 		}
 	}
@@ -343,7 +344,7 @@ func proofOf(p *agentv1.Proof, desiredHash string) *provisionrv1.Proof {
 	return &provisionrv1.Proof{
 		Machine: p.GetMachine(), Assumption: p.GetAssumption(), State: provisionrv1.ProofState(p.GetState()),
 		Expected: p.GetExpected(), Found: p.GetFound(), Remedy: p.GetRemedy(), DesiredHash: desiredHash,
-		Failure: failureOf(p.GetFailure()), Holds: p.Holds,
+		Failure: failureOf(p.GetFailure()), Holds: p.Holds, StillServes: p.GetStillServes(),
 	}
 }
 

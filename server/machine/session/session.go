@@ -52,8 +52,8 @@ type session struct {
 	// has had another status, overwritten is set. checked is committed as of the last comparison. Only commitReports uses them.
 	committed, checked []time.Time
 	overwritten        bool
-	// lowered is set if a report has been stored without the details that older servers do not know.
-	lowered bool
+	// loweredTo is the feature level at which a report was stored without details that older servers do not know, or 0.
+	loweredTo uint32
 	// commands counts the operators' commands in progress, which would end with the session.
 	commands atomic.Int32
 

@@ -20,7 +20,7 @@ func (p *planner) planStages(ps *poolState, slots []rollout.Slot) {
 	for _, s := range slots {
 		switch stage := s.Turn.GetStage(); {
 		case p.busy[s.Machine]:
-		case stage == provisionrv1.Turn_STAGE_LEAVING && balanced && s.Ready && getsRequests(s.Holder): // Waiting loses nothing.
+		case stage == provisionrv1.Turn_STAGE_LEAVING && balanced && s.Works() && getsRequests(s.Holder): // Waiting loses nothing.
 		case stage == provisionrv1.Turn_STAGE_LEAVING && p.due(poolview.DrainedAt(p.Snapshot, s.Holder, s.Turn.GetSince().AsTime())):
 			p.steerTurn(StageTurn, s.Holder, provisionrv1.Turn_STAGE_UNSPECIFIED)
 		case stage == provisionrv1.Turn_STAGE_RETURNING && s.Want.Kind == rollout.InPlace:

@@ -88,12 +88,11 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 	if status.GetNotice() != nil {
 		add(p.noticeWarning(ps, m), timestamppb.New(p.now))
 	}
-	if proof := p.Snapshot.Proof(id, "services", id); poolview.Warning(proof) {
-		add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
-	}
-	// A certificate that is about to expire is still proven.
-	if proof := p.Snapshot.Proof(id, "certificates", id); proof.GetFailure() != nil && poolview.Objection(proof, nil) == nil {
-		add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
+	// A proof can carry a failure without objecting, such as a failed job of a timer or a certificate that is about to expire.
+	for proof := range p.Snapshot.Proofs(id) {
+		if proof.GetFailure() != nil && proof.GetObserver() == id && poolview.Objection(proof, nil) == nil {
+			add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
+		}
 	}
 	if w := p.routeWarning(ps, m); w != nil {
 		add(w, w.GetSince())

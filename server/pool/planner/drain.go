@@ -19,13 +19,13 @@ const (
 	defaultLeaveWithin = 5 * time.Minute
 )
 
-// exitPhase returns the next phase of a machine that has to go: draining if it could be running a job or holding data that
-// rollout.mustDrain protects, otherwise terminating.
+// exitPhase returns the next phase of a machine that has to go: draining if it serves although it is degraded, or could be running a job
+// or holding data that rollout.mustDrain protects, otherwise terminating.
 func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1.Phase {
 	// The phase counts too, because the previous release recorded no proven generations.
 	phase := m.GetStatus().GetPhase()
 	mayHoldData := state.Served(m) || phase == ready || phase == degraded
-	if mayRunJob(ps.pool, m) || mayHoldData && ps.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns {
+	if poolview.Mismatched(m) || mayRunJob(ps.pool, m) || mayHoldData && ps.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns {
 		return draining
 	}
 	return terminating

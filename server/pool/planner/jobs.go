@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 const (
@@ -56,7 +57,7 @@ func (p *planner) seenIdle(m *provisionrv1.Machine, after time.Time) bool {
 // awaitsSurvey reports whether a restart or reboot must wait until the machine is seen idle. A failing machine does not wait for that,
 // because the change may be what lets it answer.
 func (p *planner) awaitsSurvey(ps *poolState, m *provisionrv1.Machine, kind rollout.Kind) bool {
-	return (kind == rollout.InPlace || kind == rollout.Reboot) && TakesJobs(ps.pool, m) && m.GetStatus().GetPhase() == ready && !p.seenIdle(m, time.Time{})
+	return (kind == rollout.InPlace || kind == rollout.Reboot) && TakesJobs(ps.pool, m) && poolview.Works(m) && !p.seenIdle(m, time.Time{})
 }
 
 // jobEnded reports whether a draining machine has no job left to wait for. It must be seen idle after beforeLeaving has stopped it

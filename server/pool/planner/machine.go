@@ -47,7 +47,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 	case status.GetHold() != nil:
 		p.recordNotice(m) // It is not removed, and only its phase is kept true.
 	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()):
-		if status.GetPhase() != ready && ps.needsReconfiguration(m) && !ps.allUpToDate(p) {
+		if !poolview.Works(m) && ps.needsReconfiguration(m) && !ps.allUpToDate(p) {
 			return // The remaining members are reconfigured first.
 		}
 		p.removeMachine(ps, m, fmt.Sprintf("the pool was scaled to %d", ps.pool.GetSpec().GetSize()), false)
@@ -132,6 +132,10 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		v, objection := p.judge(ps.poolOn(p, m), m)
 		if v == proven && p.serves(m) {
 			p.markReady(ps, m, allProven)
+			return
+		}
+		if v == refuted && p.stillServes(ps, m) { // It has come back from a silence, and must not wait outside its pool's names.
+			p.moveFor(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
 			return
 		}
 		// Proofs fail as a matter of course until the agent has converged.
@@ -286,7 +290,7 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 	}
 	switch phase := m.GetStatus().GetPhase(); {
 	case phase == ready && v == refuted:
-		p.moveFor(m, degraded, p.diagnose(ps, m, objection), time.Time{})
+		p.moveFor(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
 	case phase == degraded && v == proven && p.serves(m):
 		p.markReady(ps, m, "every assumption is proven again")
 	case phase == ready && v == proven && p.provesGeneration(ps, m):
@@ -297,7 +301,7 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 		}
 		// Nothing new is known of it while its agent is away.
 		if p.Presence[m.GetMetadata().GetName()].Connected || m.GetStatus().GetFailure() == nil {
-			p.show(m, p.diagnose(ps, m, objection))
+			p.show(m, p.diagnoseDegraded(ps, m, objection))
 		}
 		ps.queueIfOutdated(p, m)
 	case v == unmet && p.settled(m):
@@ -324,7 +328,7 @@ func (p *planner) planUnreachable(ps *poolState, m *provisionrv1.Machine) {
 	}
 	switch v, objection := p.judge(ps.poolOn(p, m), m); {
 	case v == refuted:
-		p.moveFor(m, degraded, p.diagnose(ps, m, objection), time.Time{})
+		p.moveFor(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
 	case m.GetStatus().GetStillServes(), v == proven && p.serves(m):
 		p.markReady(ps, m, "the agent is back")
 	default:

@@ -117,7 +117,7 @@ func (p *planner) beginMove(s *slot, step rollout.Step) {
 func (ps *poolState) makeMovers(p *planner, slots []*slot, surge int) {
 	r := ps.rollout
 	r.Health = p.Health[ps.name]
-	serves := func(s *slot) bool { return s.holder.GetStatus().GetPhase() == ready }
+	serves := func(s *slot) bool { return poolview.Works(s.holder) }
 	repairs := 0
 	for _, s := range ps.considered {
 		if s.awaitsReplacement(s.holder) && s.replacement != nil && !serves(s) {

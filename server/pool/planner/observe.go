@@ -8,6 +8,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // sessions are the machines whose agents have a session. complete is false if a member has not told of its own.
@@ -129,7 +130,7 @@ func mayInterrupt(m *provisionrv1.Machine, desiredHash func(machineID string) st
 	switch {
 	case status.GetTurn() != nil:
 		return true
-	case status.GetPhase() != ready:
+	case !poolview.Works(m):
 		return !state.Served(m)
 	}
 	// An agent that cannot run a state reports its failure under the previous hash.

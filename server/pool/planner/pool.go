@@ -107,7 +107,7 @@ func (p *planner) beginRound(ps *poolState) {
 			continue
 		}
 		p.planning(s, func() { p.decideSlot(ps, s) })
-		if view := ps.view.Slot(s.index); view.Ready && view.Turn == nil && p.recall(view.Holder.GetMetadata().GetName()).MayInterrupt {
+		if view := ps.view.Slot(s.index); view.Works() && view.Turn == nil && p.recall(view.Holder.GetMetadata().GetName()).MayInterrupt {
 			view.Interrupting = true
 			ps.view.Set(view)
 		}
@@ -130,7 +130,7 @@ func (ps *poolState) countLeavers(s *slot) {
 		if phase != gone {
 			ps.leaving++
 		}
-		if (phase == ready || phase == draining) && ps.pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
+		if (poolview.Works(m) || phase == draining) && ps.pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
 			ps.leavers = slices.Insert(ps.leavers, 0, m)
 		}
 	}

@@ -157,6 +157,11 @@ func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
 	if s := ps.slots[m.GetSpec().GetIndex()]; s.awaitsReplacement(m) || s.blocked() {
 		return
 	}
+	// A machine that serves is replaced in a turn. A stopped rollout grants none, and a person may be replacing it to mend just that.
+	stopped := ps.rollout.Halted != "" || ps.rollout.Paused != ""
+	if requested := m.GetStatus().GetReplace() != ""; poolview.Mismatched(m) && !(requested && stopped) {
+		return
+	}
 	if why := p.outdated(ps, m); why != "" && !ps.withholdsReplacement(m) && !p.spared(m) {
 		ps.lost = append(ps.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
 	}

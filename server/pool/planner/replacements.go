@@ -197,7 +197,7 @@ func (ps *poolState) makeReplacement(p *planner, index uint32) {
 }
 
 // promoteReplacement hands a slot over to a prepared replacement. The slot is unavailable until the name is proven, so this needs room in
-// the budget, unless the holder is being reclaimed or is not ready anyway.
+// the budget, unless the holder is being reclaimed or does not work anyway.
 func (ps *poolState) promoteReplacement(p *planner, s *slot) {
 	if !s.prepared {
 		return
@@ -207,7 +207,7 @@ func (ps *poolState) promoteReplacement(p *planner, s *slot) {
 		p.handOver(s, s.Announced)
 	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(ps.pool) && !p.stopped(s.holder):
 		// A pause is how an operator keeps a silent machine.
-	case s.holder.GetStatus().GetPhase() != ready && !ps.withholdsReplacement(s.holder):
+	case !poolview.Works(s.holder) && !ps.withholdsReplacement(s.holder):
 		p.handOver(s, s.outdated)
 	case ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() && ps.mayHandOver(p, s):
 		ps.change(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })

@@ -208,6 +208,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	// One that serves although it fails with a halted change must not keep the turn from a run for ever.
 	yields := p.works[id].Settles && ps.rollout.Halted != "" && out.Failure != nil
 	out.AtRest = view.Ready && (settled && !pending || yields)
+	out.Finished = view.Mismatched && !pending && !p.works[id].Settles && p.didWhatItCan(m)
 	if s.outdated != "" && s.failures(out.Wanted) == 0 {
 		// The deadline applies to the replacement. Waiting for room within maxSurge is not a failure.
 		out.Behind = p.recall(s.replacement.GetMetadata().GetName()).BehindSince
@@ -266,8 +267,8 @@ func (ps *poolState) want(p *planner, s *slot) rollout.Want {
 		return s.moveTurn()
 	}
 	if s.Cause != replace.None {
-		// A machine that is not ready is left to repair, and one that gets a replacement waits for it.
-		if status.GetPhase() != ready || s.Order != replace.DeleteFirst || s.blocked() {
+		// A machine that does not work is left to repair, and one that gets a replacement waits for it.
+		if !poolview.Works(m) || s.Order != replace.DeleteFirst || s.blocked() {
 			return rollout.Want{}
 		}
 		return rollout.Want{Kind: rollout.Replace, Reason: s.Why}

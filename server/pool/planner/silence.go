@@ -120,7 +120,7 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 	switch {
 	case p.stopped(m):
 		return serviceDown, cause + "; the provider says that the machine is not running"
-	case status.GetPhase() == ready:
+	case poolview.Works(m):
 		return serviceUp, cause
 	case status.GetPhase() != unreachable:
 		return serviceDown, cause
@@ -147,8 +147,8 @@ func (ps *poolState) hasServer(p *planner) bool {
 	return *ps.served
 }
 
-// mayStillServe reports whether a silent machine had no failure of its own when it was last heard of.
+// mayStillServe reports whether a silent machine served, by its own proofs, when it was last heard of.
 func (p *planner) mayStillServe(ps *poolState, m *provisionrv1.Machine) bool {
 	own, _, _ := p.judgeOwn(ps.poolFor(p, m), m)
-	return state.Served(m) && own != refuted
+	return state.Served(m) && (own != refuted || p.ownProofsShowService(ps, m))
 }

@@ -66,7 +66,7 @@ func (p *planner) servesToTheLast(ps *poolState, m *provisionrv1.Machine) bool {
 // undisturbed reports whether the holder of a member slot is ready and serves, and nobody is working on it.
 func (ps *poolState) undisturbed(m *provisionrv1.Machine) bool {
 	s := ps.view.Slot(m.GetSpec().GetIndex())
-	return s.Member && s.Ready && s.Serving && s.Turn == nil && s.Hold == nil
+	return s.Member && s.Works() && s.Serving && s.Turn == nil && s.Hold == nil
 }
 
 // hasLastingServer reports whether the pool's shared names have a machine that is not reclaimed.

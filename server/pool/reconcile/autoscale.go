@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/pool/scaling"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 const (
@@ -73,11 +74,11 @@ func (c caller) fetchDemand(ctx context.Context, s *state.Snapshot, source *prov
 	return scaling.Fetch(ctx, source, string(secret))
 }
 
-// askDemand runs the demand command on a pool's ready machines until it succeeds on one.
+// askDemand runs the demand command on a pool's working machines until it succeeds on one.
 func (c caller) askDemand(ctx context.Context, s *state.Snapshot, pool string, command []string) (float64, error) {
 	failure, tries := fmt.Errorf("pool %s has no ready machine to run the command", pool), 0
 	for m := range s.MachinesOf(pool) {
-		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
+		if !poolview.Works(m) {
 			continue
 		}
 		switch outcome, err := c.runCommand(ctx, m, command); {

@@ -12,12 +12,13 @@ import (
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // maxExamined limits how many machines are queried concurrently.
 const maxExamined = 64
 
-// examine runs a pool's checks on its ready machines. A machine that does not answer fails them all.
+// examine runs a pool's checks on its working machines. A machine that does not answer fails them all.
 func (c caller) examine(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
@@ -28,7 +29,7 @@ func (c caller) examine(ctx context.Context, a planner.Action) result {
 	slots := make(chan struct{}, maxExamined)
 	for slot := range s.SlotsOf(a.Pool) {
 		m := s.Machine(slot.GetHolder())
-		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
+		if !poolview.Works(m) {
 			continue
 		}
 		id, answer := m.GetMetadata().GetName(), &rollout.Answer{Machine: slot.GetMetadata().GetName(), Asked: state.Questions(s.ChecksOf(pool, m))}

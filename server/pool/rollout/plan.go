@@ -113,7 +113,7 @@ func (w *planner) endTurns() {
 		if !s.WatchedUntil.IsZero() {
 			w.waits(forWatch, s.Name, "%s is watched for %s after it started a service", s.Name, Watch(w.Policy)).Until = timestamppb.New(s.WatchedUntil)
 		}
-		if s.Turn != nil && s.AtRest && w.healthy(s.Reported) {
+		if s.Turn != nil && (s.AtRest || s.Finished) && w.healthy(s.Reported) {
 			w.step(Step{Op: End, Machine: s.Machine})
 		}
 	}
@@ -123,7 +123,7 @@ func (w *planner) endTurns() {
 func (w *planner) sort(slots []Slot) {
 	slices.SortStableFunc(slots, func(a, b Slot) int {
 		return cmp.Or(trueLast(a.Unbalanced == nil, b.Unbalanced == nil), trueLast(w.Health.Last[a.Machine], w.Health.Last[b.Machine]),
-			trueLast(a.Busy, b.Busy), cmp.Compare(a.Index, b.Index))
+			trueLast(a.Busy, b.Busy), trueLast(!a.Mismatched, !b.Mismatched), cmp.Compare(a.Index, b.Index))
 	})
 }
 
@@ -137,7 +137,7 @@ func trueLast(a, b bool) int {
 	return -1
 }
 
-// grantTurns grants turns: first to failing machines, then to ready ones as far as the budget allows.
+// grantTurns grants turns: first to machines that are down, then to working ones as far as the budget allows.
 func (w *planner) grantTurns() {
 	var ready, moving []Slot
 	for _, s := range w.Slots {
@@ -148,7 +148,7 @@ func (w *planner) grantTurns() {
 		case s.Want.Kind == Nothing || s.Turn != nil || s.away():
 		case s.CannotDrain != nil:
 			w.waits(forMachine, s.Name, "%s gets no turn while it cannot be drained: %s", s.Name, findings.Line(s.CannotDrain))
-		case s.Ready && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot:
+		case s.Works() && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot:
 			moving = append(moving, s)
 		case s.Busy && s.Want.Kind != Replace && s.Want.Kind != HandOver:
 			w.waits(forMachine, s.Name, "%s must finish its job first", s.Name)
@@ -156,6 +156,8 @@ func (w *planner) grantTurns() {
 		case s.Ready:
 			ready = append(ready, s)
 		case w.Withholds(s.Slot) && (w.Paused != "" || !s.Want.PassesHalt):
+		case s.Mismatched:
+			ready = append(ready, s)
 		case w.budget.MayRepair():
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		}

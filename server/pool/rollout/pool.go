@@ -85,6 +85,8 @@ type Slot struct {
 	Machine string
 	// AtRest is set if the machine is ready and has proven its target generation, with nothing pending.
 	AtRest bool
+	// Finished is set if a mismatched machine has nothing pending. Its turn can end, although it is not at rest.
+	Finished bool
 	// Reported is the time of the agent's latest report.
 	Reported time.Time
 	// Behind is when the machine fell behind its target generation, or zero.

@@ -59,7 +59,7 @@ func (w *planner) releaseCorrection(others []Slot) {
 		case !w.failedBefore(s) || !w.brokenByRollout(s):
 		case s.Turn != nil || !s.Down:
 			machines = append(machines, s.Machine)
-		case w.budget.MayRepair():
+		case s.Mismatched && w.budget.For(s.Slot).MayInterrupt(), !s.Mismatched && w.budget.MayRepair():
 			w.beginTurn(s, InPlace, fmt.Sprintf("generation %d may correct it", w.Generation))
 		}
 	}
@@ -68,7 +68,8 @@ func (w *planner) releaseCorrection(others []Slot) {
 
 // releaseToFailing gives the newest generation to the machines that it may fix, and reports whether there are any. Those that an
 // earlier generation broke always get it. Those that were failing for another reason get it too, but without approval only as its
-// first wave. A failure that is younger than the generation is no reason to hurry it.
+// first wave. A failure that is younger than the generation is no reason to hurry it. Neither is one that leaves a machine
+// serving: a whole pool can have it, and a bad change would then reach all machines at once.
 func (w *planner) releaseToFailing(has int, others []Slot) bool {
 	// room is how many more may get this generation, and fresh how many more may leave the settled one.
 	room, fresh := len(others), len(others)
@@ -78,7 +79,8 @@ func (w *planner) releaseToFailing(has int, others []Slot) bool {
 	}
 	var machines []string
 	for _, s := range others {
-		if w.brokenByRollout(s) || w.failedBefore(s) && len(machines) < room && (w.ahead(s) || fresh > 0) {
+		wasDown := w.failedBefore(s) && !s.Mismatched
+		if w.brokenByRollout(s) || wasDown && len(machines) < room && (w.ahead(s) || fresh > 0) {
 			machines = append(machines, s.Machine)
 			if !w.ahead(s) {
 				fresh--

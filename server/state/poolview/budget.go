@@ -9,7 +9,7 @@ package poolview
 // Example 1: a rollout beside a failure. Eight machines, so Max is 2.
 //
 //	web-1  has its turn          out
-//	web-2  degraded              out
+//	web-2  fails its check       out
 //	web-3  to web-8 ready        they wait to restart
 //
 // Out is 2, and no other machine gets a turn. When web-1 is proven and its turn ends, Out is 1, and web-3 gets one. The rollout goes
@@ -28,7 +28,7 @@ type Budget struct {
 	Max int
 	// Out counts the slots that are [Slot.OutOfService].
 	Out int
-	// Repairing counts the machines that are not ready and have a turn, and Replacing the slots whose machine is being exchanged.
+	// Repairing counts the machines that do not work and have a turn, and Replacing the slots whose machine is being exchanged.
 	Repairing, Replacing int
 	// Unbalanced counts the slots that are out only in the eyes of a load balancer.
 	Unbalanced int
@@ -68,7 +68,7 @@ func (b Budget) MayInterrupt() bool { return b.Out < b.Max }
 // proven, so this is allowed even if Max is 0.
 func (b Budget) MayHandOver() bool { return b.Out < max(1, b.Max) }
 
-// MayRepair reports whether one more machine that is not ready may have a turn. One always may.
+// MayRepair reports whether one more machine that does not work may have a turn. One always may.
 func (b Budget) MayRepair() bool { return b.Repairing < max(1, b.Max) }
 
 // MayReplace reports whether one more lost machine may be deleted.

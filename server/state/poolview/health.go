@@ -23,14 +23,14 @@ func CheckFault(name, on string, holds int) string {
 }
 
 // Health describes a failing pool-wide check in one sentence, or returns "". Such a check must pass on any machine or on exactly
-// one, so its failure is no single machine's fault. Results come from the ready machines' latest proofs. A check is ignored until all
+// one, so its failure is no single machine's fault. Results come from the working machines' latest proofs. A check is ignored until all
 // of them have it.
 func (v *Pool) Health() string {
 	s, p := v.snapshot, v.record
 	for _, c := range poolWideChecks(s, p) {
 		holds, asked := 0, true
 		for _, slot := range v.slots {
-			if !slot.Ready {
+			if !slot.Works() {
 				continue
 			}
 			asked = asked && slices.ContainsFunc(s.ChecksOf(p, slot.Holder), func(o *provisionrv1.Check) bool { return proto.Equal(o, c) })

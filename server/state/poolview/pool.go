@@ -83,9 +83,9 @@ func (v *Pool) count(s Slot, n int) {
 	v.UpToDate += when(s.Member && s.UpToDate, n)
 }
 
-// RefuseInterruption returns why a machine may not be interrupted now, or nil. One that is not ready, or has its turn, always may.
+// RefuseInterruption returns why a machine may not be interrupted now, or nil. One that does not work, or has its turn, always may.
 func (v *Pool) RefuseInterruption(m *provisionrv1.Machine) *errs.Error {
-	if m.GetStatus().GetPhase() != ready || m.GetStatus().GetTurn() != nil {
+	if !Works(m) || m.GetStatus().GetTurn() != nil {
 		return nil
 	}
 	others := v.Budget

@@ -35,6 +35,8 @@ type Slot struct {
 
 	// Ready is set if every assumption is proven on the machine, whichever generation it runs.
 	Ready bool
+	// Mismatched is set if the machine fails a proof and serves all the same: see [Mismatched].
+	Mismatched bool
 	// Serving is set if the machine is in the pool's shared names: see [Serves].
 	Serving bool
 	// Silent is set if its agent has been gone for long enough to say so.
@@ -72,7 +74,7 @@ func SlotOf(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot) Sl
 	recordsProofs := s.FeatureLevel() >= state.LevelProven
 	out := Slot{
 		Name: slot.GetMetadata().GetName(), Index: slot.GetIndex(), Holder: m, Member: state.IsMember(p, slot.GetIndex()),
-		Ready: phase == ready, Serving: Serves(m), Silent: phase == unreachable, Failure: status.GetFailure(),
+		Ready: phase == ready, Mismatched: Mismatched(m), Serving: Serves(m), Silent: phase == unreachable, Failure: status.GetFailure(),
 		Wanted: state.Wanted(p, m), Proven: status.GetProvenGeneration(), ProvenAt: status.GetProvenAt().AsTime(),
 		Turn: status.GetTurn(), Interrupting: status.GetReboot() != nil, Leaving: phase == draining || phase == terminating,
 	}
@@ -83,7 +85,7 @@ func SlotOf(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot) Sl
 	if agent := status.GetAgent(); !recordsProofs && agent.GetConverged() {
 		out.Proven = agent.GetPoolGeneration()
 	}
-	if out.Ready && spec.Balanced(p.GetSpec()) {
+	if out.Works() && spec.Balanced(p.GetSpec()) {
 		out.readBalancers(s)
 	}
 	// A machine that has recovered its slot's data at another provider has yet to move.
@@ -106,13 +108,16 @@ func hadAnother(s *state.Snapshot, slot *provisionrv1.Slot) bool {
 	return false
 }
 
+// Works is [Works] for the slot's machine.
+func (s Slot) Works() bool { return s.Ready || s.Mismatched }
+
 // OutOfService reports whether the pool cannot count on the slot now. A silent machine is out of service even if it still answers,
 // because nothing about it is proven.
 func (s Slot) OutOfService() bool {
 	switch {
 	case !s.Member:
 		return false
-	case s.Ready:
+	case s.Works():
 		return s.disturbed() || s.Unbalanced != nil
 	}
 	return s.Needed
@@ -122,7 +127,7 @@ func (s Slot) disturbed() bool { return s.Turn != nil || s.Interrupting || s.Hol
 
 // repairing reports whether a machine that does not serve has a turn to be mended.
 func (s Slot) repairing() bool {
-	return s.Member && s.Turn != nil && !s.Ready && !s.Leaving && !s.HeldByHand()
+	return s.Member && s.Turn != nil && !s.Works() && !s.Leaving && !s.HeldByHand()
 }
 
 // worst reports whether the machine is down and serves nobody.
@@ -131,12 +136,22 @@ func (s Slot) worst() bool { return s.Down && !s.Serving }
 // HeldByHand reports whether a person holds the machine.
 func (s Slot) HeldByHand() bool { return s.Holder.GetStatus().GetHold() != nil }
 
-// Serves reports whether a machine belongs in its pool's shared names: it is ready, or only its agent is known to have stopped. A
+// Mismatched reports whether a machine differs from its manifest although its services run and its checks pass. An expired key of a
+// repository is an example. m may be nil.
+func Mismatched(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetPhase() == degraded && m.GetStatus().GetStillServes()
+}
+
+// Works reports whether a machine's agent shows that it serves: it is ready or [Mismatched]. Clients depend on such a machine, so it is
+// interrupted only in a turn, within the [Budget].
+func Works(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() == ready || Mismatched(m) }
+
+// Serves reports whether a machine belongs in its pool's shared names: it [Works], or only its agent is known to have stopped. A
 // machine that is about to reboot does not. m may be nil.
 func Serves(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	if status.GetQuarantined() != "" || status.GetReboot() != nil {
 		return false
 	}
-	return status.GetPhase() == ready || status.GetPhase() == unreachable && status.GetStillServes()
+	return Works(m) || status.GetPhase() == unreachable && status.GetStillServes()
 }

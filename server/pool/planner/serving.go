@@ -1,0 +1,89 @@
+package planner
+
+import (
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// diagnoseDegraded returns what is wrong with a machine that fails a proof, and whether it stays in service.
+func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
+	d := p.diagnose(ps, m, objection)
+	d.stillServes = p.stillServes(ps, m)
+	return d
+}
+
+// stillServes reports whether a machine that fails a proof belongs in its pool's names, member lists and load balancers. A machine enters
+// service by being proven, and leaves it only on evidence that it does not serve:
+//
+//	a repository's key has expired, or the clock is off    it stays
+//	a service is down, or a check fails                    it leaves, and returns when they pass, whatever else still fails
+//	its peers cannot reach it                              it leaves, unless they cannot reach each other either
+func (p *planner) stillServes(ps *poolState, m *provisionrv1.Machine) bool {
+	return p.ownProofsShowService(ps, m) && !p.cutOffFromPeers(ps, m)
+}
+
+// ownProofsShowService reports whether a machine was proven once, and its services and checks give no reason to keep clients from it.
+func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) bool {
+	if p.Snapshot.FeatureLevel() < state.LevelServing || !state.Served(m) || m.GetStatus().GetStandby() != nil {
+		return false
+	}
+	id, pool := m.GetMetadata().GetName(), ps.poolOn(p, m)
+	for proof := range p.Snapshot.Proofs(id) {
+		switch name := proof.GetAssumption(); {
+		case proof.GetObserver() != id, name != "services" && !state.IsCheck(name):
+		case showsService(proof), p.isNewCheck(pool, m, proof):
+		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_UNPROVABLE && poolview.Serves(m):
+			// Not knowing takes no machine out of service, and brings none back.
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+// showsService reports whether a proof holds, or fails in a way that clients do not notice.
+func showsService(proof *provisionrv1.Proof) bool {
+	return proof.GetStillServes() || poolview.Objection(proof, nil) == nil
+}
+
+// cutOffFromPeers reports whether no peer reaches a machine's allowed port, and a peer that is itself reachable says so.
+func (p *planner) cutOffFromPeers(ps *poolState, m *provisionrv1.Machine) bool {
+	id := m.GetMetadata().GetName()
+	if p.reachedByPeer(id) {
+		return false
+	}
+	for proof := range p.Snapshot.Proofs(id) {
+		if !p.isProbeByLivePeer(proof) || proof.GetState() != provisionrv1.ProofState_PROOF_STATE_FAILED {
+			continue
+		}
+		ps.slots[m.GetSpec().GetIndex()].restless = true // The answer depends on the proofs about another machine.
+		switch o := (opinion{proof.GetObserver(), poolview.Objection(proof, nil)}); {
+		case p.expectsOtherRules(proof, m), p.predatesRules(m, o.bad), p.missedAgent(id, o.bad):
+		case poolview.Serves(m) && p.mayBeOverloaded(o):
+		case p.reachedByPeer(o.observer):
+			return true
+		}
+	}
+	return false
+}
+
+func (p *planner) reachedByPeer(id string) bool {
+	for proof := range p.Snapshot.Proofs(id) {
+		if p.isProbeByLivePeer(proof) && showsService(proof) {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *planner) isProbeByLivePeer(proof *provisionrv1.Proof) bool {
+	return proof.GetAssumption() == "peer.firewall" && p.live(p.current.holders[proof.GetObserver()])
+}
+
+// didWhatItCan reports whether an agent has run its current desired state and repeated its proofs since, even if a step failed.
+func (p *planner) didWhatItCan(m *provisionrv1.Machine) bool {
+	id, agent := m.GetMetadata().GetName(), m.GetStatus().GetAgent()
+	hash := p.DesiredHash(id)
+	return p.Presence[id].Connected && agent.GetDesiredHash() == hash && agent.GetProvenHash() == hash
+}

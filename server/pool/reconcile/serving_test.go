@@ -1,0 +1,149 @@
+package reconcile_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+const (
+	proofHolds      = provisionrv1.ProofState_PROOF_STATE_PROVEN
+	proofFails      = provisionrv1.ProofState_PROOF_STATE_FAILED
+	proofUnprovable = provisionrv1.ProofState_PROOF_STATE_UNPROVABLE
+)
+
+var threeSlots = []string{"web-1", "web-2", "web-3"}
+
+// mismatchedPool is a pool of three whose repository key has expired. apply changes the number of its files, which needs a restart.
+type mismatchedPool struct {
+	*reconciletest.World
+	t     *testing.T
+	apply func(files int)
+}
+
+func withExpiredKey(t *testing.T, test func(mismatchedPool)) {
+	config := reconciletest.Config{Restart: 20 * time.Second}
+	withPool(t, config, 3, rollout(nil), func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
+		p := mismatchedPool{w, t, apply}
+		for _, slot := range threeSlots {
+			p.report(slot, slot, "repositories", proofFails)
+		}
+		w.Until("no machine is ready", func(s *state.Snapshot) bool { return poolview.Of(s, s.Pool("web")).Available == 0 })
+		test(p)
+	})
+}
+
+func (p mismatchedPool) id(slot string) string { return p.Read().Slot(slot).GetHolder() }
+
+// report stores a proof of an observer about a subject.
+func (p mismatchedPool) report(observer, subject, assumption string, result provisionrv1.ProofState) {
+	proof := &provisionrv1.Proof{Machine: p.id(subject), Assumption: assumption, State: result}
+	report := &raftlogv1.ReportMachine{Id: p.id(observer), Proofs: []*provisionrv1.Proof{proof}}
+	if err := p.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}}); err != nil {
+		p.t.Error(err)
+	}
+}
+
+// expectServing lets virtual time pass, and then compares the machines in the pool's names.
+func (p mismatchedPool) expectServing(after time.Duration, want ...string) {
+	p.t.Helper()
+	time.Sleep(after)
+	got := slices.DeleteFunc(slices.Clone(threeSlots), func(slot string) bool { return !poolview.Serves(p.Read().MachineNamed(slot)) })
+	if !slices.Equal(got, want) {
+		p.t.Errorf("%v are in the pool's names, want %v", got, want)
+	}
+}
+
+// Safeguard: A proof that fails on every machine takes none of them out of service.
+func TestFailedProofCostsNoService(t *testing.T) {
+	withExpiredKey(t, func(p mismatchedPool) {
+		p.expectServing(40*time.Minute, threeSlots...)
+		if n := events(p.World, "TurnBegun") + events(p.World, "MachineTerminating"); n > 0 {
+			t.Errorf("%d machines were interrupted or deleted, want none", n)
+		}
+	})
+}
+
+func TestCheckDecidesWhetherADegradedMachineServes(t *testing.T) {
+	withExpiredKey(t, func(p mismatchedPool) {
+		p.report("web-1", "web-1", "check.page", proofUnprovable)
+		p.expectServing(time.Second, threeSlots...)
+		p.report("web-1", "web-1", "check.page", proofFails)
+		p.expectServing(time.Second, "web-2", "web-3")
+		p.report("web-1", "web-1", "check.page", proofUnprovable)
+		p.expectServing(time.Second, "web-2", "web-3")
+		p.report("web-1", "web-1", "check.page", proofHolds)
+		p.expectServing(time.Second, threeSlots...)
+	})
+}
+
+func TestDegradedMachineKeepsItsNameWhileItsAgentIsSilent(t *testing.T) {
+	withExpiredKey(t, func(p mismatchedPool) {
+		p.Break(func(slot string) bool { return slot == "web-1" })
+		p.Until("web-1 is unreachable", func(s *state.Snapshot) bool { return poolview.Of(s, s.Pool("web")).Slot(1).Silent })
+		p.expectServing(30*time.Second, threeSlots...)
+		p.Break(func(string) bool { return false })
+		p.expectServing(time.Minute, threeSlots...)
+	})
+}
+
+func TestOnlyAReachablePeerTakesAMachineOutOfService(t *testing.T) {
+	withExpiredKey(t, func(p mismatchedPool) {
+		p.report("web-2", "web-1", "peer.firewall", proofFails)
+		p.report("web-1", "web-2", "peer.firewall", proofFails)
+		p.expectServing(time.Minute, threeSlots...)
+		p.report("web-3", "web-2", "peer.firewall", proofHolds)
+		p.expectServing(time.Minute, "web-2", "web-3")
+	})
+}
+
+// Safeguard: A change reaches degraded machines that serve in waves, not all at once.
+func TestChangeReachesMismatchedMachinesInWaves(t *testing.T) {
+	withExpiredKey(t, func(p mismatchedPool) {
+		p.apply(2)
+		for _, slot := range threeSlots {
+			p.Until(slot+" gets the change", func(s *state.Snapshot) bool { return state.Wanted(s.Pool("web"), s.MachineNamed(slot)) == 2 })
+			if s := p.Read(); slot == "web-1" && state.Wanted(s.Pool("web"), s.MachineNamed("web-3")) == 2 {
+				t.Error("web-3 got the change together with web-1, want it in a later wave")
+			}
+			p.report(slot, slot, "repositories", proofHolds)
+		}
+		if got, _ := decided(p.World); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
+			t.Errorf("the change ended with %q, want it proven", got.GetMessage())
+		}
+	})
+}
+
+// Safeguard: A degraded machine that serves is not restarted while others use up the budget.
+func TestMismatchedMachineWaitsForTheBudget(t *testing.T) {
+	withExpiredKey(t, func(p mismatchedPool) {
+		p.Break(func(slot string) bool { return slot == "web-3" })
+		p.Until("web-3 is out of service", func(s *state.Snapshot) bool { return poolview.Of(s, s.Pool("web")).Budget.Out == 1 })
+		if err := p.beginTurn("web-1"); err == nil {
+			t.Error("web-1 got a turn, want it refused while web-3 is silent")
+		}
+	})
+}
+
+func TestTurnOfAMismatchedMachineEnds(t *testing.T) {
+	withExpiredKey(t, func(p mismatchedPool) {
+		if err := p.beginTurn("web-1"); err != nil {
+			t.Error(err)
+		}
+		p.Until("the turn has ended", func(s *state.Snapshot) bool { return s.MachineNamed("web-1").GetStatus().GetTurn() == nil })
+	})
+}
+
+func (p mismatchedPool) beginTurn(slot string) error {
+	turn := &raftlogv1.BeginTurn{Id: p.id(slot), Deadline: timestamppb.New(time.Now().Add(time.Minute))}
+	return p.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: turn}})
+}
