@@ -95,6 +95,7 @@ func (m membership) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, 
 func (m membership) complete(status *provisionrv1.MemberStatus) {
 	_, machines := m.server.hub.Sessions()
 	status.Sessions = uint32(len(machines))
+	status.Behind = m.server.hub.Behind()
 	status.DnsQueries = m.server.names.QueriesPerMinute()
 	var disk unix.Statfs_t
 	if err := unix.Statfs(m.server.config.DataDir, &disk); err == nil {

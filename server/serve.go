@@ -93,7 +93,7 @@ func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts [
 		return err
 	}
 	s.agentPort = listener
-	rpc := grpc.NewServer(session.ServerOptions(config)...)
+	rpc := grpc.NewServer(session.ServerOptions(config, s.hub.HandshakeWaited)...)
 	s.hub.Register(rpc)
 	// Agents get nothing from a server that is behind, and thousands of handshakes would keep it from catching up. They wait in the
 	// kernel's queue.

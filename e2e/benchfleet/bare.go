@@ -56,7 +56,7 @@ func (b *Bare) Listen(adminConfig string, _ *bool) error {
 	}
 	config := bareTLS(admin)
 	b.answers = make(chan error, maxBatch)
-	server := grpc.NewServer(append(session.ServerOptions(config), grpc.UnknownServiceHandler(b.serve))...)
+	server := grpc.NewServer(append(session.ServerOptions(config, func(time.Duration) {}), grpc.UnknownServiceHandler(b.serve))...)
 	go func() { _ = server.Serve(listener) }() // It ends with the process.
 	return nil
 }

@@ -108,6 +108,8 @@ func (*consensus) Status() *provisionrv1.MemberStatus {
 // sessions are those of one machine.
 type sessions struct{ verified string }
 
+func (*sessions) Behind() string { return "frozen" }
+
 func (*sessions) Sessions() (uint64, []string) { return 7, []string{"m-1", "m-2"} }
 
 func (*sessions) Exec(_ context.Context, _, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
@@ -215,7 +217,7 @@ func TestCalls(t *testing.T) {
 		t.Errorf("read index: %v", err)
 	}
 	list, err := client.Sessions(t.Context(), &memberv1.SessionsRequest{})
-	if err != nil || len(list.GetMachines()) != 2 {
+	if err != nil || len(list.GetMachines()) != 2 || !list.GetBehind() {
 		t.Errorf("sessions: %v, %v", list, err)
 	}
 	if list, err = client.Sessions(t.Context(), &memberv1.SessionsRequest{Revision: 7}); err != nil || !list.GetUnchanged() || len(list.GetMachines()) != 0 {

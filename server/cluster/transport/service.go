@@ -29,6 +29,8 @@ type Consensus interface {
 type Sessions interface {
 	// Sessions returns the IDs of the connected machines, and a non-zero revision that changes with them.
 	Sessions() (revision uint64, machines []string)
+	// Behind returns why this member is too slow to serve its agents, or "".
+	Behind() string
 	Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
 	Verify(ctx context.Context, machineID string) error
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
@@ -140,11 +142,12 @@ func (s *Service) Status(context.Context, *memberv1.StatusRequest) (*provisionrv
 
 // Sessions implements MemberService.
 func (s *Service) Sessions(_ context.Context, req *memberv1.SessionsRequest) (*memberv1.SessionsResponse, error) {
+	behind := s.sessions.Behind() != ""
 	revision, machines := s.sessions.Sessions()
 	if revision == req.GetRevision() {
-		return &memberv1.SessionsResponse{Revision: revision, Unchanged: true}, nil
+		return &memberv1.SessionsResponse{Revision: revision, Unchanged: true, Behind: behind}, nil
 	}
-	return &memberv1.SessionsResponse{Revision: revision, Machines: machines}, nil
+	return &memberv1.SessionsResponse{Revision: revision, Machines: machines, Behind: behind}, nil
 }
 
 // Exec implements MemberService.

@@ -238,7 +238,7 @@ func start(t testing.TB, edit func(*Config)) *member {
 		t.Fatal(err)
 	}
 	m.address = listener.Addr().String()
-	server := grpc.NewServer(ServerOptions(config)...)
+	server := grpc.NewServer(ServerOptions(config, m.HandshakeWaited)...)
 	m.Register(server)
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup

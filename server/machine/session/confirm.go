@@ -98,7 +98,14 @@ func (h *Hub) reach(ctx context.Context, address string, ports []uint32) []*agen
 	reached := make([]*agentv1.Reach, len(ports))
 	var all sync.WaitGroup
 	for i, port := range ports {
-		all.Go(func() { reached[i] = h.reachPort(ctx, address, port) })
+		all.Go(func() {
+			began := time.Now()
+			reached[i] = h.reachPort(ctx, address, port)
+			// An attempt that ends well after its timeout was held up by this server, which may have missed the answer.
+			if reached[i].GetError() != "" && time.Since(began) > reachTimeout+pulse {
+				reached[i] = h.reachPort(ctx, address, port)
+			}
+		})
 	}
 	all.Wait()
 	return reached

@@ -38,6 +38,7 @@ func (h *Hub) keepCurrent(ctx context.Context) {
 			lastGood = time.Now()
 			h.release(waiting)
 		} else if time.Since(lastGood) >= cutOffAfter {
+			h.delays.note(time.Now(), time.Since(lastGood), "it sent its agents away after it had not kept up with a leader for %s")
 			lastGood = time.Now()
 			sessions := h.all()
 			h.cfg.Logger.Warn("this server cannot keep up with a leader; its agents will try the other servers", "agents", len(sessions))

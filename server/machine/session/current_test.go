@@ -87,5 +87,8 @@ func TestCutOffServerReleasesItsAgents(t *testing.T) {
 		if time.Sleep(cutOffAfter); !errs.Is(context.Cause(session), errs.Unavailable) {
 			t.Errorf("the session's end is %v, want unavailable", context.Cause(session))
 		}
+		if f.hub.Behind() == "" {
+			t.Error("the server does not say that it is why its agents are gone")
+		}
 	})
 }

@@ -10,6 +10,7 @@
 //
 //   - A machine has at most one session per member; a new one ends the old one. Two live machines with one identity are quarantined.
 //   - A machine's desired state never goes back when it changes servers.
+//   - While a server is behind, the list of connected agents is incomplete: its own delay may be why some are missing.
 //   - If a restore or a delayed report replaces an agent's status, the agent is made to report again.
 //   - Every queue of agent messages is bounded, and nothing is acknowledged before it is committed. The one exception is a status that
 //     waits for its proofs, which the agent repeats in its next session.

@@ -131,6 +131,7 @@ type Hub struct {
 	fresh    chan struct{}
 	compiler desired.Compiler
 	reports  reports
+	delays   delays
 	// checked is the state that endOverwritten saw last.
 	checked state.Mark
 	// confirms and fetches limit how many slow agent calls run at once.
@@ -178,6 +179,7 @@ func (h *Hub) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	group.Go(func() { h.commitReports(ctx) })
 	group.Go(func() { h.keepCurrent(ctx) })
+	group.Go(func() { h.watchDelays(ctx) })
 	h.push(ctx)
 	group.Wait()
 	for _, s := range h.all() {

@@ -71,7 +71,8 @@ func (h *Hub) enter(s *session, now time.Time) (clone bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if old := h.sessions[s.machine]; old != nil {
-		before, wasAlive := h.displaced[s.machine], now.Sub(old.heard()) < aliveWithin
+		// A server that is behind may only just have read a message that was sent long ago.
+		before, wasAlive := h.displaced[s.machine], now.Sub(old.heard()) < aliveWithin && h.delays.behind(now) == ""
 		moved := old.boot != s.boot && old.address != s.address
 		clone = moved && (wasAlive || before.same(s.boot, s.address) && now.Sub(before.at) < returnsIn)
 		if clone {

@@ -21,6 +21,8 @@ type Local interface {
 	// Sessions returns their machine ids and a number that changes with them.
 	Sessions() (revision uint64, machineIDs []string)
 	IsConnected(machineID string) bool
+	// Behind returns why this member is too slow to serve its agents, or "".
+	Behind() string
 	Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
 	Verify(ctx context.Context, machineID string) error
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
@@ -41,19 +43,21 @@ type RouterConfig struct {
 	}
 	// NameOf names a machine in errors. Default: by its ID.
 	NameOf func(id string) string
-	// Interval is the polling interval and the timeout of one poll. Default: 1s.
+	// Interval is the polling interval. Default: 1s.
 	Interval time.Duration
 }
 
 // Router tracks which member has each agent's session, and sends requests to the agent through that member.
 //
-// This is soft state: it polls the other members, and believes an answer for five intervals. If one is unreachable the view is
-// incomplete, and callers must not conclude that its agents are silent.
+// This is soft state: it polls the other members, and believes an answer for five intervals. If one is unreachable or behind,
+// the view is incomplete, and callers must not conclude that its agents are silent.
 type Router struct {
 	config RouterConfig
 
 	mu      sync.Mutex
 	members map[string]remoteSessions
+	// polling holds the members whose answer is awaited.
+	polling map[string]bool
 	changed chan struct{}
 }
 
@@ -61,11 +65,18 @@ type Router struct {
 type remoteSessions struct {
 	revision uint64
 	machines map[string]bool
-	at       time.Time
+	// at is when the answer arrived. behind is set if it came late, or said that the member is behind.
+	at     time.Time
+	behind bool
 }
 
+// An answer is believed for validIntervals, and awaited for pollIntervals: a slow member still has its agents.
+const validIntervals, pollIntervals = 5, 30
+
 // valid reports whether an answer is recent enough to be believed.
-func (r *Router) valid(v remoteSessions) bool { return time.Since(v.at) <= 5*r.config.Interval }
+func (r *Router) valid(v remoteSessions) bool {
+	return time.Since(v.at) <= validIntervals*r.config.Interval
+}
 
 // NewRouter returns a Router. Its view is incomplete until Run has polled every member.
 func NewRouter(c RouterConfig) (*Router, error) {
@@ -76,30 +87,36 @@ func NewRouter(c RouterConfig) (*Router, error) {
 		c.NameOf = func(id string) string { return id }
 	}
 	c.Interval = cmp.Or(c.Interval, time.Second)
-	return &Router{config: c, members: map[string]remoteSessions{}, changed: make(chan struct{})}, nil
+	return &Router{config: c, members: map[string]remoteSessions{}, polling: map[string]bool{}, changed: make(chan struct{})}, nil
 }
 
 // Run polls the other members until ctx ends.
 func (r *Router) Run(ctx context.Context) error {
 	tick := time.NewTicker(r.config.Interval)
 	defer tick.Stop()
+	var polls sync.WaitGroup
+	defer polls.Wait()
 	local := r.config.Local.Changed()
-	r.localChanged()
-	r.poll(ctx)
-	for {
+	r.signal()
+	r.poll(ctx, &polls)
+	for wasBehind := false; ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			r.poll(ctx)
+			r.poll(ctx, &polls)
+			if behind := r.Behind(); behind != wasBehind {
+				wasBehind = behind
+				r.signal()
+			}
 		case <-local:
 			local = r.config.Local.Changed()
-			r.localChanged()
+			r.signal()
 		}
 	}
 }
 
-func (r *Router) localChanged() {
+func (r *Router) signal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.touch()
@@ -110,46 +127,66 @@ func (r *Router) touch() {
 	r.changed = make(chan struct{})
 }
 
-// poll asks all other members concurrently.
-func (r *Router) poll(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, r.config.Interval)
-	defer cancel()
+// poll asks each other member that owes no answer. A slow one does not hold up the others.
+func (r *Router) poll(ctx context.Context, polls *sync.WaitGroup) {
 	members := r.config.Members()
-	var all sync.WaitGroup
-	for _, name := range members {
-		if name != r.config.Self {
-			all.Go(func() { r.pollMember(ctx, name) })
-		}
-	}
-	all.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.members, func(name string, _ remoteSessions) bool { return !slices.Contains(members, name) })
+	for _, name := range members {
+		if name != r.config.Self && !r.polling[name] {
+			r.polling[name] = true
+			known := r.members[name]
+			polls.Go(func() { r.pollMember(ctx, name, known) })
+		}
+	}
 }
 
-func (r *Router) pollMember(ctx context.Context, name string) {
-	conn, err := r.config.Conns.Conn(ctx, name)
-	if err != nil {
-		return
-	}
-	r.mu.Lock()
-	known, answered := r.members[name]
-	r.mu.Unlock()
+// pollMember replaces what is known of a member with its next answer.
+func (r *Router) pollMember(ctx context.Context, name string, known remoteSessions) {
 	asked := time.Now()
-	answer, err := memberv1.NewMemberServiceClient(conn).Sessions(ctx, &memberv1.SessionsRequest{Revision: known.revision})
+	answer, err := r.askForSessions(ctx, name, known.revision)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.polling, name)
 	if err != nil {
 		return
 	}
-	latest := remoteSessions{revision: known.revision, machines: known.machines, at: asked}
+	latest := known
+	latest.at = time.Now()
 	if !answer.GetUnchanged() {
 		latest.revision, latest.machines = answer.GetRevision(), setOf(answer.GetMachines())
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	latest.behind = answer.GetBehind() || latest.at.Sub(asked) > validIntervals*r.config.Interval
 	r.members[name] = latest
-	if !answered || known.revision != latest.revision {
+	if !r.valid(known) || known.revision != latest.revision {
 		r.touch()
 	}
+}
+
+func (r *Router) askForSessions(ctx context.Context, member string, revision uint64) (*memberv1.SessionsResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollIntervals*r.config.Interval)
+	defer cancel()
+	conn, err := r.config.Conns.Conn(ctx, member)
+	if err != nil {
+		return nil, err
+	}
+	return memberv1.NewMemberServiceClient(conn).Sessions(ctx, &memberv1.SessionsRequest{Revision: revision})
+}
+
+// Behind reports whether any member says that it is behind, or answers late. One that does not answer at all is down, and its agents leave it.
+func (r *Router) Behind() bool {
+	if r.config.Local.Behind() != "" {
+		return true
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range r.members {
+		if s.behind && time.Since(s.at) <= pollIntervals*r.config.Interval {
+			return true
+		}
+	}
+	return false
 }
 
 func setOf(ids []string) map[string]bool {
@@ -160,10 +197,10 @@ func setOf(ids []string) map[string]bool {
 	return set
 }
 
-// Connected returns the connected machines. Complete is false if some member's answer is missing or too old.
+// Connected returns the connected machines. Complete is false if some member is behind, or its answer is missing or too old.
 func (r *Router) Connected() (machines map[string]bool, complete bool) {
 	_, local := r.config.Local.Sessions()
-	machines, complete = setOf(local), true
+	machines, complete = setOf(local), !r.Behind()
 	for _, name := range r.config.Members() {
 		r.mu.Lock()
 		s := r.members[name]

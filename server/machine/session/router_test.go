@@ -57,6 +57,8 @@ func (l local) Exec(_ context.Context, id, slot string, _ *provisionrv1.ExecRequ
 	return send(&provisionrv1.ExecResponse{Machine: slot, Event: &provisionrv1.ExecResponse_Stdout{Stdout: []byte("here " + id)}})
 }
 
+func (l local) Behind() string { return "" }
+
 func (l local) Verify(context.Context, string) error { return nil }
 
 func (h *hub) set(machines ...string) {

@@ -28,10 +28,11 @@ const (
 
 // ServerOptions returns gRPC options that keep idle streams small, detect dead peers and limit handshakes. Agents may ping every 10 s.
 // config must present the member's certificate, offer h2, and accept an optional agent certificate up to [RenewGrace] after its expiry.
-func ServerOptions(config *tls.Config) []grpc.ServerOption {
+// waited is told how long each connection has waited for its handshake to begin.
+func ServerOptions(config *tls.Config, waited func(time.Duration)) []grpc.ServerOption {
 	const window = 64 << 10
 	return []grpc.ServerOption{
-		grpc.Creds(&admission{credentials.NewTLS(config), make(chan struct{}, maxHandshakes)}),
+		grpc.Creds(&admission{credentials.NewTLS(config), make(chan struct{}, maxHandshakes), waited}),
 		grpc.ConnectionTimeout(2 * handshakeTimeout),
 		// A connection has a write buffer only while it writes.
 		grpc.ReadBufferSize(0), grpc.WriteBufferSize(32 << 10),
@@ -45,16 +46,20 @@ func ServerOptions(config *tls.Config) []grpc.ServerOption {
 // admission limits concurrent TLS handshakes. When all agents reconnect at once, they queue here instead of all timing out together.
 type admission struct {
 	credentials.TransportCredentials
-	slots chan struct{}
+	slots  chan struct{}
+	waited func(time.Duration)
 }
 
 // ServerHandshake waits for its turn. Where it returns an error, gRPC closes the connection.
 func (a *admission) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
+	arrived := time.Now()
 	select {
 	case a.slots <- struct{}{}:
+		a.waited(time.Since(arrived))
 	case <-ctx.Done():
+		a.waited(time.Since(arrived))
 		return nil, nil, errs.New(errs.Exhausted, "too many connections at once")
 	}
 	defer func() { <-a.slots }()
@@ -71,7 +76,7 @@ func (a *admission) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthIn
 
 // Clone shares the limit with the original.
 func (a *admission) Clone() credentials.TransportCredentials {
-	return &admission{a.TransportCredentials.Clone(), a.slots}
+	return &admission{a.TransportCredentials.Clone(), a.slots, a.waited}
 }
 
 // batched is a connection whose pings leave together with those of all others. Waking an idle process costs more than a ping does, and

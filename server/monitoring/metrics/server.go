@@ -11,6 +11,7 @@ func (m *Metrics) collectServer(out samples) {
 	out.add("server_plans_total", "Plans that this server has made as the leader.", float64(m.config.Plans()))
 	out.add("server_plan_differences_total", "Checks against a full plan that found a missed change, and mended it.", float64(m.config.Differences()))
 	out.add("server_agents", "Agents connected to this server.", float64(s.GetSessions()))
+	out.add("server_behind", "Whether the server has recently been too slow to serve its agents.", oneIf(s.GetBehind() != ""))
 	for part, problem := range map[string]string{"log": s.GetFault(), "audit": s.GetAuditError(), "backup": s.GetBackupError()} {
 		out.add("server_write_failing", "Whether the server cannot write its log, audit trail or backups.", oneIf(problem != ""), "part", part)
 	}

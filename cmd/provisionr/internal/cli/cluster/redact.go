@@ -25,7 +25,8 @@ var (
 		raft_address region release reload_on request_id restart_on role roles schedule server_version servers service shell slot ssh_from state
 		subnet subnets timezone to type type_name types uid unprovable version vpn vpn_address waves workflow zone zones`)
 	// diagnosticFields hold messages, which may quote a redacted value.
-	diagnosticFields = strings.Fields(`audit_error backup_error cause error expected fault found halted message next paused quarantined reason remedy`)
+	diagnosticFields = strings.Fields(`audit_error backup_error behind cause error expected fault found halted message next paused
+		quarantined reason remedy`)
 )
 
 var (
