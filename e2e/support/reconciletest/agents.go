@@ -70,7 +70,23 @@ func (w *World) recorded() []Instance {
 func (w *World) Connected() (map[string]bool, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return maps.Clone(w.sessions), true
+	return maps.Clone(w.sessions), !w.behind
+}
+
+// Behind implements reconcile.Sessions for every server.
+func (w *World) Behind() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.behind
+}
+
+// SetBehind sets whether a server is behind.
+func (w *World) SetBehind(behind bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.behind = behind
+	close(w.changed)
+	w.changed = make(chan struct{})
 }
 
 // Changed implements reconcile.Sessions for every server.

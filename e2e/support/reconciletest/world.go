@@ -92,6 +92,7 @@ type World struct {
 	appeared map[string]time.Time
 	// reported is what each agent last saw when it had nothing to report.
 	reported map[string]observation
+	behind   bool
 	broken   func(slot string) bool
 	blocked  func(from *provisionrv1.Machine, address string, port uint32) bool
 	// boots counts each machine's reboots, and back is when the latest one ends.

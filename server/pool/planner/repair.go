@@ -105,7 +105,7 @@ func (p *planner) repairHold(ps *poolState, m *provisionrv1.Machine, serves bool
 	case p.providerOutage(m.GetSpec().GetProvider()) != "":
 		return "the provider cannot be reached"
 	case p.Presence[m.GetMetadata().GetName()].Unsure:
-		return "the agent may be connected to a server that does not answer"
+		return "the agent may be connected to a server that does not answer or is behind"
 	case outage != "":
 		return outage
 	case serves && !others.MayInterrupt():

@@ -68,7 +68,7 @@ type Presence struct {
 	Connected bool
 	// SilentSince is when this leader first missed the agent; zero while connected.
 	SilentSince time.Time
-	// Unsure is set if the agent might be connected to a member that does not answer.
+	// Unsure is set if the agent might be connected to a member that does not answer, or kept out by one that is behind.
 	Unsure bool
 	// BacksOff is set if the servers may be what the agent misses: this leader has not seen it yet, or has lost most agents at once.
 	BacksOff bool

@@ -36,9 +36,11 @@ type Providers interface {
 
 // Sessions reports which agents are connected to any member. Its methods do not block.
 type Sessions interface {
-	// Connected returns the machines with a session. complete is false if a member has not answered recently. The
-	// map does not change afterwards.
+	// Connected returns the machines with a session. complete is false if a member is behind or has not answered recently.
+	// The map does not change afterwards.
 	Connected() (machines map[string]bool, complete bool)
+	// Behind reports whether a member is so slow, or has just been, that agents may not have got through to it.
+	Behind() bool
 	// Changed is closed at the next change.
 	Changed() <-chan struct{}
 }

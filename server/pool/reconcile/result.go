@@ -125,7 +125,11 @@ func (t *term) recordSuccess(r result) {
 		known.RoutesTried, known.RouteFailure = r.at, r.routeFailure
 	case planner.Knock:
 		known := t.Machine(a.Machine)
-		known.Knocking, known.Knocked = r.knocking, r.at
+		known.Knocked = r.at
+		// If a server that is behind has heard from nobody, it has learnt nothing about the machine.
+		if k := r.knocking; k.ByPeer || len(k.Open)+len(k.Refused) > 0 || !t.Sessions.Behind() {
+			known.Knocking = k
+		}
 	case planner.Publish:
 		t.Published[a.Pool] = r.at
 	case planner.Examine:

@@ -46,6 +46,8 @@ type term struct {
 	recorded map[string]time.Time
 	census   census
 	throttle throttle
+	// postponed is empty unless a server is behind.
+	postponed postponed
 	// checks paces the comparisons with a whole plan, and checked is the state of the last one.
 	checks  times.Chore
 	checked state.Mark
@@ -134,6 +136,7 @@ func (t *term) run(ctx context.Context) error {
 
 // plan returns the actions to take now, and when to plan again at the latest.
 func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Time) {
+	wasBehind := t.Sessions.Behind() // A slow plan may outlast it.
 	fresh := t.sessionsChanged == nil || isClosed(t.sessionsChanged)
 	if fresh {
 		t.readSessions()
@@ -147,6 +150,11 @@ func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Ti
 	}
 	if plan.Pools > 0 || len(plan.Actions) > 0 {
 		t.Planned()
+	}
+	if wasBehind || t.Sessions.Behind() {
+		t.postponeVerdicts(s, &plan, now)
+	} else {
+		t.postponed = postponed{}
 	}
 	return plan.Actions, plan.Wake
 }

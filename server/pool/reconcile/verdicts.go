@@ -1,0 +1,103 @@
+package reconcile
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/times"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+const (
+	// maxPostponed is how long a verdict waits for servers that stay behind. A dead machine must be noticed even then.
+	maxPostponed = 10 * time.Minute
+	// reconsiderAfter is the longest time between two plans while verdicts wait.
+	reconsiderAfter = 5 * time.Second
+	// maxCounted is how much of the time between two plans counts as waiting, so that a frozen leader does not sleep through the wait.
+	maxCounted = 30 * time.Second
+)
+
+// postponed holds the verdicts that wait because a server is behind. A verdict is an action that rests only on not having heard from
+// a machine in time. If the machine is heard meanwhile, the next plan no longer has it.
+type postponed struct {
+	// waited is how long each verdict of the last plan has waited, by [planner.Action.Key]. planned is the time of that plan.
+	waited  map[string]time.Duration
+	planned time.Time
+}
+
+// postponeVerdicts removes from a plan the verdicts that have not waited for maxPostponed yet. No turn begins in the pool of such a
+// machine: it may really be down, and the pool's budget does not count it.
+func (t *term) postponeVerdicts(s *state.Snapshot, plan *planner.Outcome, now time.Time) {
+	before := t.postponed
+	t.postponed = postponed{waited: map[string]time.Duration{}, planned: now}
+	poolOf := func(a planner.Action) string { return s.Machine(a.Machine).GetSpec().GetPool() }
+	inDoubt := map[string]bool{}
+	plan.Actions = slices.DeleteFunc(plan.Actions, func(a planner.Action) bool {
+		if !t.isVerdict(s, a, now) {
+			return false
+		}
+		waited, known := before.waited[a.Key()]
+		if known {
+			waited += min(now.Sub(before.planned), maxCounted)
+		}
+		t.postponed.waited[a.Key()] = waited
+		inDoubt[poolOf(a)] = true
+		return waited < maxPostponed
+	})
+	plan.Actions = slices.DeleteFunc(plan.Actions, func(a planner.Action) bool { return beginsTurn(a) && inDoubt[poolOf(a)] })
+	if len(t.postponed.waited) > 0 {
+		plan.Wake = times.Earliest(plan.Wake, now.Add(reconsiderAfter))
+	}
+}
+
+// beginsTurn reports whether an action interrupts a machine at the expense of its pool's budget.
+func beginsTurn(a planner.Action) bool {
+	newReboot := a.Op == planner.Reboot && !a.Deadline.IsZero()
+	return a.Op == planner.BeginTurn || newReboot || a.InTurn || a.Phase.GetInTurn()
+}
+
+// isVerdict reports whether an action blames a machine for a silence or a missed deadline. Repairs are not among them, because the
+// planner holds those back by itself while the list of sessions is incomplete.
+func (t *term) isVerdict(s *state.Snapshot, a planner.Action, now time.Time) bool {
+	switch a.Op {
+	case planner.Steer:
+		return a.Steer.GetHalted() != "" && onlyLate(a.Steer.GetFailure())
+	case planner.Undo:
+		return onlyLate(a.Undo.GetFailure())
+	case planner.Move, planner.Fail:
+		if known := t.Machines[a.Machine]; known != nil && !known.DownSince.IsZero() {
+			return false // Its provider says that it is not running.
+		}
+		return movesForLateness(s, s.Machine(a.Machine), a.Phase.GetTo(), now)
+	}
+	return false
+}
+
+// onlyLate reports whether the machine that stops a rollout has reported nothing that more time could not mend. f may be nil.
+func onlyLate(f *provisionrv1.Failure) bool {
+	return f == nil || f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT || poolview.SeverityOf(f) == poolview.Starting
+}
+
+// movesForLateness reports whether a machine enters a phase because it is silent or has missed a deadline.
+func movesForLateness(s *state.Snapshot, m *provisionrv1.Machine, to provisionrv1.Phase, now time.Time) bool {
+	status := m.GetStatus()
+	silent := status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE
+	passed := func(deadline *timestamppb.Timestamp) bool { return deadline != nil && !deadline.AsTime().After(now) }
+	switch to {
+	case status.GetPhase():
+		return false
+	case provisionrv1.Phase_PHASE_UNREACHABLE:
+		return true
+	case provisionrv1.Phase_PHASE_FAILED, provisionrv1.Phase_PHASE_DEGRADED:
+		return !silent && (passed(status.GetDeadline()) || passed(status.GetReboot().GetDeadline()))
+	case provisionrv1.Phase_PHASE_TERMINATING:
+		replacement := s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName()
+		return silent && replacement && m.GetMetadata().GetDeleted() == nil
+	}
+	return false
+}
