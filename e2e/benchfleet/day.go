@@ -191,9 +191,9 @@ func (d *busyDay) refill(ctx context.Context, s slot) error {
 	return nil
 }
 
-func (d *busyDay) awaitPhase(ctx context.Context, s slot, want provisionrv1.Phase) (id string, err error) {
+func (f *fleet) awaitPhase(ctx context.Context, s slot, want provisionrv1.Phase) (id string, err error) {
 	err = until(ctx, time.Second, func() error {
-		m, err := d.server.api.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: s.String()})
+		m, err := f.server.api.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: s.String()})
 		if got := m.GetStatus().GetPhase(); err == nil && got != want {
 			return fmt.Errorf("%s is in %v, not yet in %v", s, got, want)
 		}

@@ -71,7 +71,7 @@ func parseFlags() (s settings, err error) {
 	flag.IntVar(&s.nice, "nice", 10, "niceness of the agents")
 	flag.IntVar(&s.rounds, "day", 10, "minutes of the day")
 	sizes := flag.String("sizes", "", "numbers of machines")
-	selected := flag.String("scenarios", "", "scenarios to run (default: all but day)")
+	selected := flag.String("scenarios", "", "scenarios to run (default: all but stall and day)")
 	flag.Parse()
 	for _, word := range strings.Fields(*sizes) {
 		size, err := strconv.Atoi(word)
@@ -97,7 +97,7 @@ func parseFlags() (s settings, err error) {
 		known = append(known, one.name)
 	}
 	if s.scenarios = strings.Fields(*selected); len(s.scenarios) == 0 {
-		s.scenarios = slices.DeleteFunc(slices.Clone(known), func(name string) bool { return name == "day" })
+		s.scenarios = slices.DeleteFunc(slices.Clone(known), func(name string) bool { return name == "stall" || name == "day" })
 	}
 	for _, name := range s.scenarios {
 		if !slices.Contains(known, name) {

@@ -36,6 +36,7 @@ func scenarios() []scenario {
 		{"idle", (*fleet).idle, true},
 		{"memory", (*fleet).memory, false},
 		{"template", (*fleet).template, true},
+		{"stall", (*fleet).stall, false},
 		{"restart", (*fleet).restart, false},
 		{"failover", (*fleet).failover, false},
 		{"day", (*fleet).day, false},

@@ -1,0 +1,61 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"syscall"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// frozenFor is longer than a machine may be without a session.
+	frozenFor = 35 * time.Second
+	// beforeFreeze lets the server see that connections have ended. Agents wait at least 100 ms before they connect again.
+	beforeFreeze = 60 * time.Millisecond
+)
+
+// stall freezes the server while a quarter of the agents are between two sessions, and one machine dies. Only that one may become
+// unreachable.
+func (f *fleet) stall(ctx context.Context) error {
+	unreachable, err := f.followUnreachable(ctx)
+	if err != nil {
+		return err
+	}
+	slots := f.slots()
+	dead := slots[len(slots)-1]
+	err = errors.Join(f.childOf(dead).Call("Agents.Kill", dead.String(), nil), f.freezeWithout(ctx, slots[:len(slots)/4]))
+	thawed := time.Now()
+	id, unnoticed := f.awaitPhase(ctx, dead, provisionrv1.Phase_PHASE_UNREACHABLE)
+	marked, unread := unreachable()
+	if err := errors.Join(err, unnoticed, unread); err != nil {
+		return err
+	}
+	delete(marked, id)
+	f.print("stall_healthy_unreachable", float64(len(marked)), "machines", 0)
+	f.print("stall_dead_noticed_after", time.Since(thawed).Seconds(), "s", 60)
+	if err := f.delete(ctx, dead); err != nil {
+		return err
+	}
+	if _, err := f.awaitPhase(ctx, dead, provisionrv1.Phase_PHASE_BOOTING); err != nil {
+		return err
+	}
+	if err := f.adopt(ctx, dead); err != nil {
+		return err
+	}
+	return f.awaitProven(ctx)
+}
+
+// freezeWithout cuts the connections of some agents, and stops the server's process for a while before they are back.
+func (f *fleet) freezeWithout(ctx context.Context, away []slot) error {
+	for _, s := range away {
+		if err := f.childOf(s).Call("Agents.Disconnect", s.String(), nil); err != nil {
+			return err
+		}
+	}
+	server := f.server.cmd.Process
+	return errors.Join(sleep(ctx, beforeFreeze), server.Signal(syscall.SIGSTOP), sleep(ctx, frozenFor), server.Signal(syscall.SIGCONT))
+}
