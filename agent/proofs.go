@@ -116,6 +116,7 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 	// The machine may have got its turn meanwhile, so a proof may have seen either run.
 	excuseDeferred(own, first)
 	excuseDeferred(own, p.last())
+	dropWarningsOfUnproven(own)
 	if halfApplied {
 		keepUnreached(own, p.proven.proofs)
 	}

@@ -144,3 +144,27 @@ func TestFirstRoundWaitsForANewerState(t *testing.T) {
 	p.state.Store(&desired.State{Hash: []byte("new")})
 	p.prove(t.Context(), false)
 }
+
+// expiring finds a file that differs, and a certificate that expires.
+type expiring struct{ overtaken }
+
+func (p *expiring) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
+	set := p.overtaken.Own(ctx, s)
+	set[0].Failure = &agentv1.Failure{Kind: agentv1.FailureKind_FAILURE_KIND_EXPIRY}
+	return set
+}
+
+func TestExpiryIsReportedDuringAWaitButNeverAsTheCauseOfAFailure(t *testing.T) {
+	for err, want := range map[error]bool{converge.ErrTurn: true, converge.ErrAudit: false} {
+		p := newProofs(&expiring{}, &atomic.Pointer[desired.State]{}, func() moment { return moment{} })
+		p.last = func() *converge.Run {
+			return &converge.Run{Outcomes: []converge.Outcome{{Resource: "file//etc/www.pem", Err: err}}}
+		}
+		p.done = func([]*agentv1.Proof, bool, []byte) {}
+		p.state.Store(&desired.State{})
+		holds := p.prove(t.Context(), false)
+		if warns := p.proven.proofs[0].Failure != nil; holds != want || warns != want {
+			t.Errorf("%v: got %v", err, p.proven.proofs)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -48,11 +49,20 @@ func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 		return
 	}
 	for _, p := range set {
-		if p.State != agentv1.ProofState_PROOF_STATE_FAILED || p.Failure != nil {
+		if p.State != agentv1.ProofState_PROOF_STATE_FAILED || p.Failure != nil && !prove.WarnsOfExpiry(p) {
 			continue
 		}
 		if why := onlyWaits(run, waitingKinds(p.Assumption, run.Held)); why != "" {
 			p.State, p.Found, p.Remedy = agentv1.ProofState_PROOF_STATE_PROVEN, text.Clip("as before: "+why, maxInterrupt), ""
+		}
+	}
+}
+
+// dropWarningsOfUnproven removes the warning about an expiry from proofs that do not hold, where servers would take it for the cause.
+func dropWarningsOfUnproven(set []*agentv1.Proof) {
+	for _, p := range set {
+		if p.State != agentv1.ProofState_PROOF_STATE_PROVEN && prove.WarnsOfExpiry(p) {
+			p.Failure = nil
 		}
 	}
 }

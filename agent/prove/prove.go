@@ -103,6 +103,9 @@ type Proof struct {
 	Judge func(context.Context, *Round) Verdict
 	// Patient frees Judge from [Timeout], so that it must set its own limit.
 	Patient bool
+	// Expiries, if set, returns the deadlines of the keys and certificates that the proof covers. Those that are due become the proof's
+	// failure, unless it has another, and never change its state. See [WarnsOfExpiry].
+	Expiries func(*Round) []Expiry
 }
 
 // WantedIn reports whether a desired state asks for the proof.
@@ -140,6 +143,9 @@ func (p *Prover) Own(whole context.Context, s *desired.State) []*agentv1.Proof {
 				v = Both(round.Resources(q.Name.Assumption(), q.Covers...), q.Observe(round))
 			default:
 				v = q.Observe(round)
+			}
+			if q.Expiries != nil && v.Failure == nil {
+				v.Failure = round.expiryWarning(q, time.Now())
 			}
 			if s.OwnAudit {
 				v.Remedy = strings.ReplaceAll(v.Remedy, Repairs, "the machine only audits: run `provisionr machine enforce "+s.Machine.GetName()+"`")

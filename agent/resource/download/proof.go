@@ -14,7 +14,7 @@ import (
 )
 
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_DOWNLOADS, Covers: []string{"download"}, Waits: true, Observe: observe,
+	Name: agentv1.Proof_DOWNLOADS, Covers: []string{"download"}, Waits: true, Observe: observe, Expiries: expiries,
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetDownloads()) > 0 },
 }}
 

@@ -12,7 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-var proofs = []prove.Proof{{Name: agentv1.Proof_FILES, Covers: []string{"file"}, Waits: true, Observe: observe}}
+var proofs = []prove.Proof{{Name: agentv1.Proof_FILES, Covers: []string{"file"}, Waits: true, Observe: observe, Expiries: expiries}}
 
 // observe compares literal content and link targets, and only the file type of everything else. It does not read secrets.
 func observe(p *prove.Round) prove.Verdict {

@@ -12,7 +12,7 @@ import (
 )
 
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_REPOSITORIES, Covers: []string{"repository", "archives"}, Observe: observe,
+	Name: agentv1.Proof_REPOSITORIES, Covers: []string{"repository", "archives"}, Observe: observe, Expiries: expiries,
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetRepositories()) > 0 },
 }}
 

@@ -43,6 +43,13 @@ var (
 	dnfLayout = layout{"dnf", "/etc/yum.repos.d", ".repo", "/etc/pki/rpm-gpg"}
 )
 
+func layoutOf(s *desired.State) layout {
+	if distro.UsesDnf(s.Machine.GetOs().GetDistribution()) {
+		return dnfLayout
+	}
+	return aptLayout
+}
+
 // onlyMirrors leaves out the pool's repositories, which stay with their packages when a machine leaves.
 func onlyMirrors(s *desired.State, h *host.Host) []converge.Resource {
 	return slices.DeleteFunc(New(s, h), func(r converge.Resource) bool { _, ok := r.(*mirrors); return !ok })
@@ -50,10 +57,7 @@ func onlyMirrors(s *desired.State, h *host.Host) []converge.Resource {
 
 // New returns resources for the repositories and the mirrors, and one that updates apt's lists if the pool has repositories.
 func New(s *desired.State, h *host.Host) []converge.Resource {
-	l := aptLayout
-	if distro.UsesDnf(s.Machine.GetOs().GetDistribution()) {
-		l = dnfLayout
-	}
+	l := layoutOf(s)
 	client, err := fetch.New(s.Machine)
 	m := &mirrors{host: h, layout: l, prefixes: s.Machine.GetPackageMirrors()}
 	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, broken: err, keys: make(map[string][]byte)}
