@@ -86,6 +86,7 @@ nav:
           - reference/machines/files.md
           - reference/machines/services.md
           - reference/machines/network.md
+          - reference/machines/expiry.md
       - Providers:
           - reference/providers/README.md
           - reference/providers/aws.md

@@ -70,6 +70,7 @@ func TestChecks(t *testing.T) {
 		d.pv("exec", "app-2", "--", "rm", "/run/broken")
 		d.waitReady("app", 2)
 	})
+	t.Run("keys that expire", d.warnsOfExpiries)
 	t.Run("a change brings a service and its check", func(t *testing.T) {
 		d.pv("apply", "-f", d.manifest(checked+`    - {name: extra, command: [systemctl, is-active, extra]}
   services:

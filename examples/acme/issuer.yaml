@@ -49,7 +49,7 @@ metadata: {name: renew-certificate}
 spec:
   description: Renew the public certificate if it is due, and wait until every web server presents it
   parameters:
-    - {name: days, type: number, default: 30, description: Renew if the certificate expires within this many days}
+    - {name: days, type: number, default: 32, description: Renew if the certificate expires within this many days}
   triggers:
     - {schedule: "43 4 * * *"}
     - {event: PoolReady, pool: acme}

@@ -118,6 +118,20 @@ groups:
         annotations:
           summary: A file system in pool {{ $labels.pool }} is running out of space or inodes.
           description: Run `provisionr describe pool {{ $labels.pool }}`.
+      - alert: ProvisionrRenewalNeeded
+        expr: max by (pool) (provisionr_pool_warnings{kind="expiry"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A key or certificate that pool {{ $labels.pool }} relies on expires soon, or has expired.
+          description: Run `provisionr verify --cached {{ $labels.pool }}` for its name, the date and the remedy.
+      - alert: ProvisionrProviderAuthorityExpiring
+        expr: max by (provider) (provisionr_provider_expiring_authorities) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The CA certificate of provider {{ $labels.provider }} expires soon, or has expired.
+          description: Run `provisionr status` for the date and the remedy.
   - name: provisionr-workflows
     rules:
       - alert: ProvisionrWorkflowFailing

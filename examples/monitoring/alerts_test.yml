@@ -24,6 +24,8 @@ tests:
       - {series: 'provisionr_pool_failing_machines{pool="web", kind="starting"}', values: 1x60}
       - {series: 'provisionr_pool_state{pool="web", state="degraded"}', values: _x30 1x30}
       - {series: 'provisionr_pool_warnings{pool="web", kind="disk"}', values: 0x29 1x30}
+      - {series: 'provisionr_pool_warnings{pool="web", kind="expiry"}', values: 0x29 1x30}
+      - {series: 'provisionr_provider_expiring_authorities{provider="cloud"}', values: 0x29 1x30}
       - {series: 'provisionr_workflow_failures{instance="s1", workflow="backup"}', values: 1x3 0x25 12x30}
       - {series: 'provisionr_workflow_failures{instance="s2", workflow="backup"}', values: 1x3 0x25 12x30}
       - {series: 'provisionr_workflow_active_runs{workflow="backup", state="paused"}', values: 1x9 0x19 1x30}
@@ -57,6 +59,8 @@ tests:
           - {labels: '{alertname="ProvisionrMachinesFailing"}', value: 1}
           - {labels: '{alertname="ProvisionrPoolDegraded"}', value: 1}
           - {labels: '{alertname="ProvisionrDiskFillingUp"}', value: 1}
+          - {labels: '{alertname="ProvisionrRenewalNeeded"}', value: 1}
+          - {labels: '{alertname="ProvisionrProviderAuthorityExpiring"}', value: 1}
           - {labels: '{alertname="ProvisionrWorkflowFailing"}', value: 1}
           - {labels: '{alertname="ProvisionrRunPaused"}', value: 1}
           - {labels: '{alertname="ProvisionrNotificationsFailing"}', value: 1}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/provisionr/provisionr/internal/status/delivery"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -41,7 +42,7 @@ func ReadCluster(ctx context.Context, api grpc.ClientConnInterface) (Cluster, er
 
 // Concerns returns approvals first, then stopped runs, failing workflows, servers, providers and the targets that the events show to fail.
 func (c Cluster) Concerns(events []*provisionrv1.Event, now time.Time) []Concern {
-	return slices.Concat(ofRuns(c.Runs), ofWorkflows(c.Workflows), ofMembers(c.Members), ofProviders(c.Providers), ofTargets(events, now))
+	return slices.Concat(ofRuns(c.Runs), ofWorkflows(c.Workflows), ofMembers(c.Members), ofProviders(c.Providers, now), ofTargets(events, now))
 }
 
 // Gate returns the approval that a run waits for, or nil.
@@ -109,16 +110,19 @@ func ofMembers(members []*provisionrv1.MemberStatus) (concerns []Concern) {
 	return concerns
 }
 
-func ofProviders(providers []*provisionrv1.Provider) (concerns []Concern) {
+func ofProviders(providers []*provisionrv1.Provider, now time.Time) (concerns []Concern) {
 	for _, p := range providers {
 		name := p.GetMetadata().GetName()
 		c := Concern{State: "failing", URL: "/providers#provider-" + name, Command: "provisionr provider check " + name}
+		expiring := findings.ExpiringAuthorities(p, now)
 		switch outage, status := p.GetOutage(), p.GetStatus(); {
 		case status.GetOtherAccount() != "":
 			c.Title = "Provider " + name + " launches and deletes nothing"
 			c.Detail = "The leader's credentials reach the account " + status.GetOtherAccount() + " instead of " + status.GetAccount()
 		case outage != nil && outage.GetEnded() == nil:
 			c.State, c.Title, c.Detail, c.Since = "unreachable", "Provider "+name+" does not answer", outage.GetCause(), outage.GetSince()
+		case len(expiring) > 0:
+			c.State, c.Title, c.Detail = Warning, "Provider "+name+" needs a new CA certificate", expiring[0]
 		default:
 			continue
 		}

@@ -102,6 +102,8 @@ var catalogue = []group{
 		{"DataBackupOverdue", warning, "A slot has no [backup](../how-to/pools/back-up.md) younger than `maxAge`.", "Run `provisionr backup run POOL`."},
 		{"CertificateOverdue", warning, "A [service's certificate](../how-to/pools/certificates.md#renewal) is in the last quarter of its life.",
 			"Let the machine have its turn; `provisionr why MACHINE` shows what it waits for."},
+		{"RenewalNeeded", notified, "A key or certificate that Provisionr does not renew expires soon, or has expired.",
+			"[Replace it](machines/expiry.md) as the message says."},
 		{"DiskLow", warning, "A file system is running out of space or inodes.", "Free some, or give the pool larger disks."},
 		{"MachineUnreachable", notified, "A machine's agent is silent. Notifications sum this up by pool, and leave out requested reboots.",
 			"See [A silent machine](../explanation/repair.md#a-silent-machine)."},

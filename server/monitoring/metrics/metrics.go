@@ -65,7 +65,7 @@ func New(c Config) *Metrics {
 		m.rejected.WithLabelValues(string(kind)) // rate() needs the initial zero.
 	}
 	m.registry.MustRegister(m.calls, m.rejected, m.durations, collector(m.collectServer), collector(m.collectPools), collector(m.collectWorkflows),
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+		collector(m.collectProviders), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/dnsserver"
+	"github.com/provisionr/provisionr/e2e/support/expirytest"
 	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -73,6 +74,9 @@ func newRig(t *testing.T) *rig {
 	tx.Put(held)
 	tx.Put(&provisionrv1.Workflow{Metadata: named("backup"), Status: &provisionrv1.WorkflowStatus{Failure: &provisionrv1.TriggerFailure{Count: 12}}})
 	tx.AddEvent(&provisionrv1.Event{Reason: "NoticeFailed", Message: "https://chat: hello", Time: timestamppb.Now()}, &provisionrv1.Version{Index: 1})
+	tx.Put(&provisionrv1.Provider{Metadata: named("cloud"), Spec: &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Aws{
+		Aws: &provisionrv1.AwsProvider{Ec2: &provisionrv1.Endpoint{Ca: expirytest.Certificate(t, "CA", "CA", -900, 20)}},
+	}}})
 	tx.Put(&provisionrv1.Member{Metadata: named("s1"), ApiAddress: "s1.example:7443"})
 	tx.Put(&provisionrv1.User{Metadata: named("ann"), Spec: &provisionrv1.UserSpec{Role: provisionrv1.Role_ROLE_VIEWER}})
 	for _, pool := range []string{"", "web"} {
@@ -141,6 +145,7 @@ func TestServerMetrics(t *testing.T) {
 		`pool_machines{phase="degraded",pool="web"} 1`, `pool_machines{phase="ready",pool="web"} 0`, `dns_queries_total 3`,
 		`proof_failed{assumption="clock",machine="web-1",pool="web"} 1`, `server_write_failing{part="audit"} 1`,
 		`workflow_failures{workflow="backup"} 12`, `notification_target_failing{target="https://chat"} 1`,
+		`provider_expiring_authorities{provider="cloud"} 1`, `pool_warnings{kind="expiry",pool="web"} 0`,
 		`api_calls_total{method="GetPool",outcome="denied"} 1`, `api_rejected_total{outcome="unauthenticated"} 1`)
 	if n := strings.Count(body, `proof_failed{assumption="clock",machine="payroll-`); n != maxFailing {
 		t.Errorf("%d failing machines are named", n)

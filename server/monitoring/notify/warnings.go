@@ -42,10 +42,16 @@ type Warner struct {
 func (w *Warner) Run(ctx context.Context) error {
 	tick := time.NewTicker(warningInterval)
 	defer tick.Stop()
+	renewals := time.NewTicker(renewalInterval)
+	defer renewals.Stop()
+	var announced map[renewal]bool
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case <-renewals.C:
+			announced = w.announceRenewals(ctx, announced)
+			continue
 		case <-tick.C:
 		}
 		warnings := expiryWarnings(w.Store.Read(), w.Authorities(), time.Now())
@@ -123,15 +129,31 @@ func memberWarnings(members []*provisionrv1.MemberStatus, now time.Time) (all []
 
 // Raise records a warning event and notifies the configured targets, unless any leader did so within warningRepeat.
 func (w *Warner) Raise(ctx context.Context, reason, message string) {
-	for e := range w.Store.Read().Events(0) {
-		if e.GetReason() == reason && e.GetMessage() == message && time.Since(e.GetTime().AsTime()) < warningRepeat {
-			return
+	event := &provisionrv1.Event{Reason: reason, Message: message, Warning: true}
+	if !recordedSince(w.Store.Read(), event, time.Now().Add(-warningRepeat)) {
+		w.announce(ctx, event)
+	}
+}
+
+// recordedSince reports whether an event with the same reason and message was recorded after a time.
+func recordedSince(s *state.Snapshot, event *provisionrv1.Event, since time.Time) bool {
+	for e := range s.Events(0) {
+		if e.GetReason() == event.GetReason() && e.GetMessage() == event.GetMessage() && e.GetTime().AsTime().After(since) {
+			return true
 		}
 	}
+	return false
+}
+
+// announce records an event and notifies the configured targets. It reports whether the event was recorded.
+func (w *Warner) announce(ctx context.Context, e *provisionrv1.Event) bool {
+	reason, message := e.GetReason(), e.GetMessage()
 	w.Logger.Warn("the cluster needs attention", "reason", reason, "message", message)
-	if err := w.commitEvent(ctx, &provisionrv1.Event{Reason: reason, Message: message, Warning: true}); err == nil {
+	err := w.commitEvent(ctx, e)
+	if err == nil {
 		_ = w.broadcast(ctx, w.Targets, reason, Notice{Subject: reason, Message: message}) // Each failure is an event.
 	} else if ctx.Err() == nil {
 		w.Logger.Warn("cannot record a warning", "reason", reason, "err", err)
 	}
+	return err == nil
 }

@@ -169,6 +169,12 @@ func (m matrix) writeWarnings(w io.Writer) {
 	}
 	for _, f := range render.FoldFailures(warnings, m.folded) {
 		fmt.Fprintln(w, render.Yellow.Paint("warning: "+render.Clean(findings.Headline(f.GetSlot(), f.GetFailure())), render.Colours(w)))
+		if warning := f.GetFailure(); warning.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_EXPIRY {
+			render.WriteDetail(w, "remedy", warning.GetNext())
+			for _, further := range warning.GetEvidence() {
+				render.WriteDetail(w, "also", further)
+			}
+		}
 	}
 }
 

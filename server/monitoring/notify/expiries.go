@@ -1,0 +1,69 @@
+package notify
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/pki/expiry"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// renewalInterval is how often the leader looks for keys and certificates that a person must renew. It is shorter than warningInterval,
+	// because a certificate that lives for an hour gives only a quarter of an hour's notice.
+	renewalInterval = 30 * time.Second
+	// maxRenewals bounds what is announced for one pool at a time, because each of its machines may have a certificate of its own.
+	maxRenewals = 20
+)
+
+// renewal is a key or certificate that a person must renew. The pool is empty if it is a provider's.
+type renewal struct{ pool, message string }
+
+// announceRenewals announces each due renewal that no leader has announced yet. It takes its previous result, which lists those that
+// have been announced, because a busy cluster drops an event in less than 30 days.
+func (w *Warner) announceRenewals(ctx context.Context, before map[renewal]bool) map[renewal]bool {
+	snapshot, announced := w.Store.Read(), map[renewal]bool{}
+	for _, r := range dueRenewals(snapshot, time.Now()) {
+		event := &provisionrv1.Event{Reason: "RenewalNeeded", Pool: r.pool, Message: r.message, Warning: true}
+		announced[r] = before[r] || recordedSince(snapshot, event, time.Time{}) || w.announce(ctx, event)
+	}
+	return announced
+}
+
+func dueRenewals(s *state.Snapshot, now time.Time) []renewal {
+	var all []renewal
+	for p := range s.Pools() {
+		name := p.GetMetadata().GetName()
+		lines := expiriesIn(s, name)
+		for _, line := range lines[:min(len(lines), maxRenewals)] {
+			all = append(all, renewal{pool: name, message: "pool " + name + ": " + line})
+		}
+	}
+	for p := range s.Providers() {
+		for _, line := range findings.ExpiringAuthorities(p, now) {
+			all = append(all, renewal{message: "provider " + p.GetMetadata().GetName() + ": " + line})
+		}
+	}
+	return all
+}
+
+// expiriesIn returns a line for each key or certificate that any of a pool's machines warns about.
+func expiriesIn(s *state.Snapshot, pool string) []string {
+	lines := map[string]bool{}
+	for m := range s.MachinesOf(pool) {
+		for _, w := range m.GetStatus().GetWarnings() {
+			if w.GetKind() != provisionrv1.FailureKind_FAILURE_KIND_EXPIRY {
+				continue
+			}
+			lines[expiry.Line(w.GetSubject(), w.GetCause(), w.GetNext())] = true
+			for _, further := range w.GetEvidence() {
+				lines[further] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(lines))
+}
