@@ -105,6 +105,8 @@ func ofMembers(members []*provisionrv1.MemberStatus) (concerns []Concern) {
 			add("failing", "cannot write its audit trail", m.GetAuditError())
 		case m.GetBackupError() != "":
 			add("failing", "cannot take backups", m.GetBackupError())
+		case m.GetBehind() != "":
+			add(Warning, "is behind", m.GetBehind())
 		}
 	}
 	return concerns

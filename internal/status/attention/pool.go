@@ -73,8 +73,10 @@ func ofMachines(machines []*provisionrv1.Machine, now time.Time) (troubles, warn
 				what += "; " + findings.StillServes
 			}
 			troubles = append(troubles, ofMachine(m, state, what, detail, s.GetFailure()))
-		} else if len(s.GetWarnings()) > 0 && !findings.Leaves(m) {
-			warnings = append(warnings, ofMachine(m, Warning, "stays in service", "", s.GetWarnings()[0]))
+		} else if !findings.Leaves(m) {
+			for _, w := range s.GetWarnings() {
+				warnings = append(warnings, ofMachine(m, Warning, "stays in service", "", w))
+			}
 		}
 	}
 	return troubles, warnings
