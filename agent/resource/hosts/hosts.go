@@ -163,8 +163,8 @@ var standard = []string{
 	"ip6-allnodes", "ip6-allrouters", "ip6-allhosts",
 }
 
-// foreign returns the lines to preserve: those below the marker or, without a marker, those with non-standard names. It drops lines with
-// the slot's names and, unless the machine keeps its own name, those with its address or 127.0.1.1.
+// foreign returns the lines to preserve: those below the marker or, without a marker, those with non-standard names. The slot's names are taken
+// out of lines that give them another address.
 func foreign(now, address, fqdn, name string) []string {
 	_, below, ours := strings.Cut(now, marker+"\n")
 	if !ours {
@@ -176,13 +176,17 @@ func foreign(now, address, fqdn, name string) []string {
 		line = strings.TrimRight(line, " \t\r\n")
 		mapping, _, _ := strings.Cut(line, "#")
 		f := strings.Fields(mapping)
+		if len(f) > 1 && f[0] != address && slices.ContainsFunc(f[1:], own) {
+			if f = append(f[:1], slices.DeleteFunc(f[1:], own)...); len(f) == 1 {
+				continue
+			}
+			line = strings.TrimSpace(strings.Join(f, " ") + " " + line[len(mapping):])
+		}
 		switch {
 		case len(f) == 0:
 			if !ours {
 				continue
 			}
-		case name != "" && (f[0] == debianLoopback || f[0] == address), slices.ContainsFunc(f[1:], own):
-			continue
 		case !ours && !slices.ContainsFunc(f[1:], func(n string) bool { return !slices.Contains(standard, n) }):
 			continue
 		}

@@ -28,7 +28,10 @@ func TestRender(t *testing.T) {
 		{"empty", "", head},
 		{"debian's", "127.0.0.1\tlocalhost\n127.0.1.1\tzk-1.example.internal zk-1\n# The following\n::1 localhost ip6-localhost ip6-loopback\nfe00::0 ip6-localnet\n", head},
 		{"foreign lines of a new machine", "127.0.0.1 localhost\n10.9.9.9 db # the old one\n", head + "10.9.9.9 db # the old one\n"},
-		{"below the marker", head + "# mine\n10.9.9.9 db\n\n127.0.1.1 other\n10.0.0.7 again\n1.2.3.4 zk-1\n", head + "# mine\n10.9.9.9 db\n\n"},
+		{"below the marker", head + "# mine\n10.9.9.9 db\n\n127.0.1.1 other\n10.0.0.7 again\n1.2.3.4 zk-1\n",
+			head + "# mine\n10.9.9.9 db\n\n127.0.1.1 other\n10.0.0.7 again\n"},
+		{"aliases", "10.0.0.7\tapi\n127.0.1.1 zk-1 shop # ours\n", head + "10.0.0.7\tapi\n127.0.1.1 shop # ours\n"},
+		{"a line that agrees", head + "10.0.0.7 zk-1.c.internal zk-1  # Google\n", head + "10.0.0.7 zk-1.c.internal zk-1  # Google\n"},
 		{"above the marker", "6.6.6.6 evil\n" + head + "10.9.9.9 db\n", head + "10.9.9.9 db\n"},
 		{"another address before", strings.ReplaceAll(head, "10.0.0.7", "10.0.0.8") + "10.9.9.9 db\n", head + "10.9.9.9 db\n"},
 	} {

@@ -111,7 +111,10 @@ func withEdits(original, now string) []byte {
 	carried, present := foreign(original, address, fqdn, name), foreign(now, address, fqdn, name)
 	var result []byte
 	for line := range strings.Lines(original) {
-		if entry := strings.TrimRight(line, " \t\r\n"); !slices.Contains(carried, entry) || slices.Contains(present, entry) {
+		entry, f := strings.TrimRight(line, " \t\r\n"), strings.Fields(line)
+		// Agents before 0.5.0 deleted the machine's own lines, so their absence is not a person's edit.
+		ofMachine := name != "" && len(f) > 0 && (f[0] == debianLoopback || f[0] == address)
+		if ofMachine || !slices.Contains(carried, entry) || slices.Contains(present, entry) {
 			result = append(result, line...)
 		}
 	}
