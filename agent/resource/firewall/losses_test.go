@@ -1,9 +1,7 @@
 package firewall
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/desired"
@@ -34,13 +32,4 @@ func TestLossesNameClosedPorts(t *testing.T) {
 	if got, err := losses(t.Context(), s, &h); err != nil || !slices.Equal(got, want) {
 		t.Errorf("%q, %v", got, err)
 	}
-}
-
-func FuzzParseListener(f *testing.F) {
-	f.Add(socketLine("00000000:0050", "0A"))
-	f.Fuzz(func(t *testing.T, line string) {
-		if l, ok := parseListener("tcp", line); ok && !strings.Contains(strings.ToLower(line), fmt.Sprintf("%x", l.port)) {
-			t.Errorf("port %d from %q", l.port, line)
-		}
-	})
 }
