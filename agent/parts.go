@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"log/slog"
-	"net/netip"
 	"runtime/debug"
 
 	"github.com/provisionr/provisionr/agent/converge"
@@ -18,7 +17,6 @@ import (
 	"github.com/provisionr/provisionr/agent/prove/health"
 	"github.com/provisionr/provisionr/agent/resource/filesystem"
 	"github.com/provisionr/provisionr/agent/resource/pkg"
-	"github.com/provisionr/provisionr/agent/resource/resolver"
 	"github.com/provisionr/provisionr/agent/transfer"
 	"github.com/provisionr/provisionr/internal/machine/metadata"
 	"github.com/provisionr/provisionr/internal/port"
@@ -27,14 +25,7 @@ import (
 
 // RealParts are the parts of an agent on a real machine.
 func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
-	names, err := stub.New(stub.Config{Logger: logger, Upstreams: func() []netip.AddrPort {
-		// The file is missing only until the resolver resource has run, and until then no program uses the stub.
-		list, err := h.ReadFile(resolver.UpstreamsPath)
-		if err != nil {
-			return nil
-		}
-		return stub.ParseUpstreams(string(list))
-	}})
+	names, err := stub.New(stubConfig(h, logger))
 	if err != nil {
 		return Parts{}, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/converge/confirm"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/resolver"
 	"github.com/provisionr/provisionr/agent/upgrade"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -97,6 +98,11 @@ func (a *Agent) handleSessions(ctx context.Context) error {
 		}
 		if err := a.upgrader.Connected(ctx); err != nil {
 			a.config.Logger.Error("cannot confirm the upgrade", "error", err)
+		}
+		if _, pending := a.upgrader.Left(); !pending {
+			if err := resolver.UpgradeRelay(ctx, a.config.Host); err != nil {
+				a.config.Logger.Error("cannot upgrade the name service", "error", err)
+			}
 		}
 	}
 }

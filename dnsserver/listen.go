@@ -9,6 +9,12 @@ import (
 	"syscall"
 )
 
+// Sockets are the open sockets of one address, which must not be a wildcard. Both are required.
+type Sockets struct {
+	UDP *net.UDPConn
+	TCP *net.TCPListener
+}
+
 // listener is the sockets of one address: a UDP socket for each reader, among which the kernel spreads clients.
 type listener struct {
 	udp []*net.UDPConn
@@ -23,6 +29,10 @@ func (l *listener) close() {
 }
 
 func (s *Server) listen(ctx context.Context) (listeners []*listener, err error) {
+	for _, given := range s.cfg.Sockets {
+		listeners = append(listeners, &listener{udp: []*net.UDPConn{given.UDP}, tcp: given.TCP})
+		s.addrs = append(s.addrs, given.TCP.Addr().(*net.TCPAddr).AddrPort())
+	}
 	for _, addr := range s.cfg.Addrs {
 		l, err := open(ctx, addr, s.cfg.Readers)
 		if err != nil {

@@ -21,8 +21,10 @@ var ErrTooLarge = errors.New("dnsserver: the answer is too large for udp")
 
 // Config of a Server.
 type Config struct {
-	// Addrs are the addresses to listen on, each for UDP and TCP. Port 0 takes a free one. At least one.
+	// Addrs are the addresses to listen on, each for UDP and TCP. Port 0 takes a free one. At least one, unless there are Sockets.
 	Addrs []netip.AddrPort
+	// Sockets are already open, for example by systemd. Run serves them too, and closes them.
+	Sockets []Sockets
 	// Logger is required.
 	Logger *slog.Logger
 	// MaxConns bounds the TCP connections; further ones are closed at once. Zero means 256. One unknown IPv4 /24 or IPv6
@@ -81,7 +83,7 @@ type Server struct {
 // New makes a server without zones. It opens nothing; Run does.
 func New(cfg Config) (*Server, error) {
 	switch {
-	case len(cfg.Addrs) == 0:
+	case len(cfg.Addrs) == 0 && len(cfg.Sockets) == 0:
 		return nil, errors.New("dnsserver: no address to listen on")
 	case cfg.Logger == nil:
 		return nil, errors.New("dnsserver: no logger")

@@ -156,7 +156,7 @@ func (u *upgrade) agentsAre(folder string) {
 // It leaves out user-space WireGuard, which agents of 0.2.0 restart whenever their server offers another build.
 const footprint = `
 for unit in $(systemctl list-units --plain --no-legend --state=running '*.service' | cut -d' ' -f1); do
-	case $unit in provisionr-agent.service|provisionr-wireguard@*|systemd-*|apt-*|user@*) continue;; esac
+	case $unit in provisionr-agent.service|provisionr-names.service|provisionr-wireguard@*|systemd-*|apt-*|user@*) continue;; esac
 	echo $unit $(systemctl show -p MainPID -p InvocationID $unit)
 done
 stat -c '%n %i %Y' /var/log/once* /usr/local/bin/hello /opt/app/* /etc/full/template /etc/full/secret

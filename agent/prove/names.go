@@ -8,11 +8,13 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	ports "github.com/provisionr/provisionr/internal/port"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -83,7 +85,7 @@ func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address st
 	if err != nil || fqdn == "" {
 		return Unprovable("an address", "none is known yet", "wait until the machine has an address")
 	}
-	list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts && hasOwnNames(s, address) })
+	list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts && p.hasOwnNames(s, address) })
 	problems := p.askAll(ctx, list, zone.ReverseName(addr), typePTR, strings.ToLower(fqdn))
 	if problem := p.programsReverse(ctx, s, address, fqdn); problem != "" {
 		problems = append(problems, "programs: "+problem)
@@ -91,9 +93,19 @@ func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address st
 	return Mismatch(address+" is "+fqdn, problems, ResolveIt)
 }
 
-// hasOwnNames reports whether /etc/hosts may give an address further names, which the machine had before it was adopted.
-func hasOwnNames(s *desired.State, address string) bool {
-	return s.Pool.GetKeepHostname() && address == s.Machine.GetAddress()
+// hasOwnNames reports whether an address is this machine's, and may have aliases: in further lines of /etc/hosts, or as a kept host name.
+func (p *Prover) hasOwnNames(s *desired.State, address string) bool {
+	if address != s.Machine.GetAddress() {
+		return false
+	}
+	hosts, _ := p.Host.ReadFile("/etc/hosts") // A file that cannot be read gives no aliases.
+	lines := 0
+	for line := range strings.Lines(string(hosts)) {
+		if f := strings.Fields(line); len(f) > 1 && f[0] == address {
+			lines++
+		}
+	}
+	return lines > 1 || s.Pool.GetKeepHostname()
 }
 
 // ResolveIt is the remedy for wrong names.
@@ -105,6 +117,11 @@ func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.
 		// If the peer holds this machine's slot, /etc/hosts rightly gives programs this machine's address for the name. In audit mode, this
 		// machine's resolver may never have been set up, which is not the peer's fault.
 		list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts })
+		if s.Pool.GetAudit() {
+			// Nothing of ours may be on port 53, so the stub is asked at its own.
+			loopback, _, _ := net.SplitHostPort(p.Stub)
+			list[0].servers = []string{net.JoinHostPort(loopback, strconv.Itoa(ports.Stub))}
+		}
 		return Mismatch(peer.Fqdn+" is "+peer.Address, p.askAll(ctx, list, peer.Fqdn, addressType(address), address.String()), ResolveIt)
 	}
 	var forward, reverse Verdict
@@ -259,7 +276,7 @@ func (p *Prover) programsReverse(ctx context.Context, s *desired.State, address,
 	}
 	fqdn = strings.ToLower(fqdn)
 	short, _, _ := strings.Cut(fqdn, ".")
-	other := func(n string) bool { return n != fqdn && n != short && !hasOwnNames(s, address) }
+	other := func(n string) bool { return n != fqdn && n != short && !p.hasOwnNames(s, address) }
 	if len(names) == 0 || names[0] != fqdn || slices.ContainsFunc(names, other) {
 		return cmp.Or(strings.Join(names, ", "), "nothing")
 	}

@@ -54,9 +54,12 @@ func machine(tb testing.TB) (*desired.State, *host.Host, *hosttest.Commands) {
 		s.Pool.Services = append(s.Pool.Services, &agentv1.Service{Name: name, Running: true, Enabled: true, RestartOn: []string{"/etc/app/1.conf", "/etc/app/2.conf"}})
 		u.Set(name, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	}
-	u.Set("chrony.service", host.Unit{Load: "loaded", Active: "active", File: "enabled"})
+	for _, name := range []string{"chrony.service", resolver.RelaySocket, "provisionr-names.service"} {
+		u.Set(name, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
+	}
 	for name, content := range map[string]string{
 		"var/lib/dpkg/status": status.String(), "etc/passwd": passwd.String(), "etc/group": fmt.Sprintf("root:x:%d:\n", os.Getgid()),
+		"usr/local/lib/provisionr/provisionr-agent": "",
 		"etc/resolv.conf": "nameserver 10.0.0.254\n", "proc/1/status": "CapBnd:\t0\n", "proc/sys/kernel/hostname": "x\n",
 	} {
 		on := filepath.Join(h.Root, name)

@@ -12,7 +12,8 @@
 //	provisionr-agent undo     rolls back an unconfirmed change or upgrade; watchdog timers run it, and the agent's unit runs
 //	                          "undo boot" during an upgrade
 //
-// The agent also starts this program as the supervisor of each command that a person runs: see package supervisor.
+// The agent also starts this program as the supervisor of each command that a person runs: see package supervisor. With the argument
+// "names", systemd runs it as the machine's name service: see package stub.
 package main
 
 import (
@@ -105,6 +106,11 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		} else {
 			err = supervisor.ServeExec(ctx, units)
 		}
+	case "names":
+		tuneForDaemon()
+		ctx, stop := cancelOnSignal(ctx)
+		defer stop()
+		err = agent.RelayNames(ctx, &h, journalLogger(stderr))
 	case "status":
 		var s *agent.Status
 		if s, err = agent.ReadStatus(h); err == nil {
@@ -152,9 +158,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return exitOK
 }
 
-// runAgent runs the agent. journald adds the time to each line.
-func runAgent(ctx context.Context, h *host.Host, stderr io.Writer) error {
-	logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{
+// journalLogger returns a logger that leaves the time to journald.
+func journalLogger(stderr io.Writer) *slog.Logger {
+	return slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{
 		ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 			if len(groups) == 0 && a.Key == slog.TimeKey {
 				return slog.Attr{}
@@ -162,6 +168,10 @@ func runAgent(ctx context.Context, h *host.Host, stderr io.Writer) error {
 			return a
 		},
 	}))
+}
+
+func runAgent(ctx context.Context, h *host.Host, stderr io.Writer) error {
+	logger := journalLogger(stderr)
 	if order := bake.Order(h); order != nil {
 		return bake.Run(ctx, h, order, logger)
 	}

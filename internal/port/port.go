@@ -17,6 +17,9 @@ const (
 	SSH = 22
 	// DNS is the port of the agent's resolver, on a loopback address.
 	DNS = 53
+	// Stub is where the agent answers the queries that are relayed from that port. It is below 1024, so that no ordinary user can take it
+	// and forge answers while the agent is stopped.
+	Stub = 62
 	// Greeting (TCP) sends the machine's ID, so that a server or peer can confirm that the machine is reachable.
 	Greeting = 7446
 	// Canary (TCP) has a listener but is blocked, which lets peers prove that the host firewall drops traffic.

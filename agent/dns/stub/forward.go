@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miekg/dns"
+
 	"github.com/provisionr/provisionr/agent/dns/dnsclient"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
@@ -16,6 +18,8 @@ const headerSize = 12
 const (
 	// holdDown is how long cached answers are served without trying the servers, after none of them answered.
 	holdDown = 5 * time.Second
+	// reverseTimeout bounds the wait for upstreams when the cluster has already answered. Clients give up after 5 s (resolv.conf(5)).
+	reverseTimeout = 4 * time.Second
 	// maxServers bounds how many servers are tried for one question, and so how long it takes.
 	maxServers = 5
 	// maxAlike is how many queries with one question may be in flight.
@@ -33,9 +37,43 @@ func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 		return zone.Failure(nil, query, zone.FormatError)
 	}
 	w := s.snapshot.Load()
-	if w.cluster.Covers(query) {
-		return s.askServers(ctx, w.servers, query, key, question, tcp)
+	switch {
+	case !w.cluster.Covers(query):
+		return s.askUpstreams(ctx, query, key, question, tcp)
+	case isReverse(query):
+		return s.askBoth(ctx, w.servers, query, key, question, tcp)
 	}
+	return s.askServers(ctx, w.servers, query, key, question, tcp)
+}
+
+// isReverse reports whether a query is about the name of an address.
+func isReverse(query []byte) bool {
+	name, _, err := dns.UnpackDomainName(query, headerSize)
+	return err == nil && (dns.IsSubDomain("in-addr.arpa.", name) || dns.IsSubDomain("ip6.arpa.", name))
+}
+
+// askBoth asks the upstreams about an address that the cluster has no name for, because other hosts may share its reverse zones.
+func (s *Stub) askBoth(ctx context.Context, servers []netip.AddrPort, query []byte, key string, question int, tcp bool) []byte {
+	ours := zone.Failure(nil, query, zone.ServerFailure)
+	if !s.serversDown() || s.stale.Contains(key) {
+		ours = s.askServers(ctx, servers, query, key, question, tcp)
+	}
+	if hasCode(ours, zone.Success) {
+		return ours
+	}
+	ctx, cancel := context.WithTimeout(ctx, reverseTimeout)
+	defer cancel()
+	if theirs := s.askUpstreams(ctx, query, key, question, tcp); hasCode(theirs, zone.Success) {
+		return theirs
+	}
+	return ours
+}
+
+// serversDown reports whether the hold-down period lasts.
+func (s *Stub) serversDown() bool { return time.Now().UnixNano() < s.down.Load() }
+
+// askUpstreams queries the machine's original name servers.
+func (s *Stub) askUpstreams(ctx context.Context, query []byte, key string, question int, tcp bool) []byte {
 	upstreams := slices.DeleteFunc(slices.Clone(s.cfg.Upstreams()), func(a netip.AddrPort) bool { return a == s.cfg.Addr })
 	if len(upstreams) == 0 {
 		return zone.Failure(nil, query, zone.Refused)
@@ -44,7 +82,7 @@ func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 	if s.upstream.Add(1) > maxUpstream {
 		return zone.Failure(nil, query, zone.ServerFailure)
 	}
-	answer, _ := s.calls.do(query, key, tcp, func() []byte { return queryInOrder(ctx, upstreams, query, tcp, s.cfg.UpstreamTimeout) })
+	answer, _ := s.upstreamCalls.do(query, key, tcp, func() []byte { return queryInOrder(ctx, upstreams, query, tcp, s.cfg.UpstreamTimeout) })
 	if answer == nil {
 		return zone.Failure(nil, query, zone.ServerFailure)
 	}
@@ -53,7 +91,7 @@ func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 
 // askServers queries the cluster's servers, and falls back to the cache.
 func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query []byte, key string, question int, tcp bool) []byte {
-	if time.Now().UnixNano() < s.down.Load() {
+	if s.serversDown() {
 		if answer := s.cachedAnswer(query, key, question, tcp); answer != nil {
 			return answer
 		}
@@ -115,8 +153,12 @@ func queryInOrder(ctx context.Context, servers []netip.AddrPort, query []byte, t
 
 // conclusive reports whether an answer is a result, as opposed to a server failure.
 func conclusive(answer []byte) bool {
-	code := zone.Rcode(answer[3] & 0xf)
-	return code == zone.Success || code == zone.NameError
+	return hasCode(answer, zone.Success) || hasCode(answer, zone.NameError)
+}
+
+// hasCode reports whether there is an answer, and it has the code.
+func hasCode(answer []byte, code zone.Rcode) bool {
+	return answer != nil && zone.Rcode(answer[3]&0xf) == code
 }
 
 // readdress returns a copy of an answer with another query's ID and spelling of the name.
@@ -133,6 +175,8 @@ type calls struct {
 	running   map[string]*call
 	questions map[string]int
 }
+
+func newCalls() calls { return calls{running: map[string]*call{}, questions: map[string]int{}} }
 
 type call struct {
 	done   chan struct{}

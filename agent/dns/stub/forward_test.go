@@ -175,3 +175,25 @@ func TestWithoutOptions(t *testing.T) {
 		t.Errorf("%v, want %v", got, r)
 	}
 }
+
+func TestUnknownAddressesGoUpstream(t *testing.T) {
+	unknown := fails(dns.RcodeNameError)
+	for name, c := range map[string]struct {
+		cluster, upstream func(*dns.Msg) *dns.Msg
+		want              string
+	}{
+		"only the site knows it":         {unknown, says("192.0.2.2"), "NOERROR 192.0.2.2"},
+		"the servers are down":           {silent, says("192.0.2.2"), "NOERROR 192.0.2.2"},
+		"the site is down":               {unknown, silent, "NXDOMAIN"},
+		"the silent servers may know it": {silent, unknown, "SERVFAIL"},
+	} {
+		upstream := serve(t, c.upstream)
+		s, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
+		set(t, s, serve(t, c.cluster))
+		for range 2 {
+			if got := summary(ask(t, "udp", addr, "77.0.88.10.IN-ADDR.arpa", dns.TypePTR)); got != c.want {
+				t.Errorf("%s: %s, want %s", name, got, c.want)
+			}
+		}
+	}
+}

@@ -17,13 +17,21 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/dnsserver"
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/port"
 )
 
-var defaultAddr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 62}), 53)
+// Programs ask the relay at relayAddr, which asks the agent at defaultAddr.
+var (
+	relayAddr   = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 62}), port.DNS)
+	defaultAddr = netip.AddrPortFrom(relayAddr.Addr(), port.Stub)
+)
+
+// maxConns bounds the TCP connections.
+const maxConns = 64
 
 // Config of a Stub.
 type Config struct {
-	// Addr to listen on. Zero means 127.0.0.62:53.
+	// Addr to listen on. Zero means 127.0.0.62:62.
 	Addr netip.AddrPort
 	// Upstreams returns the servers for names that are not the cluster's; it is called for each such question. Nil, or an
 	// empty list, means that they are refused.
@@ -41,7 +49,8 @@ type Stub struct {
 	snapshot atomic.Pointer[snapshot]
 	// stale holds the servers' latest answers, which must not be changed.
 	stale *lru.Cache[string, []byte]
-	calls calls
+	// calls wait for the servers, and upstreamCalls for upstreams. A reverse query may go to both.
+	calls, upstreamCalls calls
 	// down is the end of the hold-down period, in Unix nanoseconds.
 	down atomic.Int64
 	// upstream is how many queries wait for upstreams.
@@ -73,7 +82,7 @@ func New(cfg Config) (*Stub, error) {
 	cfg.ServerTimeout = cmp.Or(cfg.ServerTimeout, time.Second)
 	cfg.UpstreamTimeout = cmp.Or(cfg.UpstreamTimeout, 3*time.Second)
 	stale, _ := lru.New[string, []byte](maxCached) // The size is positive.
-	s := &Stub{cfg: cfg, stale: stale, calls: calls{running: map[string]*call{}, questions: map[string]int{}}}
+	s := &Stub{cfg: cfg, stale: stale, calls: newCalls(), upstreamCalls: newCalls()}
 	s.snapshot.Store(&snapshot{})
 	return s, nil
 }
@@ -91,7 +100,7 @@ func (s *Stub) Set(state *desired.State) error {
 	}
 	for _, text := range state.Machine.GetDnsServers() {
 		// A server that is given by name could only be found through this stub.
-		if addr, err := netip.ParseAddrPort(text); err == nil && addr != s.cfg.Addr {
+		if addr, err := netip.ParseAddrPort(text); err == nil && addr != s.cfg.Addr && addr != relayAddr {
 			w.servers = append(w.servers, addr)
 		}
 	}
@@ -108,7 +117,7 @@ func (s *Stub) Set(state *desired.State) error {
 // Run serves until ctx ends, which is not an error. It may be called again after it returned.
 func (s *Stub) Run(ctx context.Context) error {
 	server, err := dnsserver.New(dnsserver.Config{
-		Addrs: []netip.AddrPort{s.cfg.Addr}, Logger: s.cfg.Logger, MaxConns: 64, Readers: 1, Fallback: s.forward,
+		Addrs: []netip.AddrPort{s.cfg.Addr}, Logger: s.cfg.Logger, MaxConns: maxConns, Readers: 1, Fallback: s.forward,
 	})
 	if err != nil {
 		return err
@@ -141,7 +150,7 @@ func ParseUpstreams(text string) []netip.AddrPort {
 			}
 			addr = netip.AddrPortFrom(host, 53)
 		}
-		if addr != defaultAddr && !slices.Contains(upstreams, addr) {
+		if addr != relayAddr && !slices.Contains(upstreams, addr) {
 			upstreams = append(upstreams, addr)
 		}
 	}

@@ -289,7 +289,7 @@ func TestLoop(t *testing.T) {
 // TestOneQuestionIsAskedOnce: equal queries at one time cost the servers one, and too many that differ are cut off.
 func TestOneQuestionIsAskedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := calls{running: map[string]*call{}, questions: map[string]int{}}
+		c := newCalls()
 		release, asked, cut := make(chan struct{}), atomic.Int64{}, atomic.Int64{}
 		ask := func() []byte {
 			asked.Add(1)

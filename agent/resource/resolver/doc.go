@@ -1,6 +1,10 @@
 // Package resolver routes queries for the cluster's forward and reverse zones to the agent's loopback stub. All other names
 // go to the machine's original name servers.
 //
+// Port 53 of the stub's address belongs to a systemd socket, which opens before any service starts. The relay behind it is a process of its
+// own, so names do not depend on a running agent. If another DNS server needs that port, the resource fails and leaves the machine's
+// resolver as it is.
+//
 // The mechanism depends on what manages /etc/resolv.conf:
 //
 //   - systemd-resolved: a drop-in routes the zones to the stub. If resolv.conf links to resolved's upstream list, which

@@ -25,15 +25,33 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 			return h.Units.ReloadOrRestart(ctx, reader)
 		})
 	}
-	return "", errors.Join(
+	err = errors.Join(
 		r.restoreConf(f),
 		removeDropIn(dropInPath, unit, f.resolvedRuns),
 		removeDropIn(managerConf, managerUnit, f.managerRuns),
 		r.removeLines(ctx, f),
 	)
+	if err != nil {
+		return "", err // The machine may still need the relay.
+	}
+	after, err := r.facts(ctx)
+	if err != nil {
+		return "", err
+	}
+	return lostSearchNote(f.conf, after.conf), r.removeRelay(ctx)
+}
+
+// lostSearchNote names the search domains that ended when resolv.conf went back to the program that generates it.
+func lostSearchNote(before, after string) string {
+	lost := without(searchDomains(before), append(searchDomains(after), "."))
+	if len(lost) == 0 || !strings.HasPrefix(before, string(plainConf(""))) {
+		return ""
+	}
+	return "another program writes " + confPath + " again: add these search domains to its settings: " + strings.Join(lost, " ")
 }
 
 // restoreConf restores resolv.conf. If the machine was given other servers meanwhile, as by DHCP, it gets those instead of the original's.
+// Changes to the search list and the options stay too.
 func (r *resolver) restoreConf(f facts) error {
 	kept := conffile.Kept(r.host, confPath)
 	if f.target == stubLink && kept && conffile.IsLink(r.host, conffile.KeptPath(confPath)) {
@@ -56,10 +74,24 @@ func (r *resolver) restoreConf(f facts) error {
 		servers += "nameserver " + server + "\n"
 	}
 	current := len(without(nameservers(servers), nameservers(string(original.Content)))) == 0
-	if kept && (original.Link != "" || current) {
+	unedited := string(plainConf(string(original.Content))) == f.conf
+	switch {
+	case kept && (original.Link != "" || current && unedited):
 		return conffile.GiveBack(r.host, confPath)
+	case kept && current:
+		servers = withoutSettings(string(original.Content))
 	}
 	return conffile.Rewrite(r.host, confPath, []byte(servers+rest))
+}
+
+// withoutSettings returns the servers and comments of a resolv.conf.
+func withoutSettings(conf string) (rest string) {
+	for line := range strings.Lines(conf) {
+		if !isSetting(strings.Fields(line)) {
+			rest += strings.TrimSuffix(line, "\n") + "\n"
+		}
+	}
+	return rest
 }
 
 // removeLines takes the stub out of the configuration of either resolvconf.

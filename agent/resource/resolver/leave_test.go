@@ -22,6 +22,16 @@ func TestLeaveRestoresResolvConf(t *testing.T) {
 	}
 }
 
+func TestLeaveKeepsAnAddedSearchDomain(t *testing.T) {
+	h, _, write := machine(t, "inactive")
+	write(confPath, "# Ours\nsearch a\nnameserver 10.0.0.1")
+	settle(t, h)
+	write(confPath, string(plainConf("search a b\n")))
+	if _, err := leave(t.Context(), nil, h); err != nil || read(t, h, confPath) != "# Ours\nnameserver 10.0.0.1\nsearch a b\n" {
+		t.Errorf("%v: %q", err, read(t, h, confPath))
+	}
+}
+
 func TestLeaveRepeatsAFailedUpdate(t *testing.T) {
 	h, commands, _ := hosttest.New(t)
 	hosttest.Write(t, h, headPath, "# Ours\n"+headLine+"\n")

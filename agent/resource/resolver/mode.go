@@ -120,11 +120,16 @@ func plainConf(now string) []byte {
 	var b strings.Builder
 	b.WriteString("# Managed by provisionr-agent. It forwards to the servers listed in " + UpstreamsPath + ".\nnameserver " + stub.String() + "\n")
 	for line := range strings.Lines(now) {
-		if f := strings.Fields(line); len(f) > 0 && (f[0] == "search" || f[0] == "domain" || f[0] == "options") {
+		if f := strings.Fields(line); isSetting(f) {
 			b.WriteString(strings.Join(f, " ") + "\n")
 		}
 	}
 	return []byte(b.String())
+}
+
+// isSetting reports whether the words of a line in resolv.conf give the search list or options.
+func isSetting(words []string) bool {
+	return len(words) > 0 && slices.Contains([]string{"search", "domain", "options"}, words[0])
 }
 
 // leaveConf stops NetworkManager from writing resolv.conf (NetworkManager.conf(5)). It still writes its private copy.

@@ -39,7 +39,7 @@ const (
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "resolver", BeforeServices: true, New: New, Leave: leave, Proofs: []prove.Proof{{
+var Kind = resource.Kind{Name: "resolver", BeforeServices: true, New: New, Adopt: adopt, Losses: losses, Leave: leave, Proofs: []prove.Proof{{
 	Name: agentv1.Proof_RESOLVER, Covers: []string{"resolver"}, Waits: true,
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
 		return p.UnlessFailing("resolver", p.Agreement(ctx, p.State))
@@ -68,7 +68,10 @@ func (r *resolver) Name() string { return "resolver/system" }
 // Triggers implements converge.Triggered.
 func (r *resolver) Triggers() []converge.Trigger {
 	all := resource.OnFiles(confPath, uplinkPath, dropInPath, UpstreamsPath, managerConf, headPath, settingsPath)
-	return append(all, converge.Trigger{Kind: converge.OnUnit, Name: unit})
+	for _, name := range append([]string{unit, RelaySocket}, wildcardServers...) {
+		all = append(all, converge.Trigger{Kind: converge.OnUnit, Name: name})
+	}
+	return all
 }
 
 // plan holds the steps required on a machine with these facts.
@@ -144,6 +147,11 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 		return converge.Diff{}, err
 	}
 	var diffs []string
+	if v, err := r.findRival(ctx); err != nil {
+		return converge.Diff{}, err
+	} else if v != nil {
+		diffs = append(diffs, v.String())
+	}
 	for _, f := range []*conffile.File{p.record, p.conf} {
 		if f == nil {
 			continue
@@ -164,7 +172,8 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 	if p.relink {
 		diffs = append(diffs, confPath+": bypasses systemd-resolved, wanted a link to "+stubLink)
 	}
-	return converge.Diff{Text: textdiff.Join(append(diffs, p.stale)...)}, nil
+	relay, err := r.checkRelay(ctx)
+	return converge.Diff{Text: textdiff.Join(append(diffs, p.stale, relay)...)}, err
 }
 
 // Interrupts implements converge.Interrupting. Setting the resolver up and repairing it wait for no turn.
@@ -182,8 +191,8 @@ func (r *resolver) ApplyRest(ctx context.Context) error { return r.apply(ctx, fa
 // Apply implements converge.Resource.
 func (r *resolver) Apply(ctx context.Context) error { return r.apply(ctx, true) }
 
-// apply first records the upstream servers, which are lost afterwards, then disables any other writer of resolv.conf, and then writes
-// the file.
+// apply first records the upstream servers, which are lost afterwards, and starts the relay. Only then does it disable any other writer
+// of resolv.conf and write the file.
 func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 	p, err := r.plan(ctx)
 	if err != nil {
@@ -193,6 +202,9 @@ func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 		if err := conffile.Apply(r.host, p.record); err != nil {
 			return err
 		}
+	}
+	if err := r.claimPort(ctx); err != nil {
+		return err
 	}
 	if err := conffile.NewSet(r.host, "resolver-zones", p.quiet...).Apply(nil); err != nil {
 		return err

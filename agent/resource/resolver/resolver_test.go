@@ -84,6 +84,10 @@ func machine(t *testing.T, active string) (*host.Host, *hosttest.Units, func(nam
 		}
 	}
 	write("etc/debian_version", "12.1\n")
+	write(relayProgram, "agent")
+	write("etc/systemd/system/"+RelaySocket, string(socketFile))
+	write("etc/systemd/system/"+relayService, string(serviceFile))
+	u.Set(RelaySocket, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	return &h, u, write
 }
 
