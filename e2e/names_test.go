@@ -5,12 +5,16 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/e2e/support/labtest"
 )
 
 const (
@@ -172,4 +176,84 @@ func (d *dev) dig(n int, args ...string) (string, error) {
 		err = fmt.Errorf("dig: %w: %s", err, out)
 	}
 	return string(out), err
+}
+
+const (
+	resolvingPool = `{apiVersion: provisionr/v1, kind: Pool, metadata: {name: app}, spec: {size: 1, os: {distribution: debian, release: "12"}}}`
+
+	// ownSettings gives a machine the lab as its name server, an alias, and two units that need names at boot and never try twice.
+	ownSettings = `
+for file in /run/systemd/network/*.network /etc/systemd/network/*.network; do
+	[ -e "$file" ] || continue
+	mkdir -p /etc/systemd/network/${file##*/}.d
+	printf '[Network]\nDNS=\nDNS=SUBNET.253\n' >/etc/systemd/network/${file##*/}.d/lab.conf
+done
+networkctl reload
+until [ "$(cat /var/lib/provisionr-agent/upstreams)" = SUBNET.253 ]; do sleep 0.1; done
+echo "$(hostname -i) shop.example $(hostname)" >>/etc/hosts
+unit() {
+	printf '%s\n' [Unit] Wants=$3 After=$3 [Service] Type=oneshot RemainAfterExit=yes "ExecStart=getent hosts $2" >/etc/systemd/system/$1.service
+	systemctl add-wants multi-user.target $1.service
+}
+unit inside app.provisionr.internal basic.target
+unit outside www.site.example network-online.target`
+
+	plainResolver = `
+systemctl disable --now systemd-resolved
+echo nameserver SUBNET.253 >/etc/resolv.new
+mv /etc/resolv.new /etc/resolv.conf
+until grep -q 127.0.0.62 /etc/resolv.conf; do sleep 0.1; done`
+
+	// lookUpAll allows less time than a resolver waits before it asks again.
+	lookUpAll = `
+if systemctl -q is-active systemd-resolved; then resolvectl flush-caches; fi
+for name in app.provisionr.internal www.site.example SUBNET.200 shop.example; do timeout 4 getent hosts $name; done`
+
+	bootedWithNames = `
+test ! -e /run/before
+test "$(systemctl is-system-running --wait)" = running
+for unit in inside outside ssh; do systemctl is-active $unit; done
+test -z "$(journalctl -b | grep 'ordering cycle')"`
+)
+
+// TestNamesWithoutTheAgent checks that a launched machine resolves names while its agent is hung or stopped, and when it boots without one.
+func TestNamesWithoutTheAgent(t *testing.T) {
+	t.Parallel()
+	d := startDev(t)
+	d.pv("apply", "--yes", "-f", d.manifest(resolvingPool))
+	bridge := strings.Fields(output(t, "ip", "-o", "addr", "show", "to", d.subnet.Gateway()+"/32"))[1]
+	site := labtest.Start(t, d.subnet, labtest.ThisHost, bridge)
+	site.AddRecord("www.site.example. A 192.0.2.80")
+	site.AddRecord(zone.ReverseName(netip.MustParseAddr(d.subnet.Address(200))) + " PTR printer.site.example.")
+	id := d.bySlot("app")["app-1"].Metadata.Name
+	try := func(script string) error {
+		pid := strconv.Itoa(findInit(id))
+		if pid == "0" {
+			return fmt.Errorf("machine %s is down", id)
+		}
+		out, err := exec.Command("nsenter", "--all", "--target", pid, "timeout", "60", "sh", "-euxc", d.subnet.Fill(script)).CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("%w:\n%s", err, out)
+		}
+		return nil
+	}
+	run := func(script string) {
+		t.Helper()
+		if err := try(script); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, setUp := range []string{ownSettings, plainResolver} {
+		run(setUp + lookUpAll)
+		run("kill -STOP $(systemctl show -P MainPID provisionr-agent)" + lookUpAll)
+		run("systemctl disable --now provisionr-agent provisionr-bootstrap" + lookUpAll)
+		_ = try("touch /run/before; systemctl reboot") // The reboot may end the shell.
+		d.eventually("the machine has booted with names", 2*time.Minute, func() error { return try(bootedWithNames) })
+		run(lookUpAll)
+		run("systemctl enable --now provisionr-agent")
+		d.eventually("the machine is proven again", time.Minute, func() error {
+			_, err := d.try("verify", "app")
+			return err
+		})
+	}
 }

@@ -214,8 +214,17 @@ func (d *dev) drift(t *testing.T) {
 }
 
 // initOf returns the process id of a machine's init: in the machine's cgroup, it is the one whose id in there is 1.
-func initOf(t testing.TB, machineID string) (pid int) {
+func initOf(t testing.TB, machineID string) int {
 	t.Helper()
+	pid := findInit(machineID)
+	if pid == 0 {
+		t.Fatalf("machine %s has no init", machineID)
+	}
+	return pid
+}
+
+// findInit is like initOf, but returns 0 while the machine is down.
+func findInit(machineID string) (pid int) {
 	for _, pattern := range []string{"/sys/fs/cgroup/provisionr-*/", "/sys/fs/cgroup/unified/provisionr-*/"} {
 		dirs, _ := filepath.Glob(pattern + machineID)
 		for _, dir := range dirs {
@@ -236,9 +245,6 @@ func initOf(t testing.TB, machineID string) (pid int) {
 				return nil
 			})
 		}
-	}
-	if pid == 0 {
-		t.Fatalf("machine %s has no init", machineID)
 	}
 	return pid
 }
