@@ -80,6 +80,8 @@ type Parts struct {
 	Facts func(*host.Host) *agentv1.Facts
 	// Filesystems measures the root file system and the listed ones, for the facts. Optional.
 	Filesystems func(*host.Host, []*agentv1.Filesystem) []*agentv1.FilesystemUsage
+	// SSHPort returns the port that the machine itself gives sshd, or 0, for the facts. Optional.
+	SSHPort func(*desired.State, *host.Host) uint32
 	// Updates lists the pending package updates. Optional.
 	Updates *pkg.Updates
 	// Examine runs the pool's health checks. Optional.

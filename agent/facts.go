@@ -24,6 +24,9 @@ func (a *Agent) reportFacts(force bool) {
 		}
 		f.Filesystems = parts.Filesystems(a.config.Host, listed)
 	}
+	if s := a.state.Load(); s != nil && parts.SSHPort != nil {
+		f.SshPort = parts.SSHPort(s, a.config.Host)
+	}
 	if job := a.backups(); job != nil {
 		f.Backup = job.Report()
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/agent/prove/health"
 	"github.com/provisionr/provisionr/agent/resource/filesystem"
 	"github.com/provisionr/provisionr/agent/resource/pkg"
+	"github.com/provisionr/provisionr/agent/resource/sshd"
 	"github.com/provisionr/provisionr/agent/transfer"
 	"github.com/provisionr/provisionr/internal/machine/metadata"
 	"github.com/provisionr/provisionr/internal/port"
@@ -42,7 +43,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Watcher: func(touch func(...converge.Trigger), lost func()) (Watcher, error) {
 			return watch.New(watch.Config{Root: h.Root, Touch: touch, Lost: lost, Logger: logger})
 		},
-		Confirm: confirm.Listen, Timers: host.Timers{Host: h}, Facts: facts.Collect, Filesystems: facts.Filesystems,
+		Confirm: confirm.Listen, Timers: host.Timers{Host: h}, Facts: facts.Collect, Filesystems: facts.Filesystems, SSHPort: sshd.OwnPort,
 		// Peers prove that the firewall drops traffic by failing to reach this port.
 		Canary: func(ctx context.Context, address, machineID string) error {
 			return confirm.Greet(ctx, address, prove.CanaryPort, machineID, func() {})

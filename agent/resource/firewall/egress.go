@@ -53,19 +53,20 @@ const outputTail = `		counter name "out-refused" reject with icmpx type admin-pr
 	}
 `
 
-// exits are outbound destinations and a port that are found on the machine itself, in addition to those in its desired state.
+// exits are outbound destinations and ports that are found on the machine itself, in addition to those in its desired state.
 type exits struct {
 	// upstreams are the machine's original DNS servers.
 	upstreams []string
 	// servers are host:port of our servers.
 	servers []string
-	// leftPort is the port that sshd has yet to leave, or 0.
-	leftPort uint32
+	// sshPorts are the ports of sshd beside the wanted one.
+	sshPorts []uint16
 	isolated bool
 }
 
 func (e exits) equal(o exits) bool {
-	return slices.Equal(e.upstreams, o.upstreams) && slices.Equal(e.servers, o.servers) && e.leftPort == o.leftPort && e.isolated == o.isolated
+	return slices.Equal(e.upstreams, o.upstreams) && slices.Equal(e.servers, o.servers) &&
+		slices.Equal(e.sshPorts, o.sshPorts) && e.isolated == o.isolated
 }
 
 // readExits reads the destinations from the agent's files.

@@ -19,7 +19,7 @@ import (
 
 const (
 	rulesPath  = conffile.StateDir + "/firewall.nft"
-	recordPath = conffile.StateDir + "/firewall.json"
+	recordPath = sshport.FirewallRecordPath
 	unit       = "provisionr-firewall.service"
 	unitPath   = "/etc/systemd/system/" + unit
 	wantsPath  = "/etc/systemd/system/sysinit.target.wants/" + unit
@@ -93,6 +93,8 @@ func (f *firewall) Triggers() []converge.Trigger {
 		{Kind: converge.OnFile, Name: rulesPath},
 		{Kind: converge.OnFile, Name: unitPath},
 		{Kind: converge.OnFile, Name: sshport.NotePath},
+		{Kind: converge.OnFile, Name: sshport.ConfigPath},
+		{Kind: converge.OnFile, Name: sshport.ConfigDir},
 	}
 }
 
@@ -105,9 +107,7 @@ func (f *firewall) render() error {
 			return err
 		}
 	}
-	if sshport.Moving(f.state, f.host) {
-		e.leftPort = uint32(sshport.Current(f.host))
-	}
+	e.sshPorts = sshport.Extra(f.state, f.host)
 	if f.rules != nil && e.equal(f.exits) {
 		return nil
 	}
@@ -263,7 +263,8 @@ func (f *firewall) load(ctx context.Context) error {
 	if now == nil {
 		return errs.New(errs.Internal, "cannot load the firewall: nft succeeded, and the kernel has no table inet %s", table)
 	}
-	return conffile.SaveJSON(f.host, recordPath, record{Rules: f.policy, Kernel: now.fingerprint})
+	admitted := sshport.Admitted{SSHPorts: f.exits.sshPorts}
+	return conffile.SaveJSON(f.host, recordPath, record{Rules: f.policy, Kernel: now.fingerprint, Admitted: admitted})
 }
 
 // disable removes our table and its boot unit.

@@ -91,6 +91,7 @@ type record struct {
 	// Rules is the SHA-256 of the rules without members, Kernel the fingerprint taken after they were loaded; both hexadecimal.
 	Rules  string `json:"rules"`
 	Kernel string `json:"kernel"`
+	sshport.Admitted
 }
 
 // sum is the SHA-256 of a text, in hexadecimal.

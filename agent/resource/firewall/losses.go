@@ -38,7 +38,7 @@ func losses(_ context.Context, s *desired.State, h *host.Host) (lost []string, e
 	}
 	names := programsOf(h, all)
 	for _, l := range all {
-		fate, program := fateOf(s, l), cmp.Or(names[l.socket], "kernel")
+		fate, program := f.fateOf(l), cmp.Or(names[l.socket], "kernel")
 		if fate == "" {
 			continue
 		}
@@ -55,7 +55,8 @@ func losses(_ context.Context, s *desired.State, h *host.Host) (lost []string, e
 }
 
 // fateOf says to whom the policy closes a listener, or returns "" if it stays open to all or is the agent's.
-func fateOf(s *desired.State, l listener) string {
+func (f *firewall) fateOf(l listener) string {
+	s := f.state
 	builtIn := map[string][]uint32{"tcp": {port.Greeting, port.Canary}, "udp": {dhcpClient, dhcp6Client}}
 	if v := s.Machine.GetVpn(); v != nil {
 		builtIn["udp"] = append(builtIn["udp"], vpnPort(v))
@@ -65,6 +66,7 @@ func fateOf(s *desired.State, l listener) string {
 	}
 	var allowed, dropped []string
 	for _, r := range s.Pool.GetFirewall().GetRules() {
+		r = withSSHPorts(r, f.exits.sshPorts)
 		hasPort := slices.ContainsFunc(r.Ports, func(p *agentv1.PortRange) bool { return p.First <= l.port && l.port <= p.Last })
 		if r.Protocol != anyProtocol && (r.Protocol != l.protocol || !hasPort) {
 			continue

@@ -142,7 +142,7 @@ func missing(a, b []netip.Addr) []netip.Addr {
 // render builds the table for a desired state and what was found on the machine.
 func render(s *desired.State, e exits) (*ruleset, error) {
 	w := &writer{state: s, result: &ruleset{}}
-	if err := w.input(e.leftPort); err != nil {
+	if err := w.input(e.sshPorts); err != nil {
 		return nil, err
 	}
 	w.forward()
@@ -156,8 +156,8 @@ func render(s *desired.State, e exits) (*ruleset, error) {
 }
 
 // input writes the inbound policy. Rules that drop come before everything that allows new connections. The rule for sshd also
-// admits leftPort, unless that is 0.
-func (w *writer) input(leftPort uint32) error {
+// admits sshPorts.
+func (w *writer) input(sshPorts []uint16) error {
 	m := w.state.Machine
 	w.counter("in-refused")
 	w.chains.WriteString(inputHead)
@@ -184,17 +184,25 @@ func (w *writer) input(leftPort uint32) error {
 			if r.Drop != drop {
 				continue
 			}
-			if r.Name == sshRule && leftPort != 0 {
-				r = proto.CloneOf(r)
-				r.Ports = append(r.Ports, &agentv1.PortRange{First: leftPort, Last: leftPort})
-			}
-			if err := w.rule(inbound, fmt.Sprintf("rule%d", i), r); err != nil {
+			if err := w.rule(inbound, fmt.Sprintf("rule%d", i), withSSHPorts(r, sshPorts)); err != nil {
 				return errs.New(errs.Invalid, "cannot make firewall rule %q: %w", r.Name, err)
 			}
 		}
 	}
 	w.chains.WriteString(inputTail)
 	return nil
+}
+
+// withSSHPorts returns the rule for sshd with further ports, and any other rule as it is.
+func withSSHPorts(r *agentv1.FirewallRule, ports []uint16) *agentv1.FirewallRule {
+	if r.Name != sshRule {
+		return r
+	}
+	r = proto.CloneOf(r)
+	for _, number := range ports {
+		r.Ports = append(r.Ports, &agentv1.PortRange{First: uint32(number), Last: uint32(number)})
+	}
+	return r
 }
 
 // forward writes the forwarding rules of a VPN gateway or relay. Other machines get no such chain, since software that forwards

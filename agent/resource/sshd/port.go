@@ -17,11 +17,21 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/times"
 )
 
 // maxBanner is the longest first line of a server (RFC 4253 section 4.2).
 const maxBanner = 255
+
+// OwnPort returns the port that the machine's own configuration gives sshd. It returns 0 if sshd is on port 22, or the pool has moved it.
+func OwnPort(s *desired.State, h *host.Host) uint32 {
+	own := sshport.Own(s, h)
+	if sshport.Current(h) != port.SSH || slices.Contains(own, port.SSH) {
+		return 0
+	}
+	return uint32(own[0])
+}
 
 // listening makes sshd listen on the wanted port beside its current one. See package sshport for the steps around it.
 type listening struct {

@@ -2,11 +2,11 @@ package sshd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -37,6 +37,9 @@ const (
 func banner(ctx context.Context, p *prove.Round) prove.Verdict {
 	address, port := p.State.Machine.GetAddress(), sshdPort(p)
 	expected := fmt.Sprintf("sshd answers on %s:%d", address, port)
+	if sshport.Blocked(p.State, p.Host, uint16(port)) { // The machine's own connection would pass the firewall.
+		return prove.Failed(expected, "the pool's firewall closes that port", "remove any rule that drops it, and see the firewall proof")
+	}
 	const remedy = "see systemctl status ssh on the machine"
 	began := time.Now()
 	reply, line := p.Connect(ctx, address, port, bannerTimeout)
@@ -60,28 +63,9 @@ func banner(ctx context.Context, p *prove.Round) prove.Verdict {
 	}
 }
 
-// sshdPort returns the port of the manifest, or else the first one in the machine's own configuration, which is preserved.
+// sshdPort returns the port of the manifest, or else the machine's own.
 func sshdPort(p *prove.Round) uint32 {
-	if number := p.State.Pool.GetSsh().GetPort(); number != 0 {
-		return number
-	}
-	var config string
-	for keyword, value := range p.State.Pool.GetSsh().GetSettings() {
-		config += keyword + " " + value + "\n"
-	}
-	dropIns, _ := p.Glob("etc/ssh/sshd_config.d/*.conf")
-	for _, name := range append(dropIns, "etc/ssh/sshd_config") {
-		content, _ := p.Host.ReadFile("/" + name) // Without a file, sshd uses the default too.
-		config += string(content) + "\n"
-	}
-	for line := range strings.Lines(config) {
-		if f := strings.Fields(line); len(f) > 1 && strings.EqualFold(f[0], "Port") {
-			if port, err := strconv.ParseUint(f[1], 10, 16); err == nil {
-				return uint32(port)
-			}
-		}
-	}
-	return uint32(sshport.Wanted(p.State))
+	return cmp.Or(p.State.Pool.GetSsh().GetPort(), OwnPort(p.State, p.Host), uint32(sshport.Wanted(p.State)))
 }
 
 // certified proves that sshd's keys are certified by the cluster, now and for the machine's name.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
 	"github.com/provisionr/provisionr/e2e/support/provetest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -182,4 +183,23 @@ func FuzzCertificate(f *testing.F) {
 			t.Error("accepted without an authority")
 		}
 	})
+}
+
+func TestSSHFailsWhileTheFirewallClosesItsPort(t *testing.T) {
+	const admitted = `{"sshPorts":[2222]}`
+	for _, c := range []struct {
+		record, dropped string
+		closed          bool
+	}{{"{}", "10.1.0.0/16", true}, {admitted, "10.1.0.0/16", false}, {admitted, "0.0.0.0/0", true}} {
+		w, s := provetest.New(t, proofs...), provetest.State()
+		w.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			return w.ConnectTo(ctx, network, strings.Replace(address, ":2222", ":22", 1))
+		}
+		w.Write(t, mainPath, "Port 2222\n")
+		w.Write(t, sshport.FirewallRecordPath, c.record)
+		s.Pool.Firewall.Rules = append(s.Pool.Firewall.Rules, &agentv1.FirewallRule{Protocol: "any", Cidrs: []string{c.dropped}, Drop: true})
+		if v := w.Own(t.Context(), s)[0]; (v.State == no) != c.closed {
+			t.Errorf("%+v: %v", c, v)
+		}
+	}
 }

@@ -15,6 +15,9 @@ func SSHPort(spec *provisionrv1.PoolSpec) uint16 {
 // SSHPortOf returns the port that a machine's sshd is on now, which during a rollout need not be its pool's. specAt returns the pool's
 // spec at a generation.
 func SSHPortOf(m *provisionrv1.Machine, specAt func(generation uint64) *provisionrv1.PoolSpec) uint16 {
+	if own := m.GetStatus().GetFacts().GetSshPort(); own != 0 {
+		return uint16(own)
+	}
 	agent := m.GetStatus().GetAgent()
 	generation := agent.GetPoolGeneration()
 	if stayed(agent) || specAt(generation).GetMode() == "audit" {

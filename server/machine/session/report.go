@@ -353,7 +353,7 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 	facts := &provisionrv1.Facts{
 		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), maxFact),
 		VpnPublicKey: text.Head(f.GetVpnPublicKey(), maxFact), RebootRequired: text.Head(f.GetRebootRequired(), maxFact),
-		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Filesystems: disksOf(f.GetFilesystems()),
+		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Filesystems: disksOf(f.GetFilesystems()), SshPort: f.GetSshPort(),
 	}
 	if b := f.GetBackup(); b != nil {
 		facts.Backup = &provisionrv1.BackupReport{

@@ -50,7 +50,11 @@ func Both(s *desired.State, h *host.Host) []uint16 {
 
 // Moving reports whether sshd has yet to move.
 func Moving(s *desired.State, h *host.Host) bool {
-	return s.Pool.GetSsh() != nil && Current(h) != Wanted(s)
+	if s.Pool.GetSsh() == nil || Current(h) == Wanted(s) {
+		return false
+	}
+	// When the pool stops naming a port that is also the machine's own, sshd stays there.
+	return s.Pool.GetSsh().GetPort() != 0 || !slices.Contains(Own(s, h), Current(h))
 }
 
 // Note returns the file that makes a port the current one.

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"math"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -50,6 +51,9 @@ func CleanFacts(f *provisionrv1.Facts) *provisionrv1.Facts {
 		d = proto.CloneOf(d)
 		d.Path = text.Head(d.GetPath(), maxFact)
 		out.Filesystems = append(out.Filesystems, d)
+	}
+	if f.GetSshPort() <= math.MaxUint16 {
+		out.SshPort = f.GetSshPort()
 	}
 	if ValidVpnKey(f.GetVpnPublicKey()) {
 		out.VpnPublicKey = f.GetVpnPublicKey()

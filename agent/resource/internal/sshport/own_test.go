@@ -1,0 +1,40 @@
+package sshport
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/provetest"
+)
+
+func TestExtraPortsFollowTheMachine(t *testing.T) {
+	const socket = "/etc/systemd/system/ssh.socket"
+	for name, c := range map[string]struct {
+		config, path, content string
+		want                  []uint16
+	}{
+		"the default":         {config: "#Port 2222\nPort 22"},
+		"two ports":           {config: "Port 2222 # ours\nport=2223", want: []uint16{2222, 2223}},
+		"addresses":           {config: "Port 2200\nListenAddress [::]:2222\nListenAddress 127.0.0.1", want: []uint16{2222}},
+		"a port with a rule":  {config: "Port 2888"},
+		"no port":             {config: "Port 70000\nPort\nInclude / ["},
+		"includes in a loop":  {"Include site", "/etc/ssh/site", "Port 2222\nInclude site", []uint16{2222}},
+		"the agent's drop-in": {"", ConfigDir + "/10-provisionr.conf", "Port 2222", nil},
+		"the command line":    {"Port 2200", "/etc/default/ssh", `SSHD_OPTS="-4 -p 2222"`, []uint16{2222}},
+		"a socket":            {"Port 2200", socket + ".d/port.conf", "ListenStream=2201\nListenStream=\nListenStream=2222", []uint16{2222}},
+	} {
+		h, _, _ := hosttest.New(t)
+		hosttest.Write(t, h, ConfigPath, c.config)
+		if c.path != "" {
+			hosttest.Write(t, h, c.path, c.content)
+		}
+		if err := conffile.ApplyLink(&h, "/etc/systemd/system/sockets.target.wants/ssh.socket", socket, nil); err != nil {
+			t.Fatal(err)
+		}
+		if got := Extra(provetest.State(), &h); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
