@@ -58,6 +58,8 @@ type Parts struct {
 	Adopt func(*desired.State, *host.Host) error
 	// Losses returns the ports and logins that enforcing a state would cost. Optional.
 	Losses func(context.Context, *desired.State, *host.Host) []string
+	// Lockouts returns those losses that leave somebody no way to log in. Optional.
+	Lockouts func(context.Context, *desired.State, *host.Host) []string
 	// Prover creates the prover. Its argument returns the last finished run. Required.
 	Prover func(last func(context.Context) (*converge.Run, error)) (Prover, error)
 	// Reach tries a port of another machine for a server. Nil means by TCP.
@@ -349,6 +351,9 @@ func (a *Agent) setDesired(s *desired.State) {
 	s.Secrets, s.Programs, s.HostCertifier, s.Initializations = a.secrets.For(s), a.programs.For(s), a.link, a.link
 	s.ServiceCertifier, s.Vitals = a.link, a.vitals
 	a.received = s
+	if err := a.decideAudit(s); err != nil {
+		a.config.Logger.Error("cannot record whether the machine only audits", "error", err)
+	}
 	s = audited(s, a.config.Host)
 	a.state.Store(s)
 	if a.config.Parts.Stub != nil {

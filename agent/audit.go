@@ -55,12 +55,16 @@ func printable(r rune) rune {
 
 // audited returns the state in audit mode if the machine itself is, whatever its pool's mode.
 func audited(s *desired.State, h *host.Host) *desired.State {
-	if _, err := h.ReadFile(cloudinit.AuditPath); errors.Is(err, fs.ErrNotExist) {
+	reason, err := h.ReadFile(cloudinit.AuditPath)
+	if errors.Is(err, fs.ErrNotExist) {
 		return s
 	}
 	own := *s
 	own.Pool = proto.CloneOf(s.Pool)
 	own.Pool.Audit, own.OwnAudit = true, !s.Pool.GetAudit()
+	if string(reason) != cloudinit.AuditUndecided {
+		own.Lockout = text.Clip(strings.Map(printable, string(reason)), maxLoss)
+	}
 	return &own
 }
 
@@ -69,8 +73,12 @@ const auditSubject = "audit"
 
 // auditFailure says why a machine in its own audit mode does not converge. It has no kind, so no generation is blamed for it.
 func auditFailure(s *desired.State) *agentv1.Failure {
+	cause := "it only audits, until `provisionr machine enforce " + s.Machine.GetName() + "`"
+	if s.Lockout != "" {
+		cause += ", because if enforced, " + s.Lockout
+	}
 	return &agentv1.Failure{
-		Subject: auditSubject, Cause: "it only audits, until `provisionr machine enforce " + s.Machine.GetName() + "`",
+		Subject: auditSubject, Cause: cause,
 		Next: "what differs from its pool is not changed in audit mode", Command: "provisionr plan --machines",
 	}
 }

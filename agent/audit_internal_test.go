@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/desired"
@@ -23,6 +24,28 @@ func TestAuditEndsOnlyWithAllLossesAccepted(t *testing.T) {
 		_, err := a.endAudit(t.Context(), &agentv1.Enforce{AcceptedLosses: lost[:n]})
 		if refused := n < len(lost); (err != nil) != refused || audited(enforcing, &h).Pool.Audit != refused {
 			t.Errorf("with %d accepted: %v", n, err)
+		}
+	}
+}
+
+func TestAdoptionEnforcesUnlessItLocksPeopleOut(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode, lockout     string
+		poolAudits, waits bool
+	}{
+		"nobody is locked out": {mode: cloudinit.AuditUndecided},
+		"somebody is":          {mode: cloudinit.AuditUndecided, lockout: "alice", waits: true},
+		"the pool audits":      {mode: cloudinit.AuditUndecided, lockout: "alice", poolAudits: true},
+		"audit was chosen":     {waits: true},
+	} {
+		h, _, _ := hosttest.New(t)
+		hosttest.Write(t, h, cloudinit.AuditPath, c.mode)
+		find := func(context.Context, *desired.State, *host.Host) []string { return strings.Fields(c.lockout) }
+		a := &Agent{config: Config{Host: &h, Parts: Parts{Lockouts: find}}}
+		err := a.decideAudit(&desired.State{Pool: &agentv1.PoolComponent{Audit: c.poolAudits}})
+		s := audited(&desired.State{Pool: &agentv1.PoolComponent{}}, &h)
+		if err != nil || s.OwnAudit != c.waits || c.waits && s.Lockout != c.lockout {
+			t.Errorf("%s: it waits: %v, for %q; %v", name, s.OwnAudit, s.Lockout, err)
 		}
 	}
 }

@@ -35,6 +35,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Resources: Resources,
 		Adopt:     adopt,
 		Losses:    losses,
+		Lockouts:  lockouts,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
 			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last})
 		},

@@ -19,7 +19,8 @@ const endOfFile = "PROVISIONR_END_OF_FILE"
 
 // Adopt returns a shell script that joins an existing machine, with the same files and unit as [Render]. The script needs root and systemd,
 // is idempotent, refuses a machine that was adopted under another ID, and contains the join token. With the argument audit, it creates
-// [AuditPath]. Errors are of kind Invalid and never contain a token.
+// [AuditPath], with enforce it removes that, and with neither it writes [AuditUndecided].
+// Errors are of kind Invalid and never contain a token.
 func Adopt(s Seed) ([]byte, error) {
 	if err := s.validate(); err != nil {
 		return nil, err

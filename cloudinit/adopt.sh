@@ -10,7 +10,10 @@ fail() {
 }
 
 check() {
-	[ "${mode:-audit}" = audit ] || fail "unknown argument $mode: the only one is audit"
+	case $mode in
+	"" | audit | enforce) ;;
+	*) fail "unknown argument $mode: use audit or enforce" ;;
+	esac
 	[ -n "$root" ] || [ "$(id -u)" = 0 ] || fail "not root: end the line with | sudo sh"
 	[ -d "$root/run/systemd/system" ] || fail "systemd does not run on this machine"
 	command -v curl >/dev/null || command -v wget >/dev/null || fail "neither curl nor wget is installed"
@@ -36,7 +39,11 @@ adopt() {
 	if [ -n "$address" ] && own=$(ip -o address show to "$address" 2>/dev/null) && [ -z "$own" ]; then
 		echo "provisionr: warning: this host does not have address $address; unless it is behind NAT, it is the wrong one: run provisionr machine leave ${fqdn%%.*}" >&2
 	fi
-	[ -z "$mode" ] || put /etc/provisionr/audit 0600 </dev/null
+	case $mode in
+	audit) put /etc/provisionr/audit 0600 </dev/null ;;
+	enforce) rm -f "$root/etc/provisionr/audit" ;;
+	*) [ -e "$root/etc/provisionr/audit" ] || printf undecided | put /etc/provisionr/audit 0600 ;;
+	esac
 	files
 	systemctl daemon-reload
 	systemctl enable provisionr-bootstrap.service provisionr-agent.service

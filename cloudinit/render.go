@@ -26,8 +26,10 @@ const (
 	scriptPath = "/usr/local/lib/provisionr/bootstrap"
 	// ValuesPath holds the variables of the script that installs the agent.
 	ValuesPath = "/etc/provisionr/bootstrap.env"
-	// AuditPath keeps the machine in audit mode, whatever its pool's, for as long as it exists.
+	// AuditPath keeps the machine in audit mode, whatever its pool's, for as long as it exists. It may hold the reason.
 	AuditPath = "/etc/provisionr/audit"
+	// AuditUndecided in that file has the agent remove it, unless enforcing the pool would lock people out.
+	AuditUndecided = "undecided"
 )
 
 // How a booting machine talks to the servers' API port.

@@ -29,6 +29,8 @@ type State struct {
 	Wait bool
 	// OwnAudit means that Pool.Audit is set only because the machine waits for `machine enforce`.
 	OwnAudit bool
+	// Lockout says whom enforcing would have locked out, if that is why the machine waits.
+	Lockout string
 	// Hold, if set, suspends repairs until its time is up. Neither hash covers it.
 	Hold    *agentv1.Hold
 	Machine *agentv1.MachineComponent

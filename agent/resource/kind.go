@@ -29,6 +29,8 @@ type Kind struct {
 	Proofs   []prove.Proof
 	// Losses, if set, says who could no longer reach the machine if the state were enforced, one sentence each. It changes nothing.
 	Losses func(context.Context, *desired.State, *host.Host) ([]string, error)
+	// Lockouts, if set, returns those losses that leave somebody no way to log in.
+	Lockouts func(context.Context, *desired.State, *host.Host) ([]string, error)
 	// Leave is unset for a kind whose resources stay when the machine leaves its cluster.
 	Leave Leave
 }

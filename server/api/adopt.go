@@ -50,8 +50,11 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 		return nil, err
 	}
 	command := adoption.command()
-	if req.Audit {
+	switch {
+	case req.Audit:
 		command += " -s audit"
+	case req.AllowLockout:
+		command += " -s enforce"
 	}
 	return &provisionrv1.AdoptMachineResponse{Command: command, Machine: m, Audit: req.Audit}, nil
 }
@@ -106,12 +109,13 @@ func (s *machineService) assign(ctx context.Context, snapshot *state.Snapshot, m
 	return m, nil
 }
 
-// command returns a shell command. The pinned key authenticates the server; --insecure only skips the name and CA checks, which a new
-// machine cannot make.
+// command returns a shell command. The pinned key authenticates the server; -k only skips the name and CA checks, which a new
+// machine cannot make. A pipeline has the status of its last command, so curl's failure reaches sh as a script, like the server's refusal.
 func (a Adoption) command() string {
 	return strings.Join([]string{
-		"curl -fsS --insecure --pinnedpubkey", text.ShellQuote("sha256//" + a.Pin),
-		"-H", text.ShellQuote(cloudinit.TokenHeader + ": " + a.Token), text.ShellQuote(a.URL), "| sudo sh",
+		"(curl -sSk --pinnedpubkey", text.ShellQuote("sha256//" + a.Pin),
+		"-H", text.ShellQuote(cloudinit.TokenHeader + ": " + a.Token), text.ShellQuote(a.URL), "|| echo exit 1)",
+		"| $([ $(id -u) = 0 ] || echo sudo) sh",
 	}, " ")
 }
 

@@ -61,8 +61,8 @@ func TestAdoptMachine(t *testing.T) {
 	}
 	r, err := adopt("db-1", "192.0.2.7")
 	c.ok(err)
-	want := "curl -fsS --insecure --pinnedpubkey 'sha256//47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=' -H 'X-Provisionr-Token: token-1'" +
-		" 'https://192.0.2.1:7443/boot/v1/adopt/" + id + "' | sudo sh"
+	want := "(curl -sSk --pinnedpubkey 'sha256//47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=' -H 'X-Provisionr-Token: token-1'" +
+		" 'https://192.0.2.1:7443/boot/v1/adopt/" + id + "' || echo exit 1) | $([ $(id -u) = 0 ] || echo sudo) sh"
 	if diff := cmp.Diff(want, r.Command); diff != "" {
 		t.Error(diff)
 	}

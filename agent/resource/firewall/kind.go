@@ -10,7 +10,7 @@ import (
 // Kind registers the package with the agent.
 var Kind = resource.Kind{
 	Name: "firewall", Field: "firewall", BeforeServices: true,
-	New: New, Losses: losses, Leave: resource.Unlist(New), Validate: validate, Proofs: proofs,
+	New: New, Losses: losses, Lockouts: lockouts, Leave: resource.Unlist(New), Validate: validate, Proofs: proofs,
 }
 
 func validate(s *desired.State, v *desired.Validator) {

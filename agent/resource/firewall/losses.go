@@ -54,6 +54,28 @@ func losses(_ context.Context, s *desired.State, h *host.Host) (lost []string, e
 	return lost, nil
 }
 
+// lockouts reports an SSH server that the policy closes on all its ports, as when sshd gets its port in a way that the agent cannot read.
+func lockouts(_ context.Context, s *desired.State, h *host.Host) (lost []string, err error) {
+	f := firewallOf(s, h)
+	if err := f.render(); err != nil || !f.enabled {
+		return nil, err
+	}
+	all, err := listeners(h)
+	names := programsOf(h, all)
+	for _, l := range all {
+		if program := names[l.socket]; program == "sshd" || program == "dropbear" {
+			if f.fateOf(l) != closed {
+				return nil, nil
+			}
+			lost = append(lost, fmt.Sprintf("port %d/%s (%s) %s", l.port, l.protocol, program, closed))
+		}
+	}
+	return lost, err
+}
+
+// closed is the fate of a listener that nobody may reach.
+const closed = "is closed"
+
 // fateOf says to whom the policy closes a listener, or returns "" if it stays open to all or is the agent's.
 func (f *firewall) fateOf(l listener) string {
 	s := f.state
@@ -85,7 +107,7 @@ func (f *firewall) fateOf(l listener) string {
 		}
 	}
 	if allowed == nil {
-		return "is closed"
+		return closed
 	}
 	var to []string
 	if !slices.Contains(allowed, "0.0.0.0/0") || !slices.Contains(allowed, "::/0") {

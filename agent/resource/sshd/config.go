@@ -34,7 +34,9 @@ const (
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "sshd", Field: "ssh", New: New, Losses: losses, Leave: leave, Validate: validate, Proofs: proofs}
+var Kind = resource.Kind{
+	Name: "sshd", Field: "ssh", New: New, Losses: losses, Lockouts: lockouts, Leave: leave, Validate: validate, Proofs: proofs,
+}
 
 func validate(s *desired.State, v *desired.Validator) {
 	v.Each("ssh authority", desired.IsLine, s.Machine.SshAuthorities...)

@@ -122,8 +122,9 @@ func (l login) admitted(e effective, hasKey bool) (password, key bool) {
 	return password, key
 }
 
-// loss says which of its logins the account loses to new settings and to the pool's entry for it, or returns "".
-func (l login) loss(h *host.Host, before, after effective, listed []*agentv1.User) string {
+// loss says which of its logins the account loses to new settings and to the pool's entry for it, or returns "". It also
+// reports whether those were its last.
+func (l login) loss(h *host.Host, before, after effective, listed []*agentv1.User) (sentence string, lockedOut bool) {
 	var want *agentv1.User
 	if i := slices.IndexFunc(listed, func(u *agentv1.User) bool { return u.Name == l.Name }); i >= 0 {
 		want = listed[i]
@@ -150,11 +151,11 @@ func (l login) loss(h *host.Host, before, after effective, listed []*agentv1.Use
 		lost = append(lost, "keys that the pool does not list")
 	}
 	if lost == nil {
-		return ""
+		return "", false
 	}
-	sentence := "account " + l.Name + " can no longer log in with " + strings.Join(lost, " or ")
+	sentence = "account " + l.Name + " can no longer log in with " + strings.Join(lost, " or ")
 	if !password && !key {
-		sentence += ", and is locked out"
+		return sentence + ", and is locked out", true
 	}
-	return sentence
+	return sentence, false
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -18,8 +19,20 @@ import (
 // maxLogins bounds the accounts that sshd is asked about, twice each. Further ones are reported as unexamined.
 const maxLogins = 200
 
-// losses names the accounts that could no longer log in as they do now. sshd itself evaluates both configurations, with their Match blocks.
-func losses(ctx context.Context, s *desired.State, h *host.Host) (lost []string, err error) {
+func losses(ctx context.Context, s *desired.State, h *host.Host) ([]string, error) {
+	lost, err := lostLogins(ctx, s, h)
+	return slices.Sorted(maps.Keys(lost)), err
+}
+
+func lockouts(ctx context.Context, s *desired.State, h *host.Host) ([]string, error) {
+	lost, err := lostLogins(ctx, s, h)
+	maps.DeleteFunc(lost, func(_ string, locksOut bool) bool { return !locksOut })
+	return slices.Sorted(maps.Keys(lost)), err
+}
+
+// lostLogins names the accounts that could no longer log in as they do now, and says of each loss whether it locks somebody out. sshd
+// itself evaluates both configurations, with their Match blocks.
+func lostLogins(ctx context.Context, s *desired.State, h *host.Host) (map[string]bool, error) {
 	now, err := conffile.ReadOptional(h, mainPath, maxMain)
 	if err != nil || now == nil || s.Pool.GetSsh() == nil {
 		return nil, err
@@ -32,8 +45,9 @@ func losses(ctx context.Context, s *desired.State, h *host.Host) (lost []string,
 	if err = cmp.Or(err, makeRunDir(h)); err != nil {
 		return nil, err
 	}
+	lost := map[string]bool{}
 	if len(logins) > maxLogins {
-		lost = append(lost, fmt.Sprintf("%d more accounts were not examined, and may lose their logins", len(logins)-maxLogins))
+		lost[fmt.Sprintf("%d more accounts were not examined, and may lose their logins", len(logins)-maxLogins)] = true
 	}
 	for _, l := range logins[:min(len(logins), maxLogins)] {
 		before, err := evaluate(ctx, s, h, string(now), l.Name)
@@ -44,16 +58,17 @@ func losses(ctx context.Context, s *desired.State, h *host.Host) (lost []string,
 		if err != nil {
 			return nil, err
 		}
-		lost = append(lost, l.loss(h, before, after, s.Pool.GetUsers()))
-		lost = append(lost, foreignLosses(h, before, after)...)
+		if loss, lockedOut := l.loss(h, before, after, s.Pool.GetUsers()); loss != "" {
+			lost[loss] = lockedOut
+		}
+		maps.Copy(lost, foreignLosses(h, before, after))
 	}
 	for _, f := range s.Pool.GetFiles() {
 		if strings.HasPrefix(f.Path, mainPath) {
-			lost = append(lost, "the pool's file "+f.Path+" was not examined, and may end further logins")
+			lost["the pool's file "+f.Path+" was not examined, and may end further logins"] = false
 		}
 	}
-	slices.Sort(lost)
-	return slices.DeleteFunc(slices.Compact(lost), func(loss string) bool { return loss == "" }), nil
+	return lost, nil
 }
 
 // whole returns one configuration that means what sshd would read with the drop-in in place.
@@ -83,14 +98,17 @@ func evaluate(ctx context.Context, s *desired.State, h *host.Host, config, user 
 }
 
 // foreignLosses names the logins that end without a local account to show it.
-func foreignLosses(h *host.Host, before, after effective) (lost []string) {
+func foreignLosses(h *host.Host, before, after effective) map[string]bool {
+	lost := map[string]bool{}
 	if was := before.value("trustedusercakeys"); was != "none" && was != after.value("trustedusercakeys") {
-		lost = append(lost, "certificates of the authorities in "+was+" can no longer log in")
+		lost["certificates of the authorities in "+was+" can no longer log in"] = true
 	}
 	switches, _ := conffile.ReadOptional(h, "/etc/nsswitch.conf", maxMain) // Without it, all accounts are local.
 	for _, source := range parseEffective(string(switches))["passwd:"] {
 		if slices.Contains([]string{"sss", "ldap", "winbind", "nis"}, source) && before.takesPasswords() && !after.takesPasswords() {
-			lost = append(lost, "accounts from "+source+", if any, can no longer log in with a password")
+			// Red Hat lists sss even where it is not set up.
+			inUse := source != "sss" || conffile.Exists(h, "/etc/sssd/sssd.conf")
+			lost["accounts from "+source+", if any, can no longer log in with a password"] = inUse
 		}
 	}
 	return lost

@@ -30,7 +30,8 @@ contains a one-time token, and the first host to run it gets the slot.
 
 Enforcing a pool can close ports and end logins. With --audit, the machine changes nothing until
 "provisionr machine enforce", which names those and asks. That is the default if you type this command
-for a pool that enforces, but not in scripts.
+for a pool that enforces. In a script, the pool is enforced at once, unless the agent finds that this
+would lock people out.
 
 Until the machine has joined, you can run adopt again to print the same command.`,
 		Example:           `  provisionr machine adopt db-1 --address 192.0.2.7 | ssh 192.0.2.7 sh`,
@@ -39,6 +40,7 @@ Until the machine has joined, you can run adopt again to print the same command.
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 		poolAudits, chosen := inAuditPool(ctx, c, args[0]), cmd.Flags().Changed("audit")
 		req := &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, Audit: audit, RequestId: session.RequestID()}
+		req.AllowLockout = chosen && !audit
 		if !chosen && !poolAudits {
 			req.Audit = session.Typed(o.Streams)
 		}
@@ -60,12 +62,12 @@ Until the machine has joined, you can run adopt again to print the same command.
 		case poolAudits:
 			fmt.Fprintln(o.Streams.Err, "it changes nothing while its pool has mode: audit; `provisionr plan --machines` shows what enforcing would do")
 		case !chosen:
-			fmt.Fprintln(o.Streams.Err, "warning: the pool is enforced at once, which can close ports and end logins; for a machine in use, pass --audit")
+			fmt.Fprintln(o.Streams.Err, "the pool is enforced at once unless that locks people out; to review the ports that it closes, pass --audit")
 		}
 		return nil
 	})
 	cmd.Flags().StringVar(&address, "address", "", "the machine's address in its network (default: the recorded address)")
-	cmd.Flags().BoolVar(&audit, "audit", false, "change nothing until \"machine enforce\"; --audit=false enforces at once")
+	cmd.Flags().BoolVar(&audit, "audit", false, "change nothing until \"machine enforce\"; --audit=false enforces even if that locks people out")
 	return target.Verb{Kind: target.Machine}.Bind(o, cmd)
 }
 
