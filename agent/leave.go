@@ -156,7 +156,7 @@ func halfWritten(h *host.Host) (names []string) {
 
 // leave restores the settings while the agent can still tell a server the result, and has systemd run [Leave] for the rest. After a
 // failure the machine stays in audit mode.
-func (a *Agent) leave(ctx context.Context) (*agentv1.LeaveResult, error) {
+func (a *Agent) leave(ctx context.Context) (_ *agentv1.LeaveResult, err error) {
 	h, timers := a.config.Host, a.config.Parts.Timers
 	if timers == nil {
 		return nil, errs.New(errs.Unsupported, "this machine cannot remove its agent")
@@ -168,6 +168,14 @@ func (a *Agent) leave(ctx context.Context) (*agentv1.LeaveResult, error) {
 	if err := mayLeave(h); err != nil {
 		return nil, err
 	}
+	// The restored settings differ from the pool's, which is a failure only if the machine stays.
+	resume := a.reporter.pause()
+	defer func() {
+		if err != nil {
+			resume()
+			a.proofs.requestRound()
+		}
+	}()
 	if err := a.setAudit(true); err != nil {
 		return nil, err
 	}

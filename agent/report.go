@@ -43,6 +43,8 @@ type reporter struct {
 	// facts are the latest facts. If factsPending is set, the next report includes them.
 	facts        *agentv1.Facts
 	factsPending bool
+	// paused is set while nothing is sent.
+	paused bool
 }
 
 func newReporter(version string, send func(*agentv1.Report), skew func() time.Duration) *reporter {
@@ -180,6 +182,9 @@ func (r *reporter) stored(digest []byte) {
 func (r *reporter) proven(set []*agentv1.Proof, all bool, hash []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.paused {
+		return
+	}
 	all, r.whole = all || r.whole, false
 	known := make(map[string]*agentv1.Proof, len(set))
 	var changed []*agentv1.Proof
@@ -234,12 +239,28 @@ func (r *reporter) hasBackup(b *agentv1.BackupReport) bool {
 	return proto.Equal(r.facts.GetBackup(), b)
 }
 
+// pause stops all reports until resume is called, which sends the latest status. Proofs follow with their next round.
+func (r *reporter) pause() (resume func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.paused = true
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.paused = false
+		r.send(proto.CloneOf(r.status))
+	}
+}
+
 // put sends a report if anything has changed. The caller holds the lock.
 func (r *reporter) put(next *agentv1.Report, proofs []*agentv1.Proof, changes []*agentv1.ResourceChange) {
 	if len(proofs) == 0 && len(changes) == 0 && !r.factsPending && proto.Equal(next, r.status) {
 		return
 	}
 	r.status = next
+	if r.paused {
+		return
+	}
 	out := proto.CloneOf(next)
 	out.Proofs, out.Changes = proofs, changes
 	if r.factsPending {

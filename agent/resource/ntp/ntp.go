@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/provisionr/provisionr/agent/converge"
@@ -15,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/formertime"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/linux"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -38,7 +40,7 @@ ExecStart=%s
 `
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "ntp", BeforeServices: true, New: New, Adopt: noteDaemon, Leave: leave, Validate: validate, Proofs: []prove.Proof{{
+var Kind = resource.Kind{Name: "ntp", BeforeServices: true, New: New, Leave: leave, Validate: validate, Proofs: []prove.Proof{{
 	Name: agentv1.Proof_CLOCK, Patient: true,
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
 		return p.UnlessFailing("ntp", p.Clock(ctx, p.State))
@@ -124,8 +126,12 @@ func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 	if err != nil {
 		return nil, false, err
 	}
+	own := sources(c.servers, c.pools, outrank)
+	if former := c.formerSources(); !given && former != "" {
+		own, given = append(own, former...), true
+	}
 	files := []conffile.File{
-		{Path: d.ownPath, Content: sources(c.servers, c.pools, outrank), Absent: !given},
+		{Path: d.ownPath, Content: own, Absent: !given},
 		{Path: d.dropInPath, Content: fmt.Appendf(nil, dropIn, d.command), Absent: may},
 	}
 	if c.ownSources {
@@ -146,6 +152,14 @@ func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 		return nil, false, err
 	}
 	return conffile.NewSet(c.host, "ntp", files...), true, nil
+}
+
+// formerSources returns the servers of the daemon that chrony has replaced, unless the manifest has its own files for chrony.
+func (c *clock) formerSources() string {
+	if slices.ContainsFunc(c.listed, func(f *agentv1.File) bool { return strings.HasPrefix(f.Path, "/etc/chrony") }) {
+		return ""
+	}
+	return formertime.Load(c.host).Sources
 }
 
 // lists reports whether the manifest has a file at a path.

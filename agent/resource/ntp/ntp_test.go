@@ -14,6 +14,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/formertime"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -295,5 +296,19 @@ func TestTheManifestsOwnConfigurationGetsNoInclude(t *testing.T) {
 	}
 	if got, err := h.ReadFile(mainPath); err != nil || string(got) != conf {
 		t.Errorf("chrony.conf: %q, %v", got, err)
+	}
+}
+
+func TestFormerServersCountUntilThePoolNamesSome(t *testing.T) {
+	h, u := machine(t, "000001ffffffffff")
+	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
+	hosttest.Write(t, *h, formertime.Path, `{"sources":"server former\n"}`)
+	for _, named := range [][]string{nil, {"10.0.0.1"}} {
+		settle(t, h, named...)
+		own, _ := h.ReadFile(ownPath)
+		main, _ := h.ReadFile(mainPath)
+		if strings.Contains(string(own), "server former") != (named == nil) || string(main) != disabled {
+			t.Errorf("with servers %v:\n%s%s", named, own, main)
+		}
 	}
 }

@@ -2,19 +2,27 @@ package pkg
 
 import (
 	"context"
+	"time"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// leave cleans up after a transaction that the end of the agent has cut short. Completing it may need the network.
+// leaveLimits are short where giving up does no harm, because a person waits.
+var leaveLimits = limits{update: time.Minute, lock: time.Minute, transaction: defaultLimits.transaction, configure: defaultLimits.configure}
+
+// leave gives the machine its time daemon back. It also cleans up after a transaction that the end of the agent has cut short, but does
+// not complete it, which may need the network.
 func leave(ctx context.Context, blank *desired.State, h *host.Host) (string, error) {
-	if err := allowServices(h); err != nil || !conffile.Exists(h, "/var/lib/dpkg/status") {
+	if err := allowServices(h); err != nil {
 		return "", err
 	}
-	if c, err := newPackages(blank, h, defaultLimits).compare(ctx); err == nil && c.repair {
+	p := newPackages(blank, h, leaveLimits)
+	if !conffile.Exists(h, statusPath) {
+		p.manager = &dnf{host: h, limits: leaveLimits} // Without a cache, the state does not name the distribution.
+	} else if c, err := p.compare(ctx); err == nil && c.repair {
 		return "an installation of packages is unfinished: run `dpkg --configure -a` and `apt-get -f install`", nil
 	}
-	return "", nil
+	return p.restoreTimeDaemon(ctx)
 }

@@ -58,6 +58,7 @@ func newPackages(s *desired.State, h *host.Host, l limits) *packages {
 	p := &packages{
 		host: h, want: wanted(s), implied: implied.Packages(s.Machine, s.Pool), pool: starts.Of(s, h), locale: s.Pool.GetLocale(),
 		repositories: make(map[string]*agentv1.Repository), ledger: ledger{host: h},
+		listsChrony: slices.ContainsFunc(s.Pool.GetPackages(), func(p *agentv1.Package) bool { return p.Name == chrony }),
 	}
 	for _, r := range s.Pool.GetRepositories() {
 		p.repositories[r.Name] = r
@@ -90,6 +91,7 @@ type packages struct {
 	pool         *starts.Pool
 	repositories map[string]*agentv1.Repository
 	locale       string
+	listsChrony  bool
 
 	// mu guards the caches, because proofs and the runner may call Check concurrently.
 	mu     sync.Mutex
@@ -169,6 +171,9 @@ func (p *packages) apply(ctx context.Context, part func(*change) *change) (err e
 	}
 	c = part(c)
 	if err := p.chooseVersions(ctx, c); err != nil {
+		return err
+	}
+	if err := p.noteTimeDaemon(ctx, c); err != nil {
 		return err
 	}
 	return p.applyChange(ctx, c)

@@ -1,0 +1,100 @@
+package pkg
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/formertime"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+const chrony = "chrony"
+
+// noteTimeDaemon records how the machine keeps its time, before the first change that installs chrony.
+func (p *packages) noteTimeDaemon(ctx context.Context, c *change) error {
+	adds := slices.ContainsFunc(c.install, func(t target) bool { return t.name == chrony && t.have == "" })
+	if !adds || len(formertime.Load(p.host).Packages) > 0 {
+		return nil
+	}
+	in, _, err := p.state(ctx)
+	if err != nil {
+		return err
+	}
+	daemons := slices.DeleteFunc(slices.Clone(formertime.Packages), func(name string) bool { return !in.has(name) })
+	return conffile.SaveJSON(p.host, formertime.Path, formertime.Record{
+		Packages: daemons, Sources: formertime.Sources(p.host, daemons), Implied: !p.listsChrony,
+		HadConfig: conffile.Exists(p.host, "/etc/chrony/chrony.conf"),
+	})
+}
+
+// restoreTimeDaemon replaces a chrony that the agent has brought with the machine's earlier daemon. A machine must be able to leave
+// without its repositories, so a failed exchange is only a note.
+func (p *packages) restoreTimeDaemon(ctx context.Context) (note string, err error) {
+	former := formertime.Load(p.host)
+	if !former.Implied {
+		return "", nil
+	}
+	in, _, err := p.state(ctx)
+	if err != nil {
+		return "", err
+	}
+	if in.has(chrony) {
+		byHand := "dnf remove chrony"
+		if a, ok := p.manager.(*apt); ok {
+			byHand = strings.Join(append([]string{"apt-get install chrony-"}, former.Packages...), " ")
+			err = a.exchangeChrony(ctx, former)
+		} else {
+			// Here chrony has only stopped the other daemon. Unlike dnf, rpm refuses to remove what other packages need.
+			_, err = packager.Output(ctx, p.host, "remove chrony", host.Command{Path: "rpm", Args: []string{"--erase", chrony}})
+		}
+		if err != nil {
+			return fmt.Sprintf("chrony stays until you run `%s`: %v", byHand, err), nil
+		}
+	}
+	for _, name := range formertime.Units {
+		u, err := p.host.Units.Unit(ctx, name)
+		if err == nil && u.File == "enabled" {
+			err = p.host.Units.Start(ctx, name)
+		}
+		if err != nil {
+			return fmt.Sprintf("chrony is removed, but %s does not start: %v", name, err), nil
+		}
+	}
+	return "", nil
+}
+
+// exchangeChrony removes chrony and installs the former daemons in one transaction, unless that would change another installed package.
+func (a *apt) exchangeChrony(ctx context.Context, former formertime.Record) (err error) {
+	end, err := a.begin(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, end()) }()
+	c := &change{remove: []string{chrony}}
+	for _, name := range former.Packages {
+		c.install = append(c.install, target{name: name})
+	}
+	if len(c.install) > 0 {
+		_ = a.update(ctx) // The lists that are there may be enough.
+	}
+	plan, err := packager.Output(ctx, a.host, "remove chrony", host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate")})
+	if err != nil {
+		return err
+	}
+	for line := range strings.Lines(plan) {
+		// Only an installed package has a version in brackets after its name.
+		if f := strings.Fields(line); len(f) > 2 && slices.Contains([]string{"Inst", "Remv", "Purg"}, f[0]) && f[1] != chrony && f[2][0] == '[' {
+			return errs.New(errs.Conflict, "that also changes package %s", f[1])
+		}
+	}
+	if former.HadConfig {
+		return a.get(ctx, c, synced...)
+	}
+	return a.get(ctx, c, append([]string{"--purge"}, synced...)...)
+}
