@@ -26,13 +26,17 @@ type member struct {
 	name, api, version string
 	leader             bool
 	// trouble is empty if the server is healthy.
-	trouble     string
-	backupError string
+	trouble string
+	// backupTrouble is empty if its latest backup has succeeded.
+	backupTrouble string
 }
 
 func memberOf(s *provisionrv1.MemberStatus) member {
 	record := s.GetMember()
 	m := member{record.GetMetadata().GetName(), record.GetApiAddress(), record.GetVersion(), s.GetLeader(), s.GetFault(), s.GetBackupError()}
+	if m.backupTrouble == "" && s.GetLastBackup() == nil {
+		m.backupTrouble = "none has finished yet"
+	}
 	switch {
 	case s.GetHealth() != "alive":
 		m.trouble = "it does not answer"

@@ -72,20 +72,7 @@ func (d *deployment) up(ctx context.Context) error {
 	if len(d.hosts.where((*host).held)) > 0 {
 		d.say(unfinished)
 	}
-	if slices.ContainsFunc(d.hosts, func(h *host) bool { return h.wants("backup-to") != "" }) {
-		d.say("for a restore, keep these away from the servers: %s, the backups, and the private key of --backup-recipient", d.path)
-	} else {
-		d.say("no server takes backups: add --backup-to and --backup-recipient to the flags in %s.\n"+
-			"Until then, keep for a restore: a file from `provisionr cluster snapshot save`, and a copy of one server's %s/identity", d.path, dataDir)
-	}
-	members, err := d.hosts.members(ctx)
-	for _, m := range members {
-		if m.backupError != "" {
-			d.say("warning: the backups of %s fail: %s\n"+
-				"  let the account provisionr there write to --backup-to; it tries again every minute", m.name, m.backupError)
-		}
-	}
-	return err
+	return d.awaitBackups(ctx)
 }
 
 // takeOver makes a service of a server that has only its data, as after `server restore`.

@@ -1,0 +1,38 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// awaitBackups waits until every server that is to take backups has one. A server tries again every minute, so a failure counts only
+// when patience ends: its cause may be mended already.
+func (d *deployment) awaitBackups(ctx context.Context) error {
+	wanted := d.hosts.where(func(h *host) bool { return h.wants("backup-to") != "" })
+	if len(wanted) == 0 {
+		d.say("no server takes backups: add --backup-to and --backup-recipient to the flags in %s.\n"+
+			"Until then, keep for a restore: a file from `provisionr cluster snapshot save`, and a copy of one server's %s/identity", d.path, dataDir)
+		return nil
+	}
+	d.say("for a restore, keep these away from the servers: %s, the backups, and the private key of --backup-recipient", d.path)
+	return d.take(ctx, step{"check the backups", func(ctx context.Context) error {
+		return await(ctx, func() error {
+			members, err := d.hosts.members(ctx)
+			return cmp.Or(err, wanted.backedUp(members))
+		})
+	}})
+}
+
+// backedUp returns an error unless the latest backup of each host's server has succeeded.
+func (hs hosts) backedUp(members []member) error {
+	for _, m := range members {
+		if m.backupTrouble != "" && slices.ContainsFunc(hs, func(h *host) bool { return h.name == m.name }) {
+			return errs.New(errs.Unavailable, "the cluster runs, but the backups of %s fail: %s", m.name, m.backupTrouble).
+				WithHint("let the account provisionr there write to --backup-to, and run `provisionr cluster up` again")
+		}
+	}
+	return nil
+}
