@@ -220,6 +220,47 @@ func TestAdoptServerInUse(t *testing.T) {
 	d.script(t, "script -qec 'exec provisionr machine adopt db-1 --address "+b.address+"' /dev/null | grep -q 'sh -s audit'")
 }
 
+// TestAdoptByScript: a user with sudo adopts a machine on which she has only a password, and which has a time daemon of its own.
+func TestAdoptByScript(t *testing.T) {
+	t.Parallel()
+	b := prepareBare(t, "t-script", "m-scriptaaaaaaaaaa")
+	b.boot(t, "#cloud-config\nlocale: false\n")
+	d := startDev(t, "--no-local", "--network-host", "rack="+b.subnet.Gateway())
+	b.awaitBoot(t, d)
+	timeServer := labtest.Address(b.subnet)
+	b.must(t, `set -e; apt-get -qq update; apt-get -qq install --purge systemd-timesyncd
+		echo NTP=`+timeServer+` >>/etc/systemd/timesyncd.conf
+		useradd -m alice; echo alice:`+rand.Text()+` | chpasswd; echo 'alice ALL=NOPASSWD: ALL' >/etc/sudoers.d/alice
+		echo PasswordAuthentication yes >/etc/ssh/sshd_config.d/20-own.conf`)
+	d.pv("apply", "-f", d.manifest(bareMetal(b)), "--yes", "--no-wait")
+	adopt := func(flags ...string) {
+		line := d.awaitOutput("curl", append([]string{"machine", "adopt", "db-1", "--address", b.address}, flags...)...)
+		b.must(t, "runuser -u alice sh <<'END'\n"+line+"\nEND")
+	}
+	leave := func() {
+		t.Log(d.pv("machine", "leave", "db-1", "--yes"))
+		b.awaitNoAgent(t, d)
+		b.must(t, "test ! -e /usr/sbin/chronyd && systemctl is-enabled systemd-timesyncd")
+	}
+
+	adopt()
+	d.awaitOutput("account alice", "describe", "machine", "db-1")
+	b.must(t, "sshd -T | grep 'passwordauthentication yes'")
+	leave()
+
+	adopt("--audit=false")
+	d.waitReady("db", 1)
+	if got := b.must(t, "chronyd -p | grep -E '^(server|pool) '"); got != "server "+timeServer+" iburst prefer" {
+		t.Errorf("its time sources are\n%s", got)
+	}
+	warnings := func() int { return strings.Count(d.pv("events", "--limit", "1000", "-o", "json"), `"warning": true`) }
+	before := warnings()
+	leave()
+	if after := warnings(); before == 0 || after != before {
+		t.Errorf("%d warnings before it left, and %d afterwards:\n%s", before, after, d.pv("events"))
+	}
+}
+
 // TestAdoptOneByOne: a machine that audits outlasts its deadline, and does not keep a peer from being ready.
 func TestAdoptOneByOne(t *testing.T) {
 	t.Parallel()
@@ -266,7 +307,7 @@ func TestAdoptOneByOne(t *testing.T) {
 		t.Errorf("its resolver is\n%s\nwant\n%s", got, resolver)
 	}
 	first.must(t, "systemctl start timer-tidy.service && ! ip link show pvn0 && ! systemctl list-unit-files | grep provisionr")
-	first.must(t, "chronyd -p | grep 'server "+labtest.Address(first.subnet)+" iburst prefer'")
+	first.must(t, "test ! -e /usr/sbin/chronyd && systemctl is-enabled systemd-timesyncd")
 
 	first.adopt(t, d, "machine", "adopt", "db-1", "--address", first.address, "--audit")
 	second.adopt(t, d, "machine", "adopt", "db-2", "--address", second.address, "--audit")

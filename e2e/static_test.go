@@ -155,7 +155,8 @@ func TestStatic(t *testing.T) {
 	d := startDev(t, "--no-local", "--network-host", "rack="+b.subnet.Gateway())
 	b.awaitBoot(t, d)
 	name := b.must(t, "hostname")
-	d.pv("apply", "-f", d.manifest(b.subnet.Fill(metal)), "--yes", "--no-wait")
+	b.must(t, "echo Port 2222 >/etc/ssh/sshd_config.d/own.conf && systemctl restart ssh")
+	d.pv("apply", "-f", d.manifest(b.subnet.Fill(metal)+"  users: [{name: ops, admin: true}]\n"), "--yes", "--no-wait")
 	var line string
 	d.eventually("the slot waits for its machine", time.Minute, func() (err error) {
 		line, err = d.try(doctest.Args(t, "reference/providers/static.md: machine adopt", "192.0.2.11", b.address)...)
@@ -164,10 +165,11 @@ func TestStatic(t *testing.T) {
 	if strings.Count(line, "\n") != 1 || len(line) > 300 || !strings.Contains(line, fmt.Sprintf("https://%s:%d/boot/v1/adopt/", b.subnet.Gateway(), d.port)) {
 		t.Errorf("the line is %q", line)
 	}
-	if out, err := b.sh(t, strings.Replace(line, "sha256//", "sha256//AAAA", 1)); err == nil && !strings.Contains(out, "curl") {
+	if out, err := b.sh(t, strings.Replace(line, "sha256//", "sha256//AAAA", 1)); err == nil || !strings.Contains(out, "curl") {
 		t.Errorf("a server with another key was trusted: %s", out)
 	}
-	if out, err := b.sh(t, line); err != nil || !strings.Contains(out, "this machine joins as db-1.") || strings.Contains(out, "does not have address") {
+	const withoutSudo = "sudo() { return 127; }; "
+	if out, err := b.sh(t, withoutSudo+line); err != nil || !strings.Contains(out, "this machine joins as db-1.") || strings.Contains(out, "does not have address") {
 		t.Fatalf("%v\n%s\n%s", err, line, out)
 	}
 	d.waitReady("db", 1)
@@ -183,8 +185,11 @@ func TestStatic(t *testing.T) {
 			t.Error("the host forwards packets from the machine's bridge")
 		}
 	})
+	t.Run("sshd stays reachable on its own port", func(t *testing.T) {
+		d.in(t).says(" 2222", "ssh", "ops@db-1", "--", "echo $SSH_CONNECTION")
+	})
 	t.Run("the line works once", func(t *testing.T) {
-		if out, err := b.sh(t, line); err == nil && strings.Contains(out, "joins as") {
+		if out, err := b.sh(t, line); err == nil || !strings.Contains(out, "has joined already") {
 			t.Errorf("run again: %s", out)
 		}
 		if _, err := d.try("machine", "adopt", "db-1"); err == nil || !strings.Contains(err.Error(), "has joined already") {

@@ -46,7 +46,8 @@ var identity = patterns{
 	"/etc/netplan/50-cloud-init.yaml", "/etc/systemd/network/10-cloud-init-*.network", "/etc/network/interfaces.d/50-cloud-init*",
 	"/etc/NetworkManager/system-connections/cloud-init-*", "/etc/udev/rules.d/70-persistent-net.rules",
 	"/var/lib/waagent/*", "/var/lib/amazon/ssm/*", "/etc/google_instance_id",
-	// Leases.
+	// Leases, and the agent's note of the time servers, which may come from one.
+	"/var/lib/provisionr-agent/had-no-chrony",
 	"/var/lib/dhcp/*", "/var/lib/dhclient/*", "/var/lib/dhcpcd/*", "/etc/dhcpcd.duid", "/var/lib/NetworkManager/*",
 	// The agent's tokens and units. Its program stays, and saves a download if the servers still have that version.
 	path.Dir(cloudinit.BootstrapPath), begunPath, programs.Dir + "/bootstrap", programs.Dir + "/provisionr-agent.installed",

@@ -2,6 +2,7 @@ package sshd
 
 import (
 	"cmp"
+	"strings"
 	"testing"
 
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
@@ -43,7 +44,10 @@ func TestLostLogins(t *testing.T) {
 	} {
 		var got string
 		for _, l := range logins {
-			got += l.loss(&h, parseEffective(c.before), parseEffective(c.after), []*agentv1.User{cmp.Or(c.listed, &agentv1.User{})})
+			loss, lockedOut := l.loss(&h, parseEffective(c.before), parseEffective(c.after), []*agentv1.User{cmp.Or(c.listed, &agentv1.User{})})
+			if got += loss; lockedOut != strings.HasSuffix(loss, "locked out") {
+				t.Errorf("%s: locked out is %v for %q", name, lockedOut, loss)
+			}
 		}
 		if got != c.want {
 			t.Errorf("%s: %q", name, got)
