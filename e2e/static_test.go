@@ -169,7 +169,8 @@ func TestStatic(t *testing.T) {
 		t.Errorf("a server with another key was trusted: %s", out)
 	}
 	const withoutSudo = "sudo() { return 127; }; "
-	if out, err := b.sh(t, withoutSudo+line); err != nil || !strings.Contains(out, "this machine joins as db-1.") || strings.Contains(out, "does not have address") {
+	out, err := b.sh(t, withoutSudo+line)
+	if err != nil || !strings.Contains(out, "this machine joins as db-1.") || strings.Contains(out, "does not have address") {
 		t.Fatalf("%v\n%s\n%s", err, line, out)
 	}
 	d.waitReady("db", 1)
