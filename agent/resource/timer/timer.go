@@ -5,7 +5,10 @@ package timer
 import (
 	"context"
 	"errors"
+	"io/fs"
+	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -26,7 +29,17 @@ import (
 const stamps = "/var/lib/systemd/timers/stamp-"
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "timer", Field: "timers", BeforeServices: true, New: New, Validate: validate}
+var Kind = resource.Kind{Name: "timer", Field: "timers", BeforeServices: true, New: New, Adopt: openParentDir, Validate: validate}
+
+// openParentDir lets the timers' users reach their scripts. The adoption script creates the directory above them for root alone, whereas
+// cloud-init makes it readable.
+func openParentDir(_ *desired.State, h *host.Host) error {
+	err := os.Chmod(filepath.Join(h.Root, path.Dir(job.Dir)), 0o755)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
 
 func validate(s *desired.State, v *desired.Validator) {
 	for _, t := range s.Pool.Timers {
