@@ -37,7 +37,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Losses:    losses,
 		Lockouts:  lockouts,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
-			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last})
+			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last, SilentUpstreams: names.SilentUpstreams})
 		},
 		Stub:    names,
 		Updates: pkg.NewUpdates(h),

@@ -46,6 +46,8 @@ type Config struct {
 	Results func(ctx context.Context) (*converge.Run, error)
 	// Stub is host:port of the agent's DNS stub. Default: 127.0.0.62:53.
 	Stub string
+	// SilentUpstreams returns the DNS servers for outside names if all of them have stopped answering. It may be nil.
+	SilentUpstreams func(ctx context.Context) []netip.AddrPort
 }
 
 // Prover runs proofs. It is safe for concurrent use.
@@ -115,7 +117,7 @@ func (q Proof) WantedIn(s *desired.State) bool { return q.Wanted == nil || q.Wan
 var Common = []Proof{
 	{Name: agentv1.Proof_OS, Observe: operatingSystem},
 	{Name: agentv1.Proof_DNS_FORWARD, Judge: func(ctx context.Context, p *Round) Verdict {
-		return p.forward(ctx, p.State, p.State.Machine.GetFqdn(), p.State.Machine.GetAddress())
+		return p.warnOfUpstreams(ctx, p.forward(ctx, p.State, p.State.Machine.GetFqdn(), p.State.Machine.GetAddress()))
 	}},
 	{Name: agentv1.Proof_DNS_REVERSE, Judge: func(ctx context.Context, p *Round) Verdict {
 		return p.reverse(ctx, p.State, p.State.Machine.GetFqdn(), p.State.Machine.GetAddress())

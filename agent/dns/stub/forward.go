@@ -84,8 +84,10 @@ func (s *Stub) askUpstreams(ctx context.Context, query []byte, key string, quest
 	}
 	answer, _ := s.upstreamCalls.do(query, key, tcp, func() []byte { return queryInOrder(ctx, upstreams, query, tcp, s.cfg.UpstreamTimeout) })
 	if answer == nil {
+		s.health.note(upstreams, false)
 		return zone.Failure(nil, query, zone.ServerFailure)
 	}
+	s.health.note(upstreams, true)
 	return readdress(answer, query, question)
 }
 

@@ -55,6 +55,7 @@ type Stub struct {
 	down atomic.Int64
 	// upstream is how many queries wait for upstreams.
 	upstream atomic.Int64
+	health   upstreamHealth
 
 	mu     sync.Mutex
 	server *dnsserver.Server

@@ -1,0 +1,27 @@
+package prove
+
+import (
+	"context"
+	"net/netip"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// warnOfUpstreams adds a warning to a proven verdict while the DNS servers for outside names are silent. The cluster's names do not need them.
+func (p *Prover) warnOfUpstreams(ctx context.Context, v Verdict) Verdict {
+	if p.SilentUpstreams == nil || v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
+		return v
+	}
+	var silent []netip.Addr
+	for _, server := range p.SilentUpstreams(ctx) {
+		silent = append(silent, server.Addr())
+	}
+	if len(silent) > 0 {
+		v.Failure = &agentv1.Failure{
+			Kind: agentv1.FailureKind_FAILURE_KIND_STEP, Subject: "resolver/system",
+			Cause: "no upstream DNS server answers: " + JoinAddrs(silent),
+			Next:  "the cluster's names still resolve, but other names do not until one of these servers is back",
+		}
+	}
+	return v
+}
