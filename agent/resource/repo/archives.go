@@ -21,6 +21,12 @@ const (
 	askAgain = 10 * time.Minute
 )
 
+// Time alone brings these reasons for an update, so they are not drift.
+const (
+	rereadDue = "apt has not read every source for a day"
+	retryDue  = "apt could not reach every source at its last update"
+)
+
 // archives updates apt's lists after a source changes and about once a day. Nothing depends on it, because the package resource
 // fetches lists when it needs them.
 type archives struct {
@@ -43,7 +49,7 @@ func (a *archives) After() []string { return []string{"proxy", "repository", "pa
 // Check implements converge.Resource.
 func (a *archives) Check(context.Context) (converge.Diff, error) {
 	why, _, err := a.updateReason()
-	return converge.Diff{Text: why}, err
+	return converge.Diff{Text: why, Routine: why == rereadDue || why == retryDue}, err
 }
 
 // updateReason returns why an update is needed, or "", and the result of the last one.
@@ -62,13 +68,15 @@ func (a *archives) updateReason() (string, packager.Answer, error) {
 		return "apt has not read every source since one changed", last, nil
 	case last.Refusal != "":
 		return last.Refusal, last, nil
-	case time.Since(last.Read) > a.every && time.Since(last.At) > askEvery/24:
-		return "apt has not read every source for a day", last, nil
+	case time.Since(last.Read) > a.every && time.Since(last.At) > time.Hour:
+		return rereadDue, last, nil
+	case last.Outage != "" && time.Since(last.At) > time.Hour:
+		return retryDue, last, nil
 	}
 	return "", last, nil
 }
 
-// Apply implements converge.Resource. A temporarily unreachable archive is not an error if its lists were fetched before.
+// Apply implements converge.Resource. A temporarily unreachable archive is only a warning if its lists were fetched before.
 func (a *archives) Apply(ctx context.Context) error {
 	why, last, err := a.updateReason()
 	if err != nil || why == "" {

@@ -46,7 +46,7 @@ func observe(p *prove.Round) prove.Verdict {
 			}
 		}
 	}
-	return prove.Mismatch(expected, wrong, prove.Repairs)
+	return warnOfOutage(p, prove.Mismatch(expected, wrong, prove.Repairs))
 }
 
 // releaseFiles returns a repository's release files in apt's lists directory. Their names start with the URI, without scheme and user.

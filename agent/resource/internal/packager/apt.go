@@ -21,6 +21,8 @@ const (
 	// sources, if any. The proof of package repo reads it.
 	stampPath  = conffile.StateDir + "/apt-updated"
 	answerPath = conffile.StateDir + "/apt-answer"
+	// outagePath exists while the last update could not reach an archive, and says why.
+	outagePath = conffile.StateDir + "/apt-outage"
 	maxAnswer  = 64 << 10
 )
 
@@ -60,6 +62,13 @@ func Update(ctx context.Context, h *host.Host, timeout time.Duration) error {
 		return err
 	}
 	err := Run(ctx, h, "fetch the package lists", host.Command{Path: "apt-get", Args: Options(updateArgs...), Timeout: timeout})
+	outage := &conffile.File{Path: outagePath, Absent: true}
+	if errs.Is(err, errs.Unavailable) && ctx.Err() == nil {
+		outage = &conffile.File{Path: outagePath, Content: []byte(err.Error())}
+	}
+	if failed := conffile.Apply(h, outage); failed != nil {
+		return errors.Join(err, failed)
+	}
 	if err == nil {
 		return errors.Join(
 			conffile.Apply(h, &conffile.File{Path: stampPath, Content: []byte("apt-get update succeeded when this file was written\n")}),
@@ -81,6 +90,8 @@ func Update(ctx context.Context, h *host.Host, timeout time.Duration) error {
 type Answer struct {
 	// Refusal is apt's complaint about the sources, or "".
 	Refusal string
+	// Outage says why an archive could not be reached, or is "".
+	Outage string
 	// At is the time of the last attempt and Read of the last success, or zero.
 	At, Read time.Time
 }
@@ -92,7 +103,11 @@ func Asked(h *host.Host) (Answer, error) {
 	if err != nil {
 		return a, err
 	}
-	a.Refusal = string(content)
+	outage, err := conffile.ReadOptional(h, outagePath, maxAnswer)
+	if err != nil {
+		return a, err
+	}
+	a.Refusal, a.Outage = string(content), string(outage)
 	for name, at := range map[string]*time.Time{answerPath: &a.At, stampPath: &a.Read} {
 		st, err := conffile.Stat(h, name)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
