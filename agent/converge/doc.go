@@ -11,6 +11,8 @@
 //     That is not a failure, and it blocks only resources that would go into service with the change ([Newcomer]).
 //   - While the runner is suspended, it only checks. What was done meanwhile never makes a resource contested.
 //   - A change that is refused ([Vetted]) fails without waiting for a turn. It does not keep a service that is down from starting again.
+//   - While new software cannot be fetched ([Fetching]), the old stays ([Retiring]), and a service that is down is started on it
+//     ([Resumable]).
 //   - A run on a converged machine applies nothing and reports no change.
 //   - A failed resource is retried after 1 s, doubling up to 60 s. All resources are checked about once a minute, and
 //     immediately when the desired state changes.

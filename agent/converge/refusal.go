@@ -49,6 +49,10 @@ func resumes(ctx context.Context, r Resource, refused *Outcome) bool {
 	if service, ok := r.(Service); !ok || !refused.TakenBack() && !service.Down(ctx) {
 		return false
 	}
+	return ranBefore(ctx, r)
+}
+
+func ranBefore(ctx context.Context, r Resource) bool {
 	newcomer, ok := r.(Newcomer)
 	if !ok {
 		return true

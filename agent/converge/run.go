@@ -191,11 +191,13 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 		w.inspect(ctx, s, i, &o)
 	} else if cause := s.blocker(ctx, i); cause >= 0 && w.apply {
 		leave(blocked(&s.run.Outcomes[cause]))
+		w.resume(ctx, s, i, &o)
 	} else if with := s.waitsWith(ctx, i); with >= 0 {
 		leave(fmt.Errorf("%w with %s", ErrTurn, s.graph.names[with]))
 	} else {
 		w.checkAndRepair(ctx, s, i, &o)
 		s.waitIfMissing(i, &o)
+		markFailedFetch(ctx, r, &o)
 	}
 	s.moved[i] = o.Changed || o.Err == nil && last.Err != nil || o.Waits() && o.Diff != last.Diff
 	return o
@@ -218,12 +220,16 @@ func (s *pass) blocker(ctx context.Context, i int) int {
 	if service, ok := s.resources[i].(Service); ok && fought >= 0 && !service.Down(ctx) {
 		return fought
 	}
+	if retires(s.resources[i]) {
+		return slices.IndexFunc(s.run.Outcomes, lacksFetch)
+	}
 	return -1
 }
 
-// due reports whether a resource was picked or has a predecessor that changed.
+// due reports whether a resource was picked, waits for a fetch before it retires something, or has a predecessor that changed.
 func (s *pass) due(i int) bool {
-	return s.picked == nil || s.picked[i] || firstOf(s.graph.before[i], s.moved) >= 0
+	awaitsFetch := lacksFetch(s.last[i]) && retires(s.resources[i])
+	return s.picked == nil || s.picked[i] || awaitsFetch || firstOf(s.graph.before[i], s.moved) >= 0
 }
 
 // differs reports whether the pass has found a difference in a resource.

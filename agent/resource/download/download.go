@@ -230,6 +230,11 @@ func (d *download) Apply(ctx context.Context) error {
 	return systemdunit.Change(ctx, d.host, d.want.Path, func() error { return d.put(ctx) })
 }
 
+// FetchFailed implements converge.Fetching. A full disk does not count, because removing the old version may be the cure.
+func (d *download) FetchFailed(_ context.Context, err error) bool {
+	return (errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Denied)) && !errors.Is(err, syscall.ENOSPC)
+}
+
 func (d *download) put(ctx context.Context) error {
 	if d.broken != nil {
 		return d.broken

@@ -53,6 +53,9 @@ func (g *unlisted) Name() string { return "download/" + g.note.Path }
 // After implements converge.Ordered: unlisted services stop before their programs are removed.
 func (g *unlisted) After() []string { return []string{"service/left"} }
 
+// Retires implements converge.Retiring.
+func (g *unlisted) Retires() bool { return true }
+
 // Check implements converge.Resource.
 func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	if !conffile.Exists(g.host, notePath(g.note.Path)) {

@@ -55,7 +55,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	gate := newGate(s, h, content)
 	for _, f := range s.Pool.GetFiles() {
 		one := &file{
-			notes: noted, gate: gate,
+			notes: noted, gate: gate, downloads: s.Pool.GetDownloads(),
 			host: h, accounts: db, contents: content, spec: f, all: s.Pool.GetFiles(), files: files, pool: pool, before: before(f, s.Pool),
 			want: conffile.File{Path: f.Path, Mode: mode(f), Absent: f.GetAbsent(), Keep: !f.GetAbsent() && !f.IfMissing},
 		}
@@ -119,6 +119,8 @@ type file struct {
 	all []*agentv1.File
 	// files are their resources, by path.
 	files map[string]*file
+	// downloads are those of the manifest.
+	downloads []*agentv1.Download
 	// pool has the services that a change may restart.
 	pool  *starts.Pool
 	notes *notes
@@ -141,6 +143,18 @@ func (f *file) After() []string {
 		return f.before
 	}
 	return slices.Concat([]string{"package", "group", "user", "certificate"}, f.before, f.gate.after())
+}
+
+// Retires implements converge.Retiring: a link such as /opt/app keeps leading to the old version until the new one is there.
+func (f *file) Retires() bool {
+	target := f.spec.GetLink()
+	if target == "" {
+		return false
+	}
+	if !path.IsAbs(target) {
+		target = path.Join(path.Dir(f.want.Path), target)
+	}
+	return slices.ContainsFunc(f.downloads, func(d *agentv1.Download) bool { return target == d.Path || below(target, d.Path) })
 }
 
 // Triggers implements converge.Triggered.

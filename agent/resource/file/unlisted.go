@@ -116,6 +116,9 @@ func (g *unlisted) Name() string { return "file/" + g.path }
 // After implements converge.Ordered. Removed services stop first, and a directory comes after its entries.
 func (g *unlisted) After() []string { return slices.Concat(g.after, g.gate.after()) }
 
+// Retires implements converge.Retiring.
+func (g *unlisted) Retires() bool { return true }
+
 // Check implements converge.Resource.
 func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	if hasParts(g.host, g.path) {

@@ -144,6 +144,12 @@ func (p *packages) Apply(ctx context.Context) error {
 	return p.apply(ctx, whole)
 }
 
+// FetchFailed implements converge.Fetching. Package managers fetch everything first, so what counts is that nothing is half installed.
+func (p *packages) FetchFailed(ctx context.Context, failure error) bool {
+	c, err := p.compare(ctx)
+	return err == nil && !c.repair && !errs.Is(failure, errs.Exhausted)
+}
+
 func whole(c *change) *change { return c }
 
 // apply applies the portion of the required change that part selects.

@@ -163,6 +163,9 @@ func (r *sources) Apply(ctx context.Context) error {
 	return errors.Join(append(failed, r.installReadable(ctx))...)
 }
 
+// FetchFailed implements converge.Fetching. A conflict with another source does not count, because removing that file may be the cure.
+func (r *sources) FetchFailed(_ context.Context, err error) bool { return !errs.Is(err, errs.Conflict) }
+
 // keyPath returns the path of a key. apt infers from the extension whether it is armoured (sources.list(5), Signed-By).
 func (r *sources) keyPath(name string, key []byte) string {
 	ending := ".gpg"

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/download"
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/service"
 	"github.com/provisionr/provisionr/agent/resource/user"
@@ -28,6 +29,8 @@ type rig struct {
 	// wait means that it is not the machine's turn.
 	wait    bool
 	retries uint32
+	// fetches means that the runs also apply the downloads.
+	fetches bool
 	// monitor, if set, outlasts the runs.
 	monitor *vitals.Monitor
 }
@@ -64,10 +67,13 @@ func (r *rig) state() *desired.State {
 func (r *rig) resources() []converge.Resource {
 	s := r.state()
 	all := file.New(s, &r.host)
+	if r.fetches {
+		all = append(download.New(s, &r.host), all...)
+	}
 	if len(r.pool.Users) > 0 {
 		all = append(all, user.New(s, &r.host)...)
 	}
-	return append(all, service.New(s, &r.host, "file", "user")...)
+	return append(all, service.New(s, &r.host, "download", "file", "user")...)
 }
 
 // run converges once, and checks what that did to units.

@@ -309,6 +309,19 @@ func (s *service) Apply(ctx context.Context) error {
 	return s.apply(ctx, true)
 }
 
+// Resume implements converge.Resumable.
+func (s *service) Resume(ctx context.Context) error {
+	s, err := s.inEffect()
+	if err != nil {
+		return err
+	}
+	u, err := s.find(ctx)
+	if err != nil {
+		return err
+	}
+	return s.steer(ctx, u, false)
+}
+
 func (s *service) apply(ctx context.Context, turn bool) error {
 	if err := s.write(ctx); err != nil {
 		return err

@@ -44,6 +44,9 @@ func (l *leftovers) names() []string { return slices.Concat(l.instances, l.units
 // Name implements converge.Resource.
 func (l *unlisted) Name() string { return "service/left" }
 
+// Retires implements converge.Retiring.
+func (l *unlisted) Retires() bool { return true }
+
 func (l *unlisted) find() (*leftovers, error) {
 	var found leftovers
 	names, err := systemdunit.Left(l.host, header, l.listed, unitTypes...)

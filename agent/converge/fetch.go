@@ -1,0 +1,81 @@
+package converge
+
+import (
+	"context"
+	"errors"
+	"slices"
+)
+
+// Fetching is implemented by resources that get software from outside the machine.
+type Fetching interface {
+	// FetchFailed reports whether an error of Apply means that the new software could not be had, and that the installed one is untouched.
+	FetchFailed(ctx context.Context, err error) bool
+}
+
+// Retiring is implemented by resources that may take installed software out of use. They are not applied after a fetch has failed,
+// because that may have been the replacement.
+type Retiring interface {
+	Retires() bool
+}
+
+// Resumable is implemented by services that can be started although a fetch has failed.
+type Resumable interface {
+	// Resume starts the service as it is installed. It writes no new unit files, since they may refer to software that is missing.
+	Resume(ctx context.Context) error
+}
+
+// dataKinds provide the data of services. No service starts while one of them differs, whatever the reason.
+var dataKinds = []string{"filesystem", "backup", "startup"}
+
+// fetchError marks an error for which [Fetching.FetchFailed] holds.
+type fetchError struct{ error }
+
+func (e fetchError) Unwrap() error { return e.error }
+
+func markFailedFetch(ctx context.Context, r Resource, o *Outcome) {
+	if f, ok := r.(Fetching); ok && o.Failure() != nil && f.FetchFailed(ctx, o.Err) {
+		o.Err = fetchError{o.Err}
+	}
+}
+
+// lacksFetch reports whether a resource has failed to fetch something, or is blocked by one that has.
+func lacksFetch(o Outcome) bool {
+	err := o.Err
+	if b, ok := errors.AsType[*blockedError](err); ok {
+		err = b.why
+	}
+	_, ok := errors.AsType[fetchError](err)
+	return ok
+}
+
+func retires(r Resource) bool {
+	retiring, ok := r.(Retiring)
+	return ok && retiring.Retires()
+}
+
+// mayResume reports whether a blocked resource is a service that has run before, is down, and is blocked only by failed fetches.
+func (s *pass) mayResume(ctx context.Context, i int) bool {
+	for _, j := range s.graph.needs[i] {
+		o := s.run.Outcomes[j]
+		onlyFetch := lacksFetch(o) && !slices.Contains(dataKinds, kindOf(o.Resource))
+		if s.failed[j] && !onlyFetch && !o.Refused() && !contested(o.Err) {
+			return false
+		}
+	}
+	service, ok := s.resources[i].(Service)
+	return ok && service.Down(ctx) && ranBefore(ctx, s.resources[i])
+}
+
+// resume starts a blocked service if it may. The service stays blocked if it differs in more than that it was down.
+func (w *worker) resume(ctx context.Context, s *pass, i int, o *Outcome) {
+	service, ok := s.resources[i].(Resumable)
+	if !ok || o.Err == nil || !s.mayResume(ctx, i) {
+		return
+	}
+	w.now(o.Resource)
+	if err := guard(ctx, applyTimeout, service.Resume); err != nil {
+		o.Err = err
+	} else if diff, err := w.check(ctx, i, s.resources[i]); err == nil && diff.Empty() {
+		o.Changed, o.Err = true, nil
+	}
+}
