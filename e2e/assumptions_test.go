@@ -20,7 +20,7 @@ import (
 )
 
 // everything is a pool with all assumptions that a machine without a kernel of its own can have. Its verbs are the gateway, the
-// hashes of the archive's key, of a program and of an archive, and the mode.
+// hashes of the archive's key, of a program and of an archive, the mode and the time server.
 const everything = `
 apiVersion: provisionr/v1
 kind: Vpn
@@ -69,7 +69,7 @@ spec:
   timezone: Europe/Berlin
   locale: C.UTF-8
   # This pool tests every field, so it has both kinds of time source. Only the server answers.
-  ntp: {servers: ["%[1]s"], pools: [pool.invalid]}
+  ntp: {servers: ["%[6]s"], pools: [pool.invalid]}
   networking:
     addresses: [192.0.2.7/32]
     routes: [{to: 198.51.100.0/24, via: "%[1]s"}]
@@ -112,10 +112,23 @@ func TestAssumptions(t *testing.T) {
 	startDev(t).assumptions(t)
 }
 
-// assumptions has machines with everything, proven; then takes one thing after the other away.
+// machineSource is all that differs between testing the assumptions on launched machines and on adopted ones.
+type machineSource struct {
+	gateway, timeServer string
+	// placement holds the lines of the pool's spec that name its provider and network, unless these are the defaults.
+	placement string
+	// fill returns when a new pool has all its machines, and they are ready.
+	fill func(pool string, size int)
+}
+
+// assumptions tests the assumptions on machines that the cluster launches.
 func (d *dev) assumptions(t *testing.T) {
-	gateway := d.subnet.Gateway()
-	sums := serveDownloads(t, gateway)
+	d.assumptionsOn(t, machineSource{gateway: d.subnet.Gateway(), timeServer: d.subnet.Gateway(), fill: d.waitReady})
+}
+
+// assumptionsOn proves a pool that has everything, and then takes one thing after the other away.
+func (d *dev) assumptionsOn(t *testing.T, source machineSource) {
+	sums := serveDownloads(t, source.gateway)
 	value := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(value, []byte(secretValue), 0o600); err != nil {
 		t.Fatal(err)
@@ -123,10 +136,11 @@ func (d *dev) assumptions(t *testing.T) {
 	d.pv("secret", "set", "token", "--from-file", value)
 	apply := func(mode string) {
 		t.Helper()
-		d.pv("apply", "-f", d.manifest(fmt.Sprintf(everything, gateway, sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], mode)), "--yes", "--no-wait")
+		pool := fmt.Sprintf(everything, source.gateway, sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], mode, source.timeServer)
+		d.pv("apply", "-f", d.manifest(pool+source.placement), "--yes", "--no-wait")
 	}
 	apply("enforce")
-	d.waitReady("full", 2)
+	source.fill("full", 2)
 
 	t.Run("every assumption is proven", func(t *testing.T) { d.columns(t) })
 	t.Run("by the way that people take", func(t *testing.T) { d.fullUse(t) })
@@ -161,7 +175,7 @@ func (d *dev) assumptions(t *testing.T) {
 			return nil
 		})
 	})
-	t.Run("what leaves the manifest", func(t *testing.T) { d.fullLeft(t) })
+	t.Run("what leaves the manifest", func(t *testing.T) { d.fullLeft(t, source.placement) })
 	if all := d.pv("events", "--limit", "1000", "-o", "json"); strings.Contains(all, secretValue) {
 		t.Error("an event tells the secret")
 	}
@@ -278,10 +292,17 @@ func (d *dev) fullUse(t *testing.T) {
 }
 
 // fullLeft takes everything out of the manifest: the machines are as new ones of it would be, but for what people have on them.
-func (d *dev) fullLeft(t *testing.T) {
+func (d *dev) fullLeft(t *testing.T, placement string) {
+	const emptied = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: full}
+spec:
+  size: 2
+  os: {distribution: debian, release: "12"}
+`
 	d.pv("exec", "full-1", "--", "sh", "-c", "echo thesis >/home/ada/thesis")
-	d.pv("apply", "-f", d.manifest(`{apiVersion: provisionr/v1, kind: Pool, metadata: {name: full}, spec: {size: 2, os: {distribution: debian, release: "12"}}}`),
-		"--yes", "--timeout", "6m")
+	d.pv("apply", "-f", d.manifest(emptied+placement), "--yes", "--timeout", "6m")
 	for _, c := range []struct{ command, want string }{
 		{"getent passwd ada ops; getent group crew; ls /home", "ada\n"},
 		{"ls -d /etc/full /opt/app /opt/app.tar /usr/local/bin/hello /etc/systemd/system/*full*", ""},
