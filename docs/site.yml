@@ -104,6 +104,7 @@ nav:
       - explanation/concepts.md
       - explanation/rollouts.md
       - explanation/repair.md
+      - explanation/outages.md
       - explanation/kept-disks.md
       - explanation/moves.md
       - explanation/safeguards.md

@@ -40,14 +40,18 @@ type shop struct {
 	config, objects string
 }
 
-// newShop starts the cluster.
-func newShop(t *testing.T) *shop {
-	// The server listens before the plugin makes the machines' bridge, so it needs an address of its own.
-	port, address := porttest.Reserve(t), porttest.ReserveSubnet(t).Gateway()
-	link, front := fmt.Sprint("lab", port), fmt.Sprint("127.0.0.1:", port)
+// serverAddress gives this host a further address. A server needs one if it listens before a plugin makes the machines' bridge.
+func serverAddress(t *testing.T) string {
+	link, address := fmt.Sprint("lab", porttest.Reserve(t)), porttest.ReserveSubnet(t).Gateway()
 	output(t, "ip", "link", "add", link, "up", "type", "bridge")
 	t.Cleanup(func() { output(t, "ip", "link", "delete", link) })
 	output(t, "ip", "address", "add", address+"/32", "dev", link)
+	return address
+}
+
+// newShop starts the cluster.
+func newShop(t *testing.T) *shop {
+	address, front := serverAddress(t), fmt.Sprint("127.0.0.1:", porttest.Reserve(t))
 	d := startDev(t, "--no-local", "--network-host", "lab="+address, "--plugin", "haproxy="+plugintest.Build(t, "./support/haproxyplugin"))
 	d.drainQuickly()
 	own := func(name string) string {

@@ -1,0 +1,159 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/labtest"
+	"github.com/provisionr/provisionr/e2e/support/plugintest"
+)
+
+const (
+	vendorPort, downloadPort, backupPort = 8091, 8092, 8093
+	downloadContent                      = "a table of prices\n"
+	cloudDownFile                        = "cloud-is-down"
+)
+
+// outageCloud takes the plugin's two settings, the network's range and the lab's address.
+const outageCloud = `
+apiVersion: provisionr/v1
+kind: Provider
+metadata: {name: cloud}
+spec:
+  plugin: {name: outage, settings: {data: %q, downWhile: %q}}
+---
+apiVersion: provisionr/v1
+kind: Network
+metadata: {name: cloud}
+spec: {provider: cloud, cidr: %s, managed: true, dnsServers: [%[4]s], ntpServers: [%[4]s]}
+`
+
+// outageWeb takes the vendor's keys and the download's hash. Its unit has no section Install, so only the agent starts it after a boot.
+const outageWeb = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: web}
+spec:
+  size: 2
+  provider: cloud
+  network: cloud
+  os: {distribution: debian, release: "12"}
+  repositories: [{name: vendor, uris: ["http://apt.example.com:8091/"], suites: [stable], components: [main], signedBy: %q}]
+  packages: [app]
+  downloads: [{path: /opt/prices, urls: ["http://downloads.example.com:8092/prices"], sha256: "%x"}]
+  services: [{name: app, content: "[Service]\nStateDirectory=app\nExecStartPre=touch /var/lib/app/rows\nExecStart=/usr/bin/app\n"}]
+  checks: [{name: app, http: "http://localhost:8080/"}]
+  firewall: {rules: [{name: http, ports: ["8080"], from: [network]}]}
+  backups: {paths: [/var/lib/app], repository: "rest:http://backups.example.com:8093/web", secret: backups}
+`
+
+// outageClient takes the client's program. It does not mention the pool web, so its agent must ask the servers for that name.
+const outageClient = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: client}
+spec:
+  size: 1
+  provider: cloud
+  network: cloud
+  os: {distribution: debian, release: "12"}
+  files: [{path: /srv/client.py, content: %q}]
+  services: [{name: client, content: "[Service]\nExecStart=python3 /srv/client.py\nStandardOutput=append:/run/calls\n"}]
+`
+
+// outageWorld is a pool of two with everything outside that it relies on, and a machine that keeps calling it.
+type outageWorld struct {
+	*dev
+	lab        *labtest.Lab
+	keyExpired atomic.Bool
+	// callLog is the file in which the client notes the result of each round.
+	callLog string
+	// first has the first machine of each slot.
+	first map[string]machine
+}
+
+func newOutageWorld(t *testing.T) *outageWorld {
+	w := &outageWorld{}
+	w.startCloud(t)
+	keys := w.serveVendor()
+	w.lab.Serve("downloads.example.com", downloadPort, http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(out, downloadContent) // The agent checks the hash.
+	}))
+	w.lab.Serve("backups.example.com", backupPort, labtest.Restic())
+	w.setSecret("backups", "the password of the backups")
+	w.applyRecipe(fmt.Sprintf(outageWeb, keys, sha256.Sum256([]byte(downloadContent))))
+	w.pv("backup", "run", "web")
+	w.applyRecipe(fmt.Sprintf(outageClient, read(t, "testdata/outage/client.py")))
+	w.first = w.bySlot("web")
+	w.first["client-1"] = w.bySlot("client")["client-1"]
+	w.callLog = fmt.Sprintf("/proc/%d/root/run/calls", initOf(t, w.first["client-1"].Metadata.Name))
+	return w
+}
+
+// startCloud starts the server, and connects the lab to the cloud's network before that has a machine.
+func (w *outageWorld) startCloud(t *testing.T) {
+	address := serverAddress(t)
+	w.dev = startDev(t, "--no-local", "--network-host", "cloud="+address, "--plugin", "outage="+plugintest.Build(t, "./support/outageplugin"))
+	downWhile := filepath.Join(w.dir, cloudDownFile)
+	w.applyRecipe(fmt.Sprintf(outageCloud, filepath.Join(w.data(), "s1"), downWhile, w.subnet.CIDR(), labtest.Address(w.subnet)))
+	var link []string
+	w.eventually("the cloud's network exists", time.Minute, func() error {
+		if link = strings.Fields(output(t, "ip", "-o", "address", "show", "to", w.subnet.Gateway()+"/32")); len(link) == 0 {
+			return errors.New("no bridge has the gateway's address")
+		}
+		return nil
+	})
+	w.lab = labtest.Start(t, w.subnet, labtest.ThisHost, link[1])
+}
+
+// serveVendor serves the repository of the package app, and returns its keys.
+func (w *outageWorld) serveVendor() string {
+	dir := w.t.TempDir()
+	keys := output(w.t, "testdata/outage/vendor.sh", dir)
+	w.lab.Serve("apt.example.com", vendorPort, http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		name := r.URL.Path
+		if strings.HasSuffix(name, "/InRelease") && w.keyExpired.Load() {
+			name += ".expired"
+		}
+		clear(r.Header) // Both signatures are equally old, so a conditional request would not get the other one.
+		http.ServeFileFS(out, r, os.DirFS(filepath.Join(dir, "www")), name)
+	}))
+	return keys + "\n"
+}
+
+// on runs a script on a machine without the help of its agent or of a server.
+func (w *outageWorld) on(slot, script string) {
+	w.t.Helper()
+	output(w.t, "nsenter", "--all", "--target", fmt.Sprint(initOf(w.t, w.first[slot].Metadata.Name)), "env", "-i", "sh", "-ec", script)
+}
+
+func (w *outageWorld) onBoth(script string) {
+	w.t.Helper()
+	w.on("web-1", script)
+	w.on("web-2", script)
+}
+
+// rounds waits until the client has finished one more round of calls, and returns the results of all so far.
+func (w *outageWorld) rounds() (lines []string) {
+	w.t.Helper()
+	before := strings.Count(string(read(w.t, w.callLog)), "\n")
+	w.eventually("the client calls", time.Minute, func() error {
+		lines = strings.Split(string(read(w.t, w.callLog)), "\n")
+		if lines = lines[:len(lines)-1]; len(lines) == before {
+			return errors.New("it has finished no further round")
+		}
+		return nil
+	})
+	return lines
+}
