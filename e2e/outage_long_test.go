@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,8 @@ const (
 	pastCaches = 35 * time.Second
 	// pastSilence exceeds the two minutes for which servers wait for a silent agent or provider.
 	pastSilence = 130 * time.Second
+	// pastAllDeadlines exceeds the 30 minutes after which a machine that is silent or does not converge may be replaced.
+	pastAllDeadlines = 31 * time.Minute
 	// skipTwoDays makes the daily reading of the repositories due.
 	skipTwoDays = "cd /var/lib/provisionr-agent; touch -d '2 days ago' apt-updated apt-answer"
 )
@@ -50,6 +53,38 @@ func TestOutages(t *testing.T) {
 		})
 	}
 	w.run(t, "reboot_without_download_site", w.rebootWithoutDownloads)
+}
+
+// TestLastingOutages keeps outages up until every default deadline has passed.
+func TestLastingOutages(t *testing.T) {
+	t.Parallel()
+	for _, o := range []struct {
+		name  string
+		begin func(*outageWorld) (end func())
+		cause string
+	}{
+		{"everything_outside", (*outageWorld).failEverythingOutside, `stays in the shared names`},
+		{"agents", (*outageWorld).stopAgents, `the agent is silent`},
+	} {
+		t.Run(o.name, func(t *testing.T) {
+			t.Parallel()
+			w := newOutageWorld(t)
+			w.awaitCalm()
+			before := w.rounds()
+			w.endure(func() func() { return o.begin(w) }, pastAllDeadlines, o.cause)
+			w.awaitCalm()
+			w.wantUnharmed(before)
+		})
+	}
+}
+
+func (w *outageWorld) failEverythingOutside() (end func()) {
+	ends := []func(){w.expireKey(), w.silenceBackups(), w.silenceDownloads(), w.silenceTime(), w.silenceNames(), w.failCloud()}
+	return func() {
+		for _, end := range slices.Backward(ends) {
+			end()
+		}
+	}
 }
 
 // run runs a subtest in which the cluster's helpers report to that subtest.

@@ -6,13 +6,13 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/labtest"
@@ -58,7 +58,7 @@ spec:
   backups: {paths: [/var/lib/app], repository: "rest:http://backups.example.com:8093/web", secret: backups}
 `
 
-// outageClient takes the client's program. It does not mention the pool web, so its agent must ask the servers for that name.
+// outageClient takes the hash of the client's program. It does not mention the pool web, so its agent must ask the servers for that name.
 const outageClient = `
 apiVersion: provisionr/v1
 kind: Pool
@@ -68,8 +68,8 @@ spec:
   provider: cloud
   network: cloud
   os: {distribution: debian, release: "12"}
-  files: [{path: /srv/client.py, content: %q}]
-  services: [{name: client, content: "[Service]\nExecStart=python3 /srv/client.py\nStandardOutput=append:/run/calls\n"}]
+  downloads: [{path: /opt/app, mode: "0755", urls: ["http://downloads.example.com:8092/app"], sha256: "%x"}]
+  services: [{name: client, content: "[Service]\nExecStart=/opt/app web.provisionr.internal\nStandardOutput=append:/run/calls\n"}]
 `
 
 // outageWorld is a pool of two with everything outside that it relies on, and a machine that keeps calling it.
@@ -86,15 +86,15 @@ type outageWorld struct {
 func newOutageWorld(t *testing.T) *outageWorld {
 	w := &outageWorld{}
 	w.startCloud(t)
-	keys := w.serveVendor()
-	w.lab.Serve("downloads.example.com", downloadPort, http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(out, downloadContent) // The agent checks the hash.
-	}))
+	app := plugintest.Build(t, "./support/outageapp")
+	keys := w.serveVendor(app)
+	downloads := fstest.MapFS{"prices": {Data: []byte(downloadContent)}, "app": {Data: read(t, app)}}
+	w.lab.Serve("downloads.example.com", downloadPort, http.FileServerFS(downloads))
 	w.lab.Serve("backups.example.com", backupPort, labtest.Restic())
 	w.setSecret("backups", "the password of the backups")
 	w.applyRecipe(fmt.Sprintf(outageWeb, keys, sha256.Sum256([]byte(downloadContent))))
 	w.pv("backup", "run", "web")
-	w.applyRecipe(fmt.Sprintf(outageClient, read(t, "testdata/outage/client.py")))
+	w.applyRecipe(fmt.Sprintf(outageClient, sha256.Sum256(downloads["app"].Data)))
 	w.first = w.bySlot("web")
 	w.first["client-1"] = w.bySlot("client")["client-1"]
 	w.callLog = fmt.Sprintf("/proc/%d/root/run/calls", initOf(t, w.first["client-1"].Metadata.Name))
@@ -118,9 +118,9 @@ func (w *outageWorld) startCloud(t *testing.T) {
 }
 
 // serveVendor serves the repository of the package app, and returns its keys.
-func (w *outageWorld) serveVendor() string {
+func (w *outageWorld) serveVendor(program string) string {
 	dir := w.t.TempDir()
-	keys := output(w.t, "testdata/outage/vendor.sh", dir)
+	keys := output(w.t, "testdata/outage/vendor.sh", dir, program)
 	w.lab.Serve("apt.example.com", vendorPort, http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		name := r.URL.Path
 		if strings.HasSuffix(name, "/InRelease") && w.keyExpired.Load() {

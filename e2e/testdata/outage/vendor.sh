@@ -1,8 +1,8 @@
 #!/bin/bash
-# Builds a vendor's apt repository with the package app in the directory $1/www, and prints the vendor's keys. Next to the repository's
+# Builds a vendor's apt repository with the program $2 in the directory $1/www, and prints the vendor's keys. Next to the repository's
 # InRelease lies InRelease.expired, whose key was valid when it signed and has expired since.
 set -euo pipefail
-install -D "$(dirname "$0")/app.py" "$1/app/usr/bin/app"
+install -D "$2" "$1/app/usr/bin/app"
 cd "$1"
 export GNUPGHOME=$PWD/gpg
 mkdir -m 700 gpg
