@@ -14,7 +14,8 @@ func TestEveryAnswerSaysWhatToDo(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.SampledFrom([]string{"", "x"})
 		v := Verdict{
-			agentv1.ProofState(rapid.IntRange(1, 3).Draw(t, "state")), text.Draw(t, "expected"), text.Draw(t, "found"), text.Draw(t, "remedy"), nil,
+			State:    agentv1.ProofState(rapid.IntRange(1, 3).Draw(t, "state")),
+			Expected: text.Draw(t, "expected"), Found: text.Draw(t, "found"), Remedy: text.Draw(t, "remedy"),
 		}
 		defect := rapid.Bool().Draw(t, "defect")
 		p := answer(agentv1.Proof_OS, "m", func() Verdict {
