@@ -198,6 +198,7 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 		w.checkAndRepair(ctx, s, i, &o)
 		s.waitIfMissing(i, &o)
 		markFailedFetch(ctx, r, &o)
+		s.markFailedRepair(i, &o)
 	}
 	s.moved[i] = o.Changed || o.Err == nil && last.Err != nil || o.Waits() && o.Diff != last.Diff
 	return o

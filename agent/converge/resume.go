@@ -18,7 +18,7 @@ type Retiring interface {
 	Retires() bool
 }
 
-// Resumable is implemented by services that can be started although a fetch has failed.
+// Resumable is implemented by services that can be started although a fetch, or the repair of a file, has failed.
 type Resumable interface {
 	// Resume starts the service as it is installed. It writes no new unit files, since they may refer to software that is missing.
 	Resume(ctx context.Context) error
@@ -39,12 +39,27 @@ func markFailedFetch(ctx context.Context, r Resource, o *Outcome) {
 }
 
 // lacksFetch reports whether a resource has failed to fetch something, or is blocked by one that has.
-func lacksFetch(o Outcome) bool {
+func lacksFetch(o Outcome) bool { return causedBy[fetchError](o) }
+
+// driftError marks the failure to repair a file that has been as desired before. systemd would start a service with that file too.
+type driftError struct{ error }
+
+func (e driftError) Unwrap() error { return e.error }
+
+func (s *pass) markFailedRepair(i int, o *Outcome) {
+	wasRight := s.right[i] || causedBy[driftError](s.last[i])
+	if wasRight && kindOf(o.Resource) == "file" && o.Failure() != nil && !o.Refused() && !contested(o.Err) {
+		o.Err = driftError{o.Err}
+	}
+}
+
+// causedBy reports whether a resource, or the one that blocks it, has an error of a type.
+func causedBy[E error](o Outcome) bool {
 	err := o.Err
 	if b, ok := errors.AsType[*blockedError](err); ok {
 		err = b.why
 	}
-	_, ok := errors.AsType[fetchError](err)
+	_, ok := errors.AsType[E](err)
 	return ok
 }
 
@@ -53,12 +68,13 @@ func retires(r Resource) bool {
 	return ok && retiring.Retires()
 }
 
-// mayResume reports whether a blocked resource is a service that has run before, is down, and is blocked only by failed fetches.
+// mayResume reports whether a blocked resource is a service that has run before, is down, and is blocked only by failed fetches
+// or by files that cannot be repaired.
 func (s *pass) mayResume(ctx context.Context, i int) bool {
 	for _, j := range s.graph.needs[i] {
 		o := s.run.Outcomes[j]
-		onlyFetch := lacksFetch(o) && !slices.Contains(dataKinds, kindOf(o.Resource))
-		if s.failed[j] && !onlyFetch && !o.Refused() && !contested(o.Err) {
+		harmless := (lacksFetch(o) || causedBy[driftError](o)) && !slices.Contains(dataKinds, kindOf(o.Resource))
+		if s.failed[j] && !harmless && !o.Refused() && !contested(o.Err) {
 			return false
 		}
 	}

@@ -69,3 +69,23 @@ func TestOldSoftwareStaysUntilTheNewIsFetched(t *testing.T) {
 		}
 	})
 }
+
+func TestFileThatCannotBeRepairedKeepsNoServiceDown(t *testing.T) {
+	for _, wasRight := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			file, service := newHeard("file/note"), &resumable{unit: unit{heard: newHeard("service/db", "file")}}
+			file.fail(errors.New("read-only file system"))
+			if !wasRight {
+				file.spoil()
+			}
+			g := start(t)
+			g.hold(t, file, service)
+			g.undo(file, 1, time.Minute)
+			g.undo(service.heard, 1, time.Minute)
+			synctest.Wait()
+			if service.resumed != wasRight {
+				t.Errorf("resumed is %t, want %t: only a file that was never installed may keep it down", service.resumed, wasRight)
+			}
+		})
+	}
+}
