@@ -166,12 +166,12 @@ var standard = []string{
 // foreign returns the lines to preserve: those below the marker or, without a marker, those with non-standard names. The slot's names are taken
 // out of lines that give them another address.
 func foreign(now, address, fqdn, name string) []string {
-	_, below, ours := strings.Cut(now, marker+"\n")
+	above, below, ours := strings.Cut(now, marker+"\n")
 	if !ours {
-		below = now
+		above, below = "", now
 	}
 	own := func(n string) bool { return strings.EqualFold(n, fqdn) || strings.EqualFold(n, name) }
-	var keep []string
+	keep := addedAliases(above, address, fqdn)
 	for line := range strings.Lines(below) {
 		line = strings.TrimRight(line, " \t\r\n")
 		mapping, _, _ := strings.Cut(line, "#")
@@ -193,4 +193,18 @@ func foreign(now, address, fqdn, name string) []string {
 		keep = append(keep, line)
 	}
 	return keep
+}
+
+// addedAliases returns, as lines of their own, the aliases that somebody has appended to the agent's entry for the machine.
+func addedAliases(managed, address, fqdn string) (lines []string) {
+	short, _, _ := strings.Cut(fqdn, ".")
+	for line := range strings.Lines(managed) {
+		line, _, _ = strings.Cut(line, "#")
+		if f := strings.Fields(line); len(f) > 2 && f[0] == address && f[1] == fqdn {
+			if aliases := slices.DeleteFunc(f[2:], func(name string) bool { return name == short }); len(aliases) > 0 {
+				lines = append(lines, address+" "+strings.Join(aliases, " "))
+			}
+		}
+	}
+	return lines
 }

@@ -32,6 +32,7 @@ func TestRender(t *testing.T) {
 			head + "# mine\n10.9.9.9 db\n\n127.0.1.1 other\n10.0.0.7 again\n"},
 		{"aliases", "10.0.0.7\tapi\n127.0.1.1 zk-1 shop # ours\n", head + "10.0.0.7\tapi\n127.0.1.1 shop # ours\n"},
 		{"a line that agrees", head + "10.0.0.7 zk-1.c.internal zk-1  # Google\n", head + "10.0.0.7 zk-1.c.internal zk-1  # Google\n"},
+		{"an alias on the agent's line", strings.Replace(head, " zk-1\n", " zk-1 api\n", 1), head + "10.0.0.7 api\n"},
 		{"above the marker", "6.6.6.6 evil\n" + head + "10.9.9.9 db\n", head + "10.9.9.9 db\n"},
 		{"another address before", strings.ReplaceAll(head, "10.0.0.7", "10.0.0.8") + "10.9.9.9 db\n", head + "10.9.9.9 db\n"},
 	} {
