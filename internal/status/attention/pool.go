@@ -71,6 +71,8 @@ func ofMachines(machines []*provisionrv1.Machine, now time.Time) (troubles, warn
 		if state, what, detail := machineTrouble(m, now); state != "" {
 			if s.GetStillServes() && s.GetQuarantined() == "" {
 				what += "; " + findings.StillServes
+			} else if s.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED && s.GetProvenGeneration() != 0 {
+				what += "; it is out of service"
 			}
 			troubles = append(troubles, ofMachine(m, state, what, detail, s.GetFailure()))
 		} else if !findings.Leaves(m) {

@@ -103,7 +103,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 	for _, slot := range view.WorstFirst() {
 		if e.broken = failing[slot.Name]; e.broken != nil {
 			out.Failure = cmp.Or(out.Failure, findings.OnSlot(slot.Name, slot.Failure))
-			e.replacing = replacingCosts(snapshot, slot.Holder)
+			e.replacing, e.brokenServes = replacingCosts(snapshot, slot.Holder), slot.Mismatched
 			break
 		}
 	}
@@ -229,6 +229,8 @@ type explainer struct {
 	broken *provisionrv1.RolloutMachine
 	// replacing is what its replacement would cost.
 	replacing string
+	// brokenServes is set if it serves despite its failure. Replacing it is then no remedy, because the cause may lie outside it.
+	brokenServes bool
 	// held is a slot whose machine a person holds, or the zero Slot.
 	held poolview.Slot
 	// paused is the reason of the cluster-wide pause, if any.
@@ -298,6 +300,8 @@ func (e *explainer) explain() {
 		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
 		if broken.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT {
 			e.Next = fmt.Sprintf("once the agent of %s is back or the machine is replaced, %s", broken.GetMachine(), following(waiting+held))
+		} else if e.brokenServes {
+			e.Next = fmt.Sprintf("%s keeps serving; once its proofs pass, %s", broken.GetMachine(), following(waiting+held))
 		} else {
 			e.remedy(e.replacing, "provisionr machine replace %s", broken.GetMachine())
 		}

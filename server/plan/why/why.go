@@ -184,6 +184,9 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 	case phase == provisionrv1.Phase_PHASE_DEGRADED && s.Pool(pool).GetRollout().GetFailed() == m.GetSpec().GetSlot():
 		// A replacement would get the same generation.
 		return []*provisionrv1.Remedy{rollout, remedy("rollout undo "+pool, "takes the change back that it fails with"), logs}
+	case phase == provisionrv1.Phase_PHASE_DEGRADED && status.GetStillServes():
+		// The cause may lie outside the machine, and then its replacement would never enter service.
+		return []*provisionrv1.Remedy{logs, remedy("verify "+pool, "runs all proofs again")}
 	case phase == provisionrv1.Phase_PHASE_DEGRADED:
 		return []*provisionrv1.Remedy{logs, remedy("verify "+pool, "runs all proofs again"), replace}
 	case phase != provisionrv1.Phase_PHASE_READY, !status.GetAgent().GetConverged():

@@ -65,7 +65,7 @@ func OwnMessage(m *provisionrv1.Machine) string {
 		return "quarantined: " + s.GetQuarantined()
 	case s.GetHold() != nil:
 		return strings.TrimSuffix(findings.Held(s.GetHold())+"; "+findings.Line(s.GetFailure()), "; ")
-	case s.GetFailure() != nil && s.GetStillServes():
+	case s.GetFailure() != nil && s.GetStillServes() && s.GetReboot() == nil:
 		return findings.Headline("", s.GetFailure()) + "; " + findings.StillServes + findings.Countdown(s.GetFailure())
 	case s.GetFailure() != nil:
 		return findings.Headline("", s.GetFailure()) + findings.Countdown(s.GetFailure())
