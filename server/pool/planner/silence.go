@@ -120,7 +120,7 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 	switch {
 	case p.stopped(m):
 		return serviceDown, cause + "; the provider says that the machine is not running"
-	case poolview.Works(m):
+	case status.GetPhase() == ready, status.GetPhase() == degraded && status.GetStillServes():
 		return serviceUp, cause
 	case status.GetPhase() != unreachable:
 		return serviceDown, cause

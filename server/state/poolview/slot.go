@@ -137,21 +137,24 @@ func (s Slot) worst() bool { return s.Down && !s.Serving }
 func (s Slot) HeldByHand() bool { return s.Holder.GetStatus().GetHold() != nil }
 
 // Mismatched reports whether a machine differs from its manifest although its services run and its checks pass. An expired key of a
-// repository is an example. m may be nil.
+// repository is an example. One that has failed to reboot is not mismatched even if it serves, because it may go down at any moment.
 func Mismatched(m *provisionrv1.Machine) bool {
-	return m.GetStatus().GetPhase() == degraded && m.GetStatus().GetStillServes()
+	status := m.GetStatus()
+	failedToReboot := status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BOOT
+	return status.GetPhase() == degraded && status.GetStillServes() && !failedToReboot
 }
 
 // Works reports whether a machine's agent shows that it serves: it is ready or [Mismatched]. Clients depend on such a machine, so it is
 // interrupted only in a turn, within the [Budget].
 func Works(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() == ready || Mismatched(m) }
 
-// Serves reports whether a machine belongs in its pool's shared names: it [Works], or only its agent is known to have stopped. A
+// Serves reports whether a machine belongs in its pool's shared names: it is ready, or nothing shows that it has stopped serving. A
 // machine that is about to reboot does not. m may be nil.
 func Serves(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	if status.GetQuarantined() != "" || status.GetReboot() != nil {
 		return false
 	}
-	return Works(m) || status.GetPhase() == unreachable && status.GetStillServes()
+	phase := status.GetPhase()
+	return phase == ready || (phase == degraded || phase == unreachable) && status.GetStillServes()
 }
