@@ -102,6 +102,8 @@ const (
 	LevelUndone = 7
 	// LevelServing keeps a degraded machine in service unless its proofs show that it does not serve.
 	LevelServing = 8
+	// LevelLosses makes every deletion of a machine or disk need a permission.
+	LevelLosses = 8
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].
