@@ -1290,6 +1290,102 @@ func (*RestartResponse) Descriptor() ([]byte, []int) {
 	return file_member_v1_member_proto_rawDescGZIP(), []int{24}
 }
 
+type StartRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	MachineId     string                 `protobuf:"bytes,2,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
+	ProviderId    string                 `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartRequest) Reset() {
+	*x = StartRequest{}
+	mi := &file_member_v1_member_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartRequest) ProtoMessage() {}
+
+func (x *StartRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartRequest.ProtoReflect.Descriptor instead.
+func (*StartRequest) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *StartRequest) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *StartRequest) GetMachineId() string {
+	if x != nil {
+		return x.MachineId
+	}
+	return ""
+}
+
+func (x *StartRequest) GetProviderId() string {
+	if x != nil {
+		return x.ProviderId
+	}
+	return ""
+}
+
+type StartResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartResponse) Reset() {
+	*x = StartResponse{}
+	mi := &file_member_v1_member_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartResponse) ProtoMessage() {}
+
+func (x *StartResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartResponse.ProtoReflect.Descriptor instead.
+func (*StartResponse) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
+}
+
 type PruneRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Provider  string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
@@ -1302,7 +1398,7 @@ type PruneRequest struct {
 
 func (x *PruneRequest) Reset() {
 	*x = PruneRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1410,7 @@ func (x *PruneRequest) String() string {
 func (*PruneRequest) ProtoMessage() {}
 
 func (x *PruneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1423,7 @@ func (x *PruneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneRequest.ProtoReflect.Descriptor instead.
 func (*PruneRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PruneRequest) GetProvider() string {
@@ -1359,7 +1455,7 @@ type PruneResponse struct {
 
 func (x *PruneResponse) Reset() {
 	*x = PruneResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1467,7 @@ func (x *PruneResponse) String() string {
 func (*PruneResponse) ProtoMessage() {}
 
 func (x *PruneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1480,7 @@ func (x *PruneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneResponse.ProtoReflect.Descriptor instead.
 func (*PruneResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
 }
 
 type LaunchRequest struct {
@@ -1399,7 +1495,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1507,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1520,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LaunchRequest) GetProvider() string {
@@ -1459,7 +1555,7 @@ type TerminateRequest struct {
 
 func (x *TerminateRequest) Reset() {
 	*x = TerminateRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1567,7 @@ func (x *TerminateRequest) String() string {
 func (*TerminateRequest) ProtoMessage() {}
 
 func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1580,7 @@ func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateRequest.ProtoReflect.Descriptor instead.
 func (*TerminateRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TerminateRequest) GetProvider() string {
@@ -1516,7 +1612,7 @@ type TerminateResponse struct {
 
 func (x *TerminateResponse) Reset() {
 	*x = TerminateResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1624,7 @@ func (x *TerminateResponse) String() string {
 func (*TerminateResponse) ProtoMessage() {}
 
 func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1637,7 @@ func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateResponse.ProtoReflect.Descriptor instead.
 func (*TerminateResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
 }
 
 type ConsoleRequest struct {
@@ -1555,7 +1651,7 @@ type ConsoleRequest struct {
 
 func (x *ConsoleRequest) Reset() {
 	*x = ConsoleRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1663,7 @@ func (x *ConsoleRequest) String() string {
 func (*ConsoleRequest) ProtoMessage() {}
 
 func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1676,7 @@ func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ConsoleRequest) GetProvider() string {
@@ -1613,7 +1709,7 @@ type ConsoleResponse struct {
 
 func (x *ConsoleResponse) Reset() {
 	*x = ConsoleResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1721,7 @@ func (x *ConsoleResponse) String() string {
 func (*ConsoleResponse) ProtoMessage() {}
 
 func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1734,7 @@ func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ConsoleResponse) GetConsole() string {
@@ -1658,7 +1754,7 @@ type EnsureNetworkRequest struct {
 
 func (x *EnsureNetworkRequest) Reset() {
 	*x = EnsureNetworkRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1670,7 +1766,7 @@ func (x *EnsureNetworkRequest) String() string {
 func (*EnsureNetworkRequest) ProtoMessage() {}
 
 func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1683,7 +1779,7 @@ func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureNetworkRequest.ProtoReflect.Descriptor instead.
 func (*EnsureNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *EnsureNetworkRequest) GetProvider() string {
@@ -1718,7 +1814,7 @@ type FirewallRequest struct {
 
 func (x *FirewallRequest) Reset() {
 	*x = FirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1730,7 +1826,7 @@ func (x *FirewallRequest) String() string {
 func (*FirewallRequest) ProtoMessage() {}
 
 func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1743,7 +1839,7 @@ func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRequest.ProtoReflect.Descriptor instead.
 func (*FirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FirewallRequest) GetProvider() string {
@@ -1818,7 +1914,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1830,7 +1926,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1843,7 +1939,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FirewallRule) GetProtocol() string {
@@ -1889,7 +1985,7 @@ type EnsureFirewallResponse struct {
 
 func (x *EnsureFirewallResponse) Reset() {
 	*x = EnsureFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1901,7 +1997,7 @@ func (x *EnsureFirewallResponse) String() string {
 func (*EnsureFirewallResponse) ProtoMessage() {}
 
 func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1914,7 +2010,7 @@ func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureFirewallResponse.ProtoReflect.Descriptor instead.
 func (*EnsureFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
 }
 
 type PlanFirewallResponse struct {
@@ -1930,7 +2026,7 @@ type PlanFirewallResponse struct {
 
 func (x *PlanFirewallResponse) Reset() {
 	*x = PlanFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1942,7 +2038,7 @@ func (x *PlanFirewallResponse) String() string {
 func (*PlanFirewallResponse) ProtoMessage() {}
 
 func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1955,7 +2051,7 @@ func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanFirewallResponse.ProtoReflect.Descriptor instead.
 func (*PlanFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PlanFirewallResponse) GetLines() []string {
@@ -1995,7 +2091,7 @@ type FirewallsRequest struct {
 
 func (x *FirewallsRequest) Reset() {
 	*x = FirewallsRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2103,7 @@ func (x *FirewallsRequest) String() string {
 func (*FirewallsRequest) ProtoMessage() {}
 
 func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2116,7 @@ func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsRequest.ProtoReflect.Descriptor instead.
 func (*FirewallsRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FirewallsRequest) GetProvider() string {
@@ -2039,7 +2135,7 @@ type FirewallsResponse struct {
 
 func (x *FirewallsResponse) Reset() {
 	*x = FirewallsResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2051,7 +2147,7 @@ func (x *FirewallsResponse) String() string {
 func (*FirewallsResponse) ProtoMessage() {}
 
 func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2064,7 +2160,7 @@ func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsResponse.ProtoReflect.Descriptor instead.
 func (*FirewallsResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FirewallsResponse) GetPools() []string {
@@ -2084,7 +2180,7 @@ type DeleteFirewallRequest struct {
 
 func (x *DeleteFirewallRequest) Reset() {
 	*x = DeleteFirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2096,7 +2192,7 @@ func (x *DeleteFirewallRequest) String() string {
 func (*DeleteFirewallRequest) ProtoMessage() {}
 
 func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2109,7 +2205,7 @@ func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallRequest.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeleteFirewallRequest) GetProvider() string {
@@ -2134,7 +2230,7 @@ type DeleteFirewallResponse struct {
 
 func (x *DeleteFirewallResponse) Reset() {
 	*x = DeleteFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2146,7 +2242,7 @@ func (x *DeleteFirewallResponse) String() string {
 func (*DeleteFirewallResponse) ProtoMessage() {}
 
 func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2159,7 +2255,7 @@ func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallResponse.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{42}
 }
 
 type KeptDisksRequest struct {
@@ -2173,7 +2269,7 @@ type KeptDisksRequest struct {
 
 func (x *KeptDisksRequest) Reset() {
 	*x = KeptDisksRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2185,7 +2281,7 @@ func (x *KeptDisksRequest) String() string {
 func (*KeptDisksRequest) ProtoMessage() {}
 
 func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2198,7 +2294,7 @@ func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksRequest.ProtoReflect.Descriptor instead.
 func (*KeptDisksRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *KeptDisksRequest) GetProvider() string {
@@ -2224,7 +2320,7 @@ type KeptDisksResponse struct {
 
 func (x *KeptDisksResponse) Reset() {
 	*x = KeptDisksResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[42]
+	mi := &file_member_v1_member_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2332,7 @@ func (x *KeptDisksResponse) String() string {
 func (*KeptDisksResponse) ProtoMessage() {}
 
 func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[42]
+	mi := &file_member_v1_member_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2345,7 @@ func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksResponse.ProtoReflect.Descriptor instead.
 func (*KeptDisksResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{42}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *KeptDisksResponse) GetDisks() []*v11.KeptDisk {
@@ -2270,7 +2366,7 @@ type GrowKeptDiskRequest struct {
 
 func (x *GrowKeptDiskRequest) Reset() {
 	*x = GrowKeptDiskRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[43]
+	mi := &file_member_v1_member_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2378,7 @@ func (x *GrowKeptDiskRequest) String() string {
 func (*GrowKeptDiskRequest) ProtoMessage() {}
 
 func (x *GrowKeptDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[43]
+	mi := &file_member_v1_member_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2391,7 @@ func (x *GrowKeptDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowKeptDiskRequest.ProtoReflect.Descriptor instead.
 func (*GrowKeptDiskRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{43}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GrowKeptDiskRequest) GetProvider() string {
@@ -2327,7 +2423,7 @@ type GrowKeptDiskResponse struct {
 
 func (x *GrowKeptDiskResponse) Reset() {
 	*x = GrowKeptDiskResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[44]
+	mi := &file_member_v1_member_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2339,7 +2435,7 @@ func (x *GrowKeptDiskResponse) String() string {
 func (*GrowKeptDiskResponse) ProtoMessage() {}
 
 func (x *GrowKeptDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[44]
+	mi := &file_member_v1_member_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2352,7 +2448,7 @@ func (x *GrowKeptDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowKeptDiskResponse.ProtoReflect.Descriptor instead.
 func (*GrowKeptDiskResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{44}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{46}
 }
 
 type DeleteKeptDiskRequest struct {
@@ -2365,7 +2461,7 @@ type DeleteKeptDiskRequest struct {
 
 func (x *DeleteKeptDiskRequest) Reset() {
 	*x = DeleteKeptDiskRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[45]
+	mi := &file_member_v1_member_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2473,7 @@ func (x *DeleteKeptDiskRequest) String() string {
 func (*DeleteKeptDiskRequest) ProtoMessage() {}
 
 func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[45]
+	mi := &file_member_v1_member_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2486,7 @@ func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskRequest.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{45}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeleteKeptDiskRequest) GetProvider() string {
@@ -2415,7 +2511,7 @@ type DeleteKeptDiskResponse struct {
 
 func (x *DeleteKeptDiskResponse) Reset() {
 	*x = DeleteKeptDiskResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[46]
+	mi := &file_member_v1_member_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2427,7 +2523,7 @@ func (x *DeleteKeptDiskResponse) String() string {
 func (*DeleteKeptDiskResponse) ProtoMessage() {}
 
 func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[46]
+	mi := &file_member_v1_member_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2440,7 +2536,7 @@ func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskResponse.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{46}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{48}
 }
 
 type CaptureRequest struct {
@@ -2456,7 +2552,7 @@ type CaptureRequest struct {
 
 func (x *CaptureRequest) Reset() {
 	*x = CaptureRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[47]
+	mi := &file_member_v1_member_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2468,7 +2564,7 @@ func (x *CaptureRequest) String() string {
 func (*CaptureRequest) ProtoMessage() {}
 
 func (x *CaptureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[47]
+	mi := &file_member_v1_member_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +2577,7 @@ func (x *CaptureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CaptureRequest.ProtoReflect.Descriptor instead.
 func (*CaptureRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{47}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CaptureRequest) GetProvider() string {
@@ -2528,7 +2624,7 @@ type ImagesRequest struct {
 
 func (x *ImagesRequest) Reset() {
 	*x = ImagesRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[48]
+	mi := &file_member_v1_member_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2540,7 +2636,7 @@ func (x *ImagesRequest) String() string {
 func (*ImagesRequest) ProtoMessage() {}
 
 func (x *ImagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[48]
+	mi := &file_member_v1_member_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2553,7 +2649,7 @@ func (x *ImagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagesRequest.ProtoReflect.Descriptor instead.
 func (*ImagesRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{48}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ImagesRequest) GetProvider() string {
@@ -2572,7 +2668,7 @@ type ImagesResponse struct {
 
 func (x *ImagesResponse) Reset() {
 	*x = ImagesResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[49]
+	mi := &file_member_v1_member_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2584,7 +2680,7 @@ func (x *ImagesResponse) String() string {
 func (*ImagesResponse) ProtoMessage() {}
 
 func (x *ImagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[49]
+	mi := &file_member_v1_member_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2597,7 +2693,7 @@ func (x *ImagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagesResponse.ProtoReflect.Descriptor instead.
 func (*ImagesResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{49}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ImagesResponse) GetImages() []*v11.BakedImage {
@@ -2617,7 +2713,7 @@ type DeleteImageRequest struct {
 
 func (x *DeleteImageRequest) Reset() {
 	*x = DeleteImageRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[50]
+	mi := &file_member_v1_member_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2629,7 +2725,7 @@ func (x *DeleteImageRequest) String() string {
 func (*DeleteImageRequest) ProtoMessage() {}
 
 func (x *DeleteImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[50]
+	mi := &file_member_v1_member_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2642,7 +2738,7 @@ func (x *DeleteImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteImageRequest.ProtoReflect.Descriptor instead.
 func (*DeleteImageRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{50}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DeleteImageRequest) GetProvider() string {
@@ -2667,7 +2763,7 @@ type DeleteImageResponse struct {
 
 func (x *DeleteImageResponse) Reset() {
 	*x = DeleteImageResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[51]
+	mi := &file_member_v1_member_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2775,7 @@ func (x *DeleteImageResponse) String() string {
 func (*DeleteImageResponse) ProtoMessage() {}
 
 func (x *DeleteImageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[51]
+	mi := &file_member_v1_member_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2788,7 @@ func (x *DeleteImageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteImageResponse.ProtoReflect.Descriptor instead.
 func (*DeleteImageResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{51}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{53}
 }
 
 type TargetsRequest struct {
@@ -2706,7 +2802,7 @@ type TargetsRequest struct {
 
 func (x *TargetsRequest) Reset() {
 	*x = TargetsRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[52]
+	mi := &file_member_v1_member_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2718,7 +2814,7 @@ func (x *TargetsRequest) String() string {
 func (*TargetsRequest) ProtoMessage() {}
 
 func (x *TargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[52]
+	mi := &file_member_v1_member_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2731,7 +2827,7 @@ func (x *TargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetsRequest.ProtoReflect.Descriptor instead.
 func (*TargetsRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{52}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TargetsRequest) GetProvider() string {
@@ -2767,7 +2863,7 @@ type ChangeTargetRequest struct {
 
 func (x *ChangeTargetRequest) Reset() {
 	*x = ChangeTargetRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[53]
+	mi := &file_member_v1_member_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2779,7 +2875,7 @@ func (x *ChangeTargetRequest) String() string {
 func (*ChangeTargetRequest) ProtoMessage() {}
 
 func (x *ChangeTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[53]
+	mi := &file_member_v1_member_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2792,7 +2888,7 @@ func (x *ChangeTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTargetRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTargetRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{53}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ChangeTargetRequest) GetProvider() string {
@@ -2831,7 +2927,7 @@ type ChangeTargetResponse struct {
 
 func (x *ChangeTargetResponse) Reset() {
 	*x = ChangeTargetResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[54]
+	mi := &file_member_v1_member_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +2939,7 @@ func (x *ChangeTargetResponse) String() string {
 func (*ChangeTargetResponse) ProtoMessage() {}
 
 func (x *ChangeTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[54]
+	mi := &file_member_v1_member_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +2952,7 @@ func (x *ChangeTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTargetResponse.ProtoReflect.Descriptor instead.
 func (*ChangeTargetResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{54}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{56}
 }
 
 type AccountRequest struct {
@@ -2868,7 +2964,7 @@ type AccountRequest struct {
 
 func (x *AccountRequest) Reset() {
 	*x = AccountRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[55]
+	mi := &file_member_v1_member_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +2976,7 @@ func (x *AccountRequest) String() string {
 func (*AccountRequest) ProtoMessage() {}
 
 func (x *AccountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[55]
+	mi := &file_member_v1_member_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +2989,7 @@ func (x *AccountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountRequest.ProtoReflect.Descriptor instead.
 func (*AccountRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{55}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AccountRequest) GetProvider() string {
@@ -2912,7 +3008,7 @@ type AccountResponse struct {
 
 func (x *AccountResponse) Reset() {
 	*x = AccountResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[56]
+	mi := &file_member_v1_member_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +3020,7 @@ func (x *AccountResponse) String() string {
 func (*AccountResponse) ProtoMessage() {}
 
 func (x *AccountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[56]
+	mi := &file_member_v1_member_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +3033,7 @@ func (x *AccountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountResponse.ProtoReflect.Descriptor instead.
 func (*AccountResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{56}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AccountResponse) GetAccount() string {
@@ -2958,7 +3054,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[57]
+	mi := &file_member_v1_member_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3066,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[57]
+	mi := &file_member_v1_member_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3079,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{57}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CheckRequest) GetProvider() string {
@@ -3016,7 +3112,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[58]
+	mi := &file_member_v1_member_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3028,7 +3124,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[58]
+	mi := &file_member_v1_member_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3041,7 +3137,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{58}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CheckResponse) GetFindings() []*v11.ProviderFinding {
@@ -3063,7 +3159,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[59]
+	mi := &file_member_v1_member_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3171,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[59]
+	mi := &file_member_v1_member_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3184,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{59}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *OpenRequest) GetClusterId() string {
@@ -3123,13 +3219,15 @@ type OpenResponse struct {
 	FirewallGroups   bool                   `protobuf:"varint,6,opt,name=firewall_groups,json=firewallGroups,proto3" json:"firewall_groups,omitempty"`
 	KeptDisks        bool                   `protobuf:"varint,7,opt,name=kept_disks,json=keptDisks,proto3" json:"kept_disks,omitempty"`
 	Images           bool                   `protobuf:"varint,10,opt,name=images,proto3" json:"images,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Whether the provider can start a stopped machine.
+	Start         bool `protobuf:"varint,11,opt,name=start,proto3" json:"start,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OpenResponse) Reset() {
 	*x = OpenResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[60]
+	mi := &file_member_v1_member_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3141,7 +3239,7 @@ func (x *OpenResponse) String() string {
 func (*OpenResponse) ProtoMessage() {}
 
 func (x *OpenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[60]
+	mi := &file_member_v1_member_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3154,7 +3252,7 @@ func (x *OpenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenResponse.ProtoReflect.Descriptor instead.
 func (*OpenResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{60}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *OpenResponse) GetSettleWindow() *durationpb.Duration {
@@ -3213,6 +3311,13 @@ func (x *OpenResponse) GetImages() bool {
 	return false
 }
 
+func (x *OpenResponse) GetStart() bool {
+	if x != nil {
+		return x.Start
+	}
+	return false
+}
+
 type JoinRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TokenId string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
@@ -3226,7 +3331,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[61]
+	mi := &file_member_v1_member_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3238,7 +3343,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[61]
+	mi := &file_member_v1_member_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3251,7 +3356,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{61}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *JoinRequest) GetTokenId() string {
@@ -3294,7 +3399,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[62]
+	mi := &file_member_v1_member_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3306,7 +3411,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[62]
+	mi := &file_member_v1_member_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3319,7 +3424,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{62}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -3433,7 +3538,14 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"machine_id\x18\x02 \x01(\tR\tmachineId\x12\x1f\n" +
 	"\vprovider_id\x18\x03 \x01(\tR\n" +
 	"providerId\"\x11\n" +
-	"\x0fRestartResponse\"]\n" +
+	"\x0fRestartResponse\"j\n" +
+	"\fStartRequest\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x1d\n" +
+	"\n" +
+	"machine_id\x18\x02 \x01(\tR\tmachineId\x12\x1f\n" +
+	"\vprovider_id\x18\x03 \x01(\tR\n" +
+	"providerId\"\x0f\n" +
+	"\rStartResponse\"]\n" +
 	"\fPruneRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x1d\n" +
 	"\n" +
@@ -3552,7 +3664,7 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x123\n" +
 	"\bprovider\x18\x02 \x01(\v2\x17.provisionr.v1.ProviderR\bprovider\x12\x1b\n" +
-	"\tcache_dir\x18\x03 \x01(\tR\bcacheDir\"\xc6\x02\n" +
+	"\tcache_dir\x18\x03 \x01(\tR\bcacheDir\"\xdc\x02\n" +
 	"\fOpenResponse\x12>\n" +
 	"\rsettle_window\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\fsettleWindow\x12&\n" +
 	"\x0fuser_data_limit\x18\x02 \x01(\rR\ruserDataLimit\x12+\n" +
@@ -3563,7 +3675,8 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"kept_disks\x18\a \x01(\bR\tkeptDisks\x12\x16\n" +
 	"\x06images\x18\n" +
-	" \x01(\bR\x06images\"\x81\x01\n" +
+	" \x01(\bR\x06images\x12\x14\n" +
+	"\x05start\x18\v \x01(\bR\x05start\"\x81\x01\n" +
 	"\vJoinRequest\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x10\n" +
@@ -3588,12 +3701,13 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\tAddServer\x12\x1b.member.v1.AddServerRequest\x1a .member.v1.ChangeServersResponse\x12P\n" +
 	"\fRemoveServer\x12\x1e.member.v1.RemoveServerRequest\x1a .member.v1.ChangeServersResponse\x12a\n" +
 	"\x12TransferLeadership\x12$.member.v1.TransferLeadershipRequest\x1a%.member.v1.TransferLeadershipResponse\x12G\n" +
-	"\aRestore\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse(\x012\xa2\f\n" +
+	"\aRestore\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse(\x012\xde\f\n" +
 	"\x0fProviderService\x125\n" +
 	"\x04List\x12\x16.member.v1.ListRequest\x1a\x13.member.v1.Instance0\x01\x127\n" +
 	"\x06Launch\x12\x18.member.v1.LaunchRequest\x1a\x13.member.v1.Instance\x12F\n" +
 	"\tTerminate\x12\x1b.member.v1.TerminateRequest\x1a\x1c.member.v1.TerminateResponse\x12@\n" +
-	"\aRestart\x12\x19.member.v1.RestartRequest\x1a\x1a.member.v1.RestartResponse\x12@\n" +
+	"\aRestart\x12\x19.member.v1.RestartRequest\x1a\x1a.member.v1.RestartResponse\x12:\n" +
+	"\x05Start\x12\x17.member.v1.StartRequest\x1a\x18.member.v1.StartResponse\x12@\n" +
 	"\aConsole\x12\x19.member.v1.ConsoleRequest\x1a\x1a.member.v1.ConsoleResponse\x12L\n" +
 	"\rEnsureNetwork\x12\x1f.member.v1.EnsureNetworkRequest\x1a\x1a.provisionr.v1.NetworkSpec\x12:\n" +
 	"\aResolve\x12\x19.member.v1.ResolveRequest\x1a\x14.provisionr.v1.Offer\x12:\n" +
@@ -3629,7 +3743,7 @@ func file_member_v1_member_proto_rawDescGZIP() []byte {
 	return file_member_v1_member_proto_rawDescData
 }
 
-var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_member_v1_member_proto_goTypes = []any{
 	(*ProposeRequest)(nil),             // 0: member.v1.ProposeRequest
 	(*ProposeResponse)(nil),            // 1: member.v1.ProposeResponse
@@ -3656,109 +3770,111 @@ var file_member_v1_member_proto_goTypes = []any{
 	(*ResolveRequest)(nil),             // 22: member.v1.ResolveRequest
 	(*RestartRequest)(nil),             // 23: member.v1.RestartRequest
 	(*RestartResponse)(nil),            // 24: member.v1.RestartResponse
-	(*PruneRequest)(nil),               // 25: member.v1.PruneRequest
-	(*PruneResponse)(nil),              // 26: member.v1.PruneResponse
-	(*LaunchRequest)(nil),              // 27: member.v1.LaunchRequest
-	(*TerminateRequest)(nil),           // 28: member.v1.TerminateRequest
-	(*TerminateResponse)(nil),          // 29: member.v1.TerminateResponse
-	(*ConsoleRequest)(nil),             // 30: member.v1.ConsoleRequest
-	(*ConsoleResponse)(nil),            // 31: member.v1.ConsoleResponse
-	(*EnsureNetworkRequest)(nil),       // 32: member.v1.EnsureNetworkRequest
-	(*FirewallRequest)(nil),            // 33: member.v1.FirewallRequest
-	(*FirewallRule)(nil),               // 34: member.v1.FirewallRule
-	(*EnsureFirewallResponse)(nil),     // 35: member.v1.EnsureFirewallResponse
-	(*PlanFirewallResponse)(nil),       // 36: member.v1.PlanFirewallResponse
-	(*FirewallsRequest)(nil),           // 37: member.v1.FirewallsRequest
-	(*FirewallsResponse)(nil),          // 38: member.v1.FirewallsResponse
-	(*DeleteFirewallRequest)(nil),      // 39: member.v1.DeleteFirewallRequest
-	(*DeleteFirewallResponse)(nil),     // 40: member.v1.DeleteFirewallResponse
-	(*KeptDisksRequest)(nil),           // 41: member.v1.KeptDisksRequest
-	(*KeptDisksResponse)(nil),          // 42: member.v1.KeptDisksResponse
-	(*GrowKeptDiskRequest)(nil),        // 43: member.v1.GrowKeptDiskRequest
-	(*GrowKeptDiskResponse)(nil),       // 44: member.v1.GrowKeptDiskResponse
-	(*DeleteKeptDiskRequest)(nil),      // 45: member.v1.DeleteKeptDiskRequest
-	(*DeleteKeptDiskResponse)(nil),     // 46: member.v1.DeleteKeptDiskResponse
-	(*CaptureRequest)(nil),             // 47: member.v1.CaptureRequest
-	(*ImagesRequest)(nil),              // 48: member.v1.ImagesRequest
-	(*ImagesResponse)(nil),             // 49: member.v1.ImagesResponse
-	(*DeleteImageRequest)(nil),         // 50: member.v1.DeleteImageRequest
-	(*DeleteImageResponse)(nil),        // 51: member.v1.DeleteImageResponse
-	(*TargetsRequest)(nil),             // 52: member.v1.TargetsRequest
-	(*ChangeTargetRequest)(nil),        // 53: member.v1.ChangeTargetRequest
-	(*ChangeTargetResponse)(nil),       // 54: member.v1.ChangeTargetResponse
-	(*AccountRequest)(nil),             // 55: member.v1.AccountRequest
-	(*AccountResponse)(nil),            // 56: member.v1.AccountResponse
-	(*CheckRequest)(nil),               // 57: member.v1.CheckRequest
-	(*CheckResponse)(nil),              // 58: member.v1.CheckResponse
-	(*OpenRequest)(nil),                // 59: member.v1.OpenRequest
-	(*OpenResponse)(nil),               // 60: member.v1.OpenResponse
-	(*JoinRequest)(nil),                // 61: member.v1.JoinRequest
-	(*JoinResponse)(nil),               // 62: member.v1.JoinResponse
-	nil,                                // 63: member.v1.FirewallRequest.LabelsEntry
-	nil,                                // 64: member.v1.CaptureRequest.LabelsEntry
-	(*v1.Request)(nil),                 // 65: raftlog.v1.Request
-	(*v11.Version)(nil),                // 66: provisionr.v1.Version
-	(*v11.ExecRequest)(nil),            // 67: provisionr.v1.ExecRequest
-	(*durationpb.Duration)(nil),        // 68: google.protobuf.Duration
-	(*v12.Ask)(nil),                    // 69: agent.v1.Ask
-	(*v12.ReadOutput)(nil),             // 70: agent.v1.ReadOutput
-	(*v12.OutputPart)(nil),             // 71: agent.v1.OutputPart
-	(*v11.Notice)(nil),                 // 72: provisionr.v1.Notice
-	(*v11.Wish)(nil),                   // 73: provisionr.v1.Wish
-	(*v11.LaunchRequest)(nil),          // 74: provisionr.v1.LaunchRequest
-	(*v11.Network)(nil),                // 75: provisionr.v1.Network
-	(*v11.KeptDisk)(nil),               // 76: provisionr.v1.KeptDisk
-	(*v11.BakedImage)(nil),             // 77: provisionr.v1.BakedImage
-	(*v11.LoadBalancer)(nil),           // 78: provisionr.v1.LoadBalancer
-	(*v11.BalancerTarget)(nil),         // 79: provisionr.v1.BalancerTarget
-	(v11.TargetChange)(0),              // 80: provisionr.v1.TargetChange
-	(*v11.Choice)(nil),                 // 81: provisionr.v1.Choice
-	(*v11.ProviderFinding)(nil),        // 82: provisionr.v1.ProviderFinding
-	(*v11.Provider)(nil),               // 83: provisionr.v1.Provider
-	(*v11.Member)(nil),                 // 84: provisionr.v1.Member
-	(*v11.SnapshotChunk)(nil),          // 85: provisionr.v1.SnapshotChunk
-	(*v11.ExecResponse)(nil),           // 86: provisionr.v1.ExecResponse
-	(*v12.Answer)(nil),                 // 87: agent.v1.Answer
-	(*v11.MemberStatus)(nil),           // 88: provisionr.v1.MemberStatus
-	(*v11.WriteResponse)(nil),          // 89: provisionr.v1.WriteResponse
-	(*v11.NetworkSpec)(nil),            // 90: provisionr.v1.NetworkSpec
-	(*v11.Offer)(nil),                  // 91: provisionr.v1.Offer
-	(*v11.BalancerReport)(nil),         // 92: provisionr.v1.BalancerReport
+	(*StartRequest)(nil),               // 25: member.v1.StartRequest
+	(*StartResponse)(nil),              // 26: member.v1.StartResponse
+	(*PruneRequest)(nil),               // 27: member.v1.PruneRequest
+	(*PruneResponse)(nil),              // 28: member.v1.PruneResponse
+	(*LaunchRequest)(nil),              // 29: member.v1.LaunchRequest
+	(*TerminateRequest)(nil),           // 30: member.v1.TerminateRequest
+	(*TerminateResponse)(nil),          // 31: member.v1.TerminateResponse
+	(*ConsoleRequest)(nil),             // 32: member.v1.ConsoleRequest
+	(*ConsoleResponse)(nil),            // 33: member.v1.ConsoleResponse
+	(*EnsureNetworkRequest)(nil),       // 34: member.v1.EnsureNetworkRequest
+	(*FirewallRequest)(nil),            // 35: member.v1.FirewallRequest
+	(*FirewallRule)(nil),               // 36: member.v1.FirewallRule
+	(*EnsureFirewallResponse)(nil),     // 37: member.v1.EnsureFirewallResponse
+	(*PlanFirewallResponse)(nil),       // 38: member.v1.PlanFirewallResponse
+	(*FirewallsRequest)(nil),           // 39: member.v1.FirewallsRequest
+	(*FirewallsResponse)(nil),          // 40: member.v1.FirewallsResponse
+	(*DeleteFirewallRequest)(nil),      // 41: member.v1.DeleteFirewallRequest
+	(*DeleteFirewallResponse)(nil),     // 42: member.v1.DeleteFirewallResponse
+	(*KeptDisksRequest)(nil),           // 43: member.v1.KeptDisksRequest
+	(*KeptDisksResponse)(nil),          // 44: member.v1.KeptDisksResponse
+	(*GrowKeptDiskRequest)(nil),        // 45: member.v1.GrowKeptDiskRequest
+	(*GrowKeptDiskResponse)(nil),       // 46: member.v1.GrowKeptDiskResponse
+	(*DeleteKeptDiskRequest)(nil),      // 47: member.v1.DeleteKeptDiskRequest
+	(*DeleteKeptDiskResponse)(nil),     // 48: member.v1.DeleteKeptDiskResponse
+	(*CaptureRequest)(nil),             // 49: member.v1.CaptureRequest
+	(*ImagesRequest)(nil),              // 50: member.v1.ImagesRequest
+	(*ImagesResponse)(nil),             // 51: member.v1.ImagesResponse
+	(*DeleteImageRequest)(nil),         // 52: member.v1.DeleteImageRequest
+	(*DeleteImageResponse)(nil),        // 53: member.v1.DeleteImageResponse
+	(*TargetsRequest)(nil),             // 54: member.v1.TargetsRequest
+	(*ChangeTargetRequest)(nil),        // 55: member.v1.ChangeTargetRequest
+	(*ChangeTargetResponse)(nil),       // 56: member.v1.ChangeTargetResponse
+	(*AccountRequest)(nil),             // 57: member.v1.AccountRequest
+	(*AccountResponse)(nil),            // 58: member.v1.AccountResponse
+	(*CheckRequest)(nil),               // 59: member.v1.CheckRequest
+	(*CheckResponse)(nil),              // 60: member.v1.CheckResponse
+	(*OpenRequest)(nil),                // 61: member.v1.OpenRequest
+	(*OpenResponse)(nil),               // 62: member.v1.OpenResponse
+	(*JoinRequest)(nil),                // 63: member.v1.JoinRequest
+	(*JoinResponse)(nil),               // 64: member.v1.JoinResponse
+	nil,                                // 65: member.v1.FirewallRequest.LabelsEntry
+	nil,                                // 66: member.v1.CaptureRequest.LabelsEntry
+	(*v1.Request)(nil),                 // 67: raftlog.v1.Request
+	(*v11.Version)(nil),                // 68: provisionr.v1.Version
+	(*v11.ExecRequest)(nil),            // 69: provisionr.v1.ExecRequest
+	(*durationpb.Duration)(nil),        // 70: google.protobuf.Duration
+	(*v12.Ask)(nil),                    // 71: agent.v1.Ask
+	(*v12.ReadOutput)(nil),             // 72: agent.v1.ReadOutput
+	(*v12.OutputPart)(nil),             // 73: agent.v1.OutputPart
+	(*v11.Notice)(nil),                 // 74: provisionr.v1.Notice
+	(*v11.Wish)(nil),                   // 75: provisionr.v1.Wish
+	(*v11.LaunchRequest)(nil),          // 76: provisionr.v1.LaunchRequest
+	(*v11.Network)(nil),                // 77: provisionr.v1.Network
+	(*v11.KeptDisk)(nil),               // 78: provisionr.v1.KeptDisk
+	(*v11.BakedImage)(nil),             // 79: provisionr.v1.BakedImage
+	(*v11.LoadBalancer)(nil),           // 80: provisionr.v1.LoadBalancer
+	(*v11.BalancerTarget)(nil),         // 81: provisionr.v1.BalancerTarget
+	(v11.TargetChange)(0),              // 82: provisionr.v1.TargetChange
+	(*v11.Choice)(nil),                 // 83: provisionr.v1.Choice
+	(*v11.ProviderFinding)(nil),        // 84: provisionr.v1.ProviderFinding
+	(*v11.Provider)(nil),               // 85: provisionr.v1.Provider
+	(*v11.Member)(nil),                 // 86: provisionr.v1.Member
+	(*v11.SnapshotChunk)(nil),          // 87: provisionr.v1.SnapshotChunk
+	(*v11.ExecResponse)(nil),           // 88: provisionr.v1.ExecResponse
+	(*v12.Answer)(nil),                 // 89: agent.v1.Answer
+	(*v11.MemberStatus)(nil),           // 90: provisionr.v1.MemberStatus
+	(*v11.WriteResponse)(nil),          // 91: provisionr.v1.WriteResponse
+	(*v11.NetworkSpec)(nil),            // 92: provisionr.v1.NetworkSpec
+	(*v11.Offer)(nil),                  // 93: provisionr.v1.Offer
+	(*v11.BalancerReport)(nil),         // 94: provisionr.v1.BalancerReport
 }
 var file_member_v1_member_proto_depIdxs = []int32{
-	65, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
+	67, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
 	3,  // 1: member.v1.ProposeResponse.results:type_name -> member.v1.Result
 	2,  // 2: member.v1.ProposeResponse.committed:type_name -> member.v1.LogPosition
-	66, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
+	68, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
 	2,  // 4: member.v1.ReadIndexResponse.committed:type_name -> member.v1.LogPosition
-	67, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
-	68, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
-	69, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
-	68, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
-	70, // 9: member.v1.ReadOutputRequest.logs:type_name -> agent.v1.ReadOutput
-	71, // 10: member.v1.ReadOutputResponse.parts:type_name -> agent.v1.OutputPart
-	72, // 11: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
-	73, // 12: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
-	74, // 13: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
-	75, // 14: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
-	75, // 15: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
-	34, // 16: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
-	63, // 17: member.v1.FirewallRequest.labels:type_name -> member.v1.FirewallRequest.LabelsEntry
-	76, // 18: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
-	64, // 19: member.v1.CaptureRequest.labels:type_name -> member.v1.CaptureRequest.LabelsEntry
-	77, // 20: member.v1.ImagesResponse.images:type_name -> provisionr.v1.BakedImage
-	78, // 21: member.v1.TargetsRequest.group:type_name -> provisionr.v1.LoadBalancer
-	79, // 22: member.v1.TargetsRequest.machines:type_name -> provisionr.v1.BalancerTarget
-	78, // 23: member.v1.ChangeTargetRequest.group:type_name -> provisionr.v1.LoadBalancer
-	79, // 24: member.v1.ChangeTargetRequest.machine:type_name -> provisionr.v1.BalancerTarget
-	80, // 25: member.v1.ChangeTargetRequest.change:type_name -> provisionr.v1.TargetChange
-	73, // 26: member.v1.CheckRequest.wish:type_name -> provisionr.v1.Wish
-	81, // 27: member.v1.CheckRequest.choice:type_name -> provisionr.v1.Choice
-	82, // 28: member.v1.CheckResponse.findings:type_name -> provisionr.v1.ProviderFinding
-	83, // 29: member.v1.OpenRequest.provider:type_name -> provisionr.v1.Provider
-	68, // 30: member.v1.OpenResponse.settle_window:type_name -> google.protobuf.Duration
-	84, // 31: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
-	84, // 32: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
+	69, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
+	70, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
+	71, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
+	70, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
+	72, // 9: member.v1.ReadOutputRequest.logs:type_name -> agent.v1.ReadOutput
+	73, // 10: member.v1.ReadOutputResponse.parts:type_name -> agent.v1.OutputPart
+	74, // 11: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
+	75, // 12: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
+	76, // 13: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
+	77, // 14: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
+	77, // 15: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
+	36, // 16: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
+	65, // 17: member.v1.FirewallRequest.labels:type_name -> member.v1.FirewallRequest.LabelsEntry
+	78, // 18: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
+	66, // 19: member.v1.CaptureRequest.labels:type_name -> member.v1.CaptureRequest.LabelsEntry
+	79, // 20: member.v1.ImagesResponse.images:type_name -> provisionr.v1.BakedImage
+	80, // 21: member.v1.TargetsRequest.group:type_name -> provisionr.v1.LoadBalancer
+	81, // 22: member.v1.TargetsRequest.machines:type_name -> provisionr.v1.BalancerTarget
+	80, // 23: member.v1.ChangeTargetRequest.group:type_name -> provisionr.v1.LoadBalancer
+	81, // 24: member.v1.ChangeTargetRequest.machine:type_name -> provisionr.v1.BalancerTarget
+	82, // 25: member.v1.ChangeTargetRequest.change:type_name -> provisionr.v1.TargetChange
+	75, // 26: member.v1.CheckRequest.wish:type_name -> provisionr.v1.Wish
+	83, // 27: member.v1.CheckRequest.choice:type_name -> provisionr.v1.Choice
+	84, // 28: member.v1.CheckResponse.findings:type_name -> provisionr.v1.ProviderFinding
+	85, // 29: member.v1.OpenRequest.provider:type_name -> provisionr.v1.Provider
+	70, // 30: member.v1.OpenResponse.settle_window:type_name -> google.protobuf.Duration
+	86, // 31: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
+	86, // 32: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
 	0,  // 33: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
 	4,  // 34: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
 	6,  // 35: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
@@ -3770,69 +3886,71 @@ var file_member_v1_member_proto_depIdxs = []int32{
 	15, // 41: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
 	16, // 42: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
 	18, // 43: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
-	85, // 44: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
+	87, // 44: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
 	20, // 45: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
-	27, // 46: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
-	28, // 47: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
+	29, // 46: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
+	30, // 47: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
 	23, // 48: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
-	30, // 49: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
-	32, // 50: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
-	22, // 51: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
-	25, // 52: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
-	33, // 53: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
-	33, // 54: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
-	37, // 55: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
-	39, // 56: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
-	41, // 57: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
-	43, // 58: member.v1.ProviderService.GrowKeptDisk:input_type -> member.v1.GrowKeptDiskRequest
-	45, // 59: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
-	55, // 60: member.v1.ProviderService.Account:input_type -> member.v1.AccountRequest
-	57, // 61: member.v1.ProviderService.Check:input_type -> member.v1.CheckRequest
-	47, // 62: member.v1.ProviderService.Capture:input_type -> member.v1.CaptureRequest
-	48, // 63: member.v1.ProviderService.Images:input_type -> member.v1.ImagesRequest
-	50, // 64: member.v1.ProviderService.DeleteImage:input_type -> member.v1.DeleteImageRequest
-	52, // 65: member.v1.ProviderService.Targets:input_type -> member.v1.TargetsRequest
-	53, // 66: member.v1.ProviderService.ChangeTarget:input_type -> member.v1.ChangeTargetRequest
-	59, // 67: member.v1.PluginService.Open:input_type -> member.v1.OpenRequest
-	61, // 68: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
-	1,  // 69: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
-	5,  // 70: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
-	7,  // 71: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
-	86, // 72: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
-	10, // 73: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
-	87, // 74: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
-	13, // 75: member.v1.MemberService.ReadOutput:output_type -> member.v1.ReadOutputResponse
-	88, // 76: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
-	17, // 77: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
-	17, // 78: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
-	19, // 79: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
-	89, // 80: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
-	21, // 81: member.v1.ProviderService.List:output_type -> member.v1.Instance
-	21, // 82: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
-	29, // 83: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
-	24, // 84: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
-	31, // 85: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
-	90, // 86: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
-	91, // 87: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
-	26, // 88: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
-	35, // 89: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
-	36, // 90: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
-	38, // 91: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
-	40, // 92: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
-	42, // 93: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
-	44, // 94: member.v1.ProviderService.GrowKeptDisk:output_type -> member.v1.GrowKeptDiskResponse
-	46, // 95: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
-	56, // 96: member.v1.ProviderService.Account:output_type -> member.v1.AccountResponse
-	58, // 97: member.v1.ProviderService.Check:output_type -> member.v1.CheckResponse
-	77, // 98: member.v1.ProviderService.Capture:output_type -> provisionr.v1.BakedImage
-	49, // 99: member.v1.ProviderService.Images:output_type -> member.v1.ImagesResponse
-	51, // 100: member.v1.ProviderService.DeleteImage:output_type -> member.v1.DeleteImageResponse
-	92, // 101: member.v1.ProviderService.Targets:output_type -> provisionr.v1.BalancerReport
-	54, // 102: member.v1.ProviderService.ChangeTarget:output_type -> member.v1.ChangeTargetResponse
-	60, // 103: member.v1.PluginService.Open:output_type -> member.v1.OpenResponse
-	62, // 104: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
-	69, // [69:105] is the sub-list for method output_type
-	33, // [33:69] is the sub-list for method input_type
+	25, // 49: member.v1.ProviderService.Start:input_type -> member.v1.StartRequest
+	32, // 50: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
+	34, // 51: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
+	22, // 52: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
+	27, // 53: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
+	35, // 54: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
+	35, // 55: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
+	39, // 56: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
+	41, // 57: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
+	43, // 58: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
+	45, // 59: member.v1.ProviderService.GrowKeptDisk:input_type -> member.v1.GrowKeptDiskRequest
+	47, // 60: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
+	57, // 61: member.v1.ProviderService.Account:input_type -> member.v1.AccountRequest
+	59, // 62: member.v1.ProviderService.Check:input_type -> member.v1.CheckRequest
+	49, // 63: member.v1.ProviderService.Capture:input_type -> member.v1.CaptureRequest
+	50, // 64: member.v1.ProviderService.Images:input_type -> member.v1.ImagesRequest
+	52, // 65: member.v1.ProviderService.DeleteImage:input_type -> member.v1.DeleteImageRequest
+	54, // 66: member.v1.ProviderService.Targets:input_type -> member.v1.TargetsRequest
+	55, // 67: member.v1.ProviderService.ChangeTarget:input_type -> member.v1.ChangeTargetRequest
+	61, // 68: member.v1.PluginService.Open:input_type -> member.v1.OpenRequest
+	63, // 69: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
+	1,  // 70: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
+	5,  // 71: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
+	7,  // 72: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
+	88, // 73: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
+	10, // 74: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
+	89, // 75: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
+	13, // 76: member.v1.MemberService.ReadOutput:output_type -> member.v1.ReadOutputResponse
+	90, // 77: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
+	17, // 78: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
+	17, // 79: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
+	19, // 80: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
+	91, // 81: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
+	21, // 82: member.v1.ProviderService.List:output_type -> member.v1.Instance
+	21, // 83: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
+	31, // 84: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
+	24, // 85: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
+	26, // 86: member.v1.ProviderService.Start:output_type -> member.v1.StartResponse
+	33, // 87: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
+	92, // 88: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
+	93, // 89: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
+	28, // 90: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
+	37, // 91: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
+	38, // 92: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
+	40, // 93: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
+	42, // 94: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
+	44, // 95: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
+	46, // 96: member.v1.ProviderService.GrowKeptDisk:output_type -> member.v1.GrowKeptDiskResponse
+	48, // 97: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
+	58, // 98: member.v1.ProviderService.Account:output_type -> member.v1.AccountResponse
+	60, // 99: member.v1.ProviderService.Check:output_type -> member.v1.CheckResponse
+	79, // 100: member.v1.ProviderService.Capture:output_type -> provisionr.v1.BakedImage
+	51, // 101: member.v1.ProviderService.Images:output_type -> member.v1.ImagesResponse
+	53, // 102: member.v1.ProviderService.DeleteImage:output_type -> member.v1.DeleteImageResponse
+	94, // 103: member.v1.ProviderService.Targets:output_type -> provisionr.v1.BalancerReport
+	56, // 104: member.v1.ProviderService.ChangeTarget:output_type -> member.v1.ChangeTargetResponse
+	62, // 105: member.v1.PluginService.Open:output_type -> member.v1.OpenResponse
+	64, // 106: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
+	70, // [70:107] is the sub-list for method output_type
+	33, // [33:70] is the sub-list for method input_type
 	33, // [33:33] is the sub-list for extension type_name
 	33, // [33:33] is the sub-list for extension extendee
 	0,  // [0:33] is the sub-list for field type_name
@@ -3849,7 +3967,7 @@ func file_member_v1_member_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_member_v1_member_proto_rawDesc), len(file_member_v1_member_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   65,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -570,6 +570,7 @@ const (
 	ProviderService_Launch_FullMethodName         = "/member.v1.ProviderService/Launch"
 	ProviderService_Terminate_FullMethodName      = "/member.v1.ProviderService/Terminate"
 	ProviderService_Restart_FullMethodName        = "/member.v1.ProviderService/Restart"
+	ProviderService_Start_FullMethodName          = "/member.v1.ProviderService/Start"
 	ProviderService_Console_FullMethodName        = "/member.v1.ProviderService/Console"
 	ProviderService_EnsureNetwork_FullMethodName  = "/member.v1.ProviderService/EnsureNetwork"
 	ProviderService_Resolve_FullMethodName        = "/member.v1.ProviderService/Resolve"
@@ -600,6 +601,8 @@ type ProviderServiceClient interface {
 	Launch(ctx context.Context, in *LaunchRequest, opts ...grpc.CallOption) (*Instance, error)
 	Terminate(ctx context.Context, in *TerminateRequest, opts ...grpc.CallOption) (*TerminateResponse, error)
 	Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error)
+	// Start switches a stopped machine on. A plugin gets this call only if it sets OpenResponse.start.
+	Start(ctx context.Context, in *StartRequest, opts ...grpc.CallOption) (*StartResponse, error)
 	Console(ctx context.Context, in *ConsoleRequest, opts ...grpc.CallOption) (*ConsoleResponse, error)
 	EnsureNetwork(ctx context.Context, in *EnsureNetworkRequest, opts ...grpc.CallOption) (*v1.NetworkSpec, error)
 	Resolve(ctx context.Context, in *ResolveRequest, opts ...grpc.CallOption) (*v1.Offer, error)
@@ -671,6 +674,16 @@ func (c *providerServiceClient) Restart(ctx context.Context, in *RestartRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RestartResponse)
 	err := c.cc.Invoke(ctx, ProviderService_Restart_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *providerServiceClient) Start(ctx context.Context, in *StartRequest, opts ...grpc.CallOption) (*StartResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StartResponse)
+	err := c.cc.Invoke(ctx, ProviderService_Start_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -867,6 +880,8 @@ type ProviderServiceServer interface {
 	Launch(context.Context, *LaunchRequest) (*Instance, error)
 	Terminate(context.Context, *TerminateRequest) (*TerminateResponse, error)
 	Restart(context.Context, *RestartRequest) (*RestartResponse, error)
+	// Start switches a stopped machine on. A plugin gets this call only if it sets OpenResponse.start.
+	Start(context.Context, *StartRequest) (*StartResponse, error)
 	Console(context.Context, *ConsoleRequest) (*ConsoleResponse, error)
 	EnsureNetwork(context.Context, *EnsureNetworkRequest) (*v1.NetworkSpec, error)
 	Resolve(context.Context, *ResolveRequest) (*v1.Offer, error)
@@ -906,6 +921,9 @@ func (UnimplementedProviderServiceServer) Terminate(context.Context, *TerminateR
 }
 func (UnimplementedProviderServiceServer) Restart(context.Context, *RestartRequest) (*RestartResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Restart not implemented")
+}
+func (UnimplementedProviderServiceServer) Start(context.Context, *StartRequest) (*StartResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Start not implemented")
 }
 func (UnimplementedProviderServiceServer) Console(context.Context, *ConsoleRequest) (*ConsoleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Console not implemented")
@@ -1043,6 +1061,24 @@ func _ProviderService_Restart_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ProviderServiceServer).Restart(ctx, req.(*RestartRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ProviderService_Start_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ProviderServiceServer).Start(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ProviderService_Start_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ProviderServiceServer).Start(ctx, req.(*StartRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1389,6 +1425,10 @@ var ProviderService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Restart",
 			Handler:    _ProviderService_Restart_Handler,
+		},
+		{
+			MethodName: "Start",
+			Handler:    _ProviderService_Start_Handler,
 		},
 		{
 			MethodName: "Console",

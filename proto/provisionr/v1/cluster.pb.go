@@ -39,9 +39,11 @@ type Cluster struct {
 	// The zone for pools that do not specify one.
 	DefaultZone string `protobuf:"bytes,8,opt,name=default_zone,json=defaultZone,proto3" json:"default_zone,omitempty"`
 	// Who paused rollouts in all pools. Empty if they are not paused.
-	Paused        string `protobuf:"bytes,9,opt,name=paused,proto3" json:"paused,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Paused string `protobuf:"bytes,9,opt,name=paused,proto3" json:"paused,omitempty"`
+	// What Provisionr has deleted without a person's command, oldest first. An entry is shown for a day after its last deletion.
+	AutomaticDeletions []*AutomaticDeletion `protobuf:"bytes,20,rep,name=automatic_deletions,json=automaticDeletions,proto3" json:"automatic_deletions,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -135,6 +137,13 @@ func (x *Cluster) GetPaused() string {
 		return x.Paused
 	}
 	return ""
+}
+
+func (x *Cluster) GetAutomaticDeletions() []*AutomaticDeletion {
+	if x != nil {
+		return x.AutomaticDeletions
+	}
+	return nil
 }
 
 // Member is one server of the cluster. Its metadata name is the member's name.
@@ -458,7 +467,7 @@ var File_provisionr_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/cluster.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xab\x02\n" +
+	"\x1bprovisionr/v1/cluster.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\"\x84\x03\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -470,7 +479,8 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"zone_index\x18\x06 \x01(\x04R\tzoneIndex\x124\n" +
 	"\acreated\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12!\n" +
 	"\fdefault_zone\x18\b \x01(\tR\vdefaultZone\x12\x1c\n" +
-	"\x06paused\x18\t \x01(\tB\x04\xb0\xed\x18\x05R\x06paused\"\xab\x04\n" +
+	"\x06paused\x18\t \x01(\tB\x04\xb0\xed\x18\x05R\x06paused\x12W\n" +
+	"\x13automatic_deletions\x18\x14 \x03(\v2 .provisionr.v1.AutomaticDeletionB\x04\xb0\xed\x18\bR\x12automaticDeletions\"\xab\x04\n" +
 	"\x06Member\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12\x1f\n" +
@@ -534,20 +544,22 @@ var file_provisionr_v1_cluster_proto_goTypes = []any{
 	(*MemberStatus)(nil),          // 2: provisionr.v1.MemberStatus
 	nil,                           // 3: provisionr.v1.Member.NetworkHostsEntry
 	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
-	(*Metadata)(nil),              // 5: provisionr.v1.Metadata
+	(*AutomaticDeletion)(nil),     // 5: provisionr.v1.AutomaticDeletion
+	(*Metadata)(nil),              // 6: provisionr.v1.Metadata
 }
 var file_provisionr_v1_cluster_proto_depIdxs = []int32{
 	4, // 0: provisionr.v1.Cluster.created:type_name -> google.protobuf.Timestamp
-	5, // 1: provisionr.v1.Member.metadata:type_name -> provisionr.v1.Metadata
-	3, // 2: provisionr.v1.Member.network_hosts:type_name -> provisionr.v1.Member.NetworkHostsEntry
-	1, // 3: provisionr.v1.MemberStatus.member:type_name -> provisionr.v1.Member
-	4, // 4: provisionr.v1.MemberStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	4, // 5: provisionr.v1.MemberStatus.last_backup:type_name -> google.protobuf.Timestamp
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	5, // 1: provisionr.v1.Cluster.automatic_deletions:type_name -> provisionr.v1.AutomaticDeletion
+	6, // 2: provisionr.v1.Member.metadata:type_name -> provisionr.v1.Metadata
+	3, // 3: provisionr.v1.Member.network_hosts:type_name -> provisionr.v1.Member.NetworkHostsEntry
+	1, // 4: provisionr.v1.MemberStatus.member:type_name -> provisionr.v1.Member
+	4, // 5: provisionr.v1.MemberStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	4, // 6: provisionr.v1.MemberStatus.last_backup:type_name -> google.protobuf.Timestamp
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_cluster_proto_init() }
@@ -555,6 +567,7 @@ func file_provisionr_v1_cluster_proto_init() {
 	if File_provisionr_v1_cluster_proto != nil {
 		return
 	}
+	file_provisionr_v1_loss_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -139,7 +139,9 @@ type Failure struct {
 	// A command that shows more or mends it.
 	Command string `protobuf:"bytes,7,opt,name=command,proto3" json:"command,omitempty"`
 	// The pool generation that the machine had applied when it was last observed. 0 if unknown.
-	Generation    uint64 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
+	// For a silent agent whose machine is not running, what the provider says of the machine: stopped or unlisted. Otherwise empty.
+	InstanceState string `protobuf:"bytes,9,opt,name=instance_state,json=instanceState,proto3" json:"instance_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -230,11 +232,18 @@ func (x *Failure) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *Failure) GetInstanceState() string {
+	if x != nil {
+		return x.InstanceState
+	}
+	return ""
+}
+
 var File_provisionr_v1_failure_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_failure_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/failure.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x85\x02\n" +
+	"\x1bprovisionr/v1/failure.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xb2\x02\n" +
 	"\aFailure\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.provisionr.v1.FailureKindR\x04kind\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
@@ -245,7 +254,8 @@ const file_provisionr_v1_failure_proto_rawDesc = "" +
 	"\acommand\x18\a \x01(\tR\acommand\x12\x1e\n" +
 	"\n" +
 	"generation\x18\b \x01(\x04R\n" +
-	"generation*\x86\x03\n" +
+	"generation\x12+\n" +
+	"\x0einstance_state\x18\t \x01(\tB\x04\xb0\xed\x18\bR\rinstanceState*\x86\x03\n" +
 	"\vFailureKind\x12\x1c\n" +
 	"\x18FAILURE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11FAILURE_KIND_STEP\x10\x01\x12\x15\n" +
@@ -298,6 +308,7 @@ func file_provisionr_v1_failure_proto_init() {
 	if File_provisionr_v1_failure_proto != nil {
 		return
 	}
+	file_provisionr_v1_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

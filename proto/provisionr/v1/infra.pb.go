@@ -1763,7 +1763,9 @@ type Zone struct {
 	// The zone's name and labels.
 	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// The zone's domain, records and settings.
-	Spec          *ZoneSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	Spec *ZoneSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The sorted names of the records that PutRecord added. Applying a manifest that omits them keeps them. Output only.
+	AddedRecords  []string `protobuf:"bytes,5,rep,name=added_records,json=addedRecords,proto3" json:"added_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1822,6 +1824,13 @@ func (x *Zone) GetMetadata() *Metadata {
 func (x *Zone) GetSpec() *ZoneSpec {
 	if x != nil {
 		return x.Spec
+	}
+	return nil
+}
+
+func (x *Zone) GetAddedRecords() []string {
+	if x != nil {
+		return x.AddedRecords
 	}
 	return nil
 }
@@ -2605,7 +2614,7 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\trouted_to\x18\x0e \x03(\tB\x16\xbaH\x0f\x92\x01\f\x10@\x18\x01\"\x06r\x04\x10\x01\x18?\xb0\xed\x18\x06R\broutedTo\x1aA\n" +
 	"\x13PackageMirrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfb\x01\n" +
 	"\x04Zone\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -2613,7 +2622,8 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\tB\v\xbaH\br\x06\n" +
 	"\x04ZoneR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x123\n" +
-	"\x04spec\x18\x04 \x01(\v2\x17.provisionr.v1.ZoneSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\"\xc3\x02\n" +
+	"\x04spec\x18\x04 \x01(\v2\x17.provisionr.v1.ZoneSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x12)\n" +
+	"\radded_records\x18\x05 \x03(\tB\x04\xb0\xed\x18\bR\faddedRecords\"\xc3\x02\n" +
 	"\bZoneSpec\x12f\n" +
 	"\x06domain\x18\x01 \x01(\tBN\xbaHK\xc8\x01\x01rF\x18\xc8\x012A^([a-z0-9]([-a-z0-9]*[a-z0-9])?\\.)+[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x06domain\x12\x1b\n" +
 	"\x03ttl\x18\x02 \x01(\rB\t\xbaH\x06*\x04\x18\x80\xa3\x05R\x03ttl\x12@\n" +

@@ -625,6 +625,8 @@ type MachineStatus struct {
 	StillServes bool `protobuf:"varint,38,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	// The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
 	Restart *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
+	// The latest attempt to start the machine after it had stopped. It stays set when the machine is back.
+	Start *StartAttempt `protobuf:"bytes,90,opt,name=start,proto3" json:"start,omitempty"`
 	// Set while a person holds the machine for maintenance. The API also shows the hold of a workflow run here.
 	Hold *Hold `protobuf:"bytes,46,opt,name=hold,proto3" json:"hold,omitempty"`
 	// The size in GiB to which the provider has grown each kept disk since the launch, in the order of hardware.disks. 0 for a disk
@@ -638,6 +640,8 @@ type MachineStatus struct {
 	Retries uint32 `protobuf:"varint,71,opt,name=retries,proto3" json:"retries,omitempty"`
 	// Its standing in each of its pool's load balancers, and in those that it has yet to leave.
 	LoadBalancers []*Membership `protobuf:"bytes,72,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
+	// What allowed the deletion of the machine. Set from when it begins to leave.
+	DeletedBy     Permission `protobuf:"varint,91,opt,name=deleted_by,json=deletedBy,proto3,enum=provisionr.v1.Permission" json:"deleted_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -917,6 +921,13 @@ func (x *MachineStatus) GetRestart() *Restart {
 	return nil
 }
 
+func (x *MachineStatus) GetStart() *StartAttempt {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
 func (x *MachineStatus) GetHold() *Hold {
 	if x != nil {
 		return x.Hold
@@ -957,6 +968,13 @@ func (x *MachineStatus) GetLoadBalancers() []*Membership {
 		return x.LoadBalancers
 	}
 	return nil
+}
+
+func (x *MachineStatus) GetDeletedBy() Permission {
+	if x != nil {
+		return x.DeletedBy
+	}
+	return Permission_PERMISSION_UNSPECIFIED
 }
 
 // Hold keeps Provisionr from repairing, changing, rebooting or replacing a machine.
@@ -1448,6 +1466,88 @@ func (x *Restart) GetError() string {
 	return ""
 }
 
+// StartAttempt is an attempt to start a stopped machine through its provider.
+type StartAttempt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the provider was asked.
+	Since *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	// True once the provider has accepted the request.
+	Accepted bool `protobuf:"varint,2,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// The provider's error. If neither this nor accepted is set, its answer is unknown.
+	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// The number of this attempt. Counting begins again at 1 after a day without attempts.
+	Number uint32 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
+	// When the first attempt was made since the machine became unreachable. Unset once the machine is back.
+	TryingSince   *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=trying_since,json=tryingSince,proto3" json:"trying_since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartAttempt) Reset() {
+	*x = StartAttempt{}
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartAttempt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartAttempt) ProtoMessage() {}
+
+func (x *StartAttempt) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
+func (*StartAttempt) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *StartAttempt) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *StartAttempt) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *StartAttempt) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *StartAttempt) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *StartAttempt) GetTryingSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.TryingSince
+	}
+	return nil
+}
+
 // Notice is a provider's warning that it will reclaim or disrupt a machine.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1464,7 +1564,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1576,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1589,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Notice) GetKind() string {
@@ -1559,7 +1659,7 @@ type AgentStatus struct {
 
 func (x *AgentStatus) Reset() {
 	*x = AgentStatus{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1671,7 @@ func (x *AgentStatus) String() string {
 func (*AgentStatus) ProtoMessage() {}
 
 func (x *AgentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1684,7 @@ func (x *AgentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentStatus.ProtoReflect.Descriptor instead.
 func (*AgentStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AgentStatus) GetVersion() string {
@@ -1719,7 +1819,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1731,7 +1831,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1744,7 +1844,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -1801,7 +1901,7 @@ type BootEvidence struct {
 
 func (x *BootEvidence) Reset() {
 	*x = BootEvidence{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +1913,7 @@ func (x *BootEvidence) String() string {
 func (*BootEvidence) ProtoMessage() {}
 
 func (x *BootEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +1926,7 @@ func (x *BootEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootEvidence.ProtoReflect.Descriptor instead.
 func (*BootEvidence) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BootEvidence) GetConsole() string {
@@ -1888,7 +1988,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1900,7 +2000,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1913,7 +2013,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LaunchRequest) GetMachineId() string {
@@ -2118,7 +2218,7 @@ type BakedImage struct {
 
 func (x *BakedImage) Reset() {
 	*x = BakedImage{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2130,7 +2230,7 @@ func (x *BakedImage) String() string {
 func (*BakedImage) ProtoMessage() {}
 
 func (x *BakedImage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2143,7 +2243,7 @@ func (x *BakedImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakedImage.ProtoReflect.Descriptor instead.
 func (*BakedImage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BakedImage) GetId() string {
@@ -2213,7 +2313,7 @@ type KeptDisk struct {
 
 func (x *KeptDisk) Reset() {
 	*x = KeptDisk{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2225,7 +2325,7 @@ func (x *KeptDisk) String() string {
 func (*KeptDisk) ProtoMessage() {}
 
 func (x *KeptDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2238,7 +2338,7 @@ func (x *KeptDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisk.ProtoReflect.Descriptor instead.
 func (*KeptDisk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *KeptDisk) GetId() string {
@@ -2333,7 +2433,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2445,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2458,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Choice) GetImage() string {
@@ -2496,7 +2596,7 @@ type Wish struct {
 
 func (x *Wish) Reset() {
 	*x = Wish{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2608,7 @@ func (x *Wish) String() string {
 func (*Wish) ProtoMessage() {}
 
 func (x *Wish) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2621,7 @@ func (x *Wish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wish.ProtoReflect.Descriptor instead.
 func (*Wish) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Wish) GetClusterId() string {
@@ -2618,7 +2718,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2630,7 +2730,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2643,7 +2743,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Offer) GetChoices() []*Choice {
@@ -2687,7 +2787,7 @@ type Misfit struct {
 
 func (x *Misfit) Reset() {
 	*x = Misfit{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2699,7 +2799,7 @@ func (x *Misfit) String() string {
 func (*Misfit) ProtoMessage() {}
 
 func (x *Misfit) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2712,7 +2812,7 @@ func (x *Misfit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Misfit.ProtoReflect.Descriptor instead.
 func (*Misfit) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Misfit) GetType() string {
@@ -2746,7 +2846,7 @@ type Seed struct {
 
 func (x *Seed) Reset() {
 	*x = Seed{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +2858,7 @@ func (x *Seed) String() string {
 func (*Seed) ProtoMessage() {}
 
 func (x *Seed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +2871,7 @@ func (x *Seed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seed.ProtoReflect.Descriptor instead.
 func (*Seed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Seed) GetCaPins() []string {
@@ -2841,7 +2941,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +2953,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +2966,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Proof) GetMachine() string {
@@ -2975,7 +3075,7 @@ type MissingProof struct {
 
 func (x *MissingProof) Reset() {
 	*x = MissingProof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2987,7 +3087,7 @@ func (x *MissingProof) String() string {
 func (*MissingProof) ProtoMessage() {}
 
 func (x *MissingProof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3000,7 +3100,7 @@ func (x *MissingProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingProof.ProtoReflect.Descriptor instead.
 func (*MissingProof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MissingProof) GetReason() string {
@@ -3028,7 +3128,7 @@ var File_provisionr_v1_machine_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
+	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
 	"\aMachine\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12.\n" +
 	"\x04spec\x18\x02 \x01(\v2\x1a.provisionr.v1.MachineSpecR\x04spec\x124\n" +
@@ -3059,7 +3159,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\bfallback\x18\x0f \x01(\tB\x04\xb0\xed\x18\x06R\bfallback\x12?\n" +
 	"\n" +
 	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\x06R\tdisksWith\x129\n" +
-	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\"\xa3\x0e\n" +
+	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\"\x9c\x0f\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -3101,14 +3201,17 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\afailure\x18$ \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x128\n" +
 	"\bwarnings\x18% \x03(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\bwarnings\x12'\n" +
 	"\fstill_serves\x18& \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\x126\n" +
-	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartB\x04\xb0\xed\x18\x06R\arestart\x12-\n" +
+	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartB\x04\xb0\xed\x18\x06R\arestart\x127\n" +
+	"\x05start\x18Z \x01(\v2\x1b.provisionr.v1.StartAttemptB\x04\xb0\xed\x18\bR\x05start\x12-\n" +
 	"\x04hold\x18. \x01(\v2\x13.provisionr.v1.HoldB\x04\xb0\xed\x18\x06R\x04hold\x12%\n" +
 	"\vgrown_disks\x18F \x03(\rB\x04\xb0\xed\x18\x06R\n" +
 	"grownDisks\x12:\n" +
 	"\astandby\x18< \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\astandby\x12+\n" +
 	"\x0epublic_address\x18= \x01(\tB\x04\xb0\xed\x18\x06R\rpublicAddress\x12\x1e\n" +
 	"\aretries\x18G \x01(\rB\x04\xb0\xed\x18\aR\aretries\x12F\n" +
-	"\x0eload_balancers\x18H \x03(\v2\x19.provisionr.v1.MembershipB\x04\xb0\xed\x18\aR\rloadBalancers\"\x92\x01\n" +
+	"\x0eload_balancers\x18H \x03(\v2\x19.provisionr.v1.MembershipB\x04\xb0\xed\x18\aR\rloadBalancers\x12>\n" +
+	"\n" +
+	"deleted_by\x18[ \x01(\x0e2\x19.provisionr.v1.PermissionB\x04\xb0\xed\x18\bR\tdeletedBy\"\x92\x01\n" +
 	"\x04Hold\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
@@ -3153,7 +3256,13 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\aRestart\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
 	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x87\x01\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xc9\x01\n" +
+	"\fStartAttempt\x120\n" +
+	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
+	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\rR\x06number\x12=\n" +
+	"\ftrying_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vtryingSince\"\x87\x01\n" +
 	"\x06Notice\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
@@ -3362,7 +3471,7 @@ func file_provisionr_v1_machine_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_provisionr_v1_machine_proto_goTypes = []any{
 	(Phase)(0),                    // 0: provisionr.v1.Phase
 	(ProofState)(0),               // 1: provisionr.v1.ProofState
@@ -3377,116 +3486,122 @@ var file_provisionr_v1_machine_proto_goTypes = []any{
 	(*Facts)(nil),                 // 10: provisionr.v1.Facts
 	(*DiskUsage)(nil),             // 11: provisionr.v1.DiskUsage
 	(*Restart)(nil),               // 12: provisionr.v1.Restart
-	(*Notice)(nil),                // 13: provisionr.v1.Notice
-	(*AgentStatus)(nil),           // 14: provisionr.v1.AgentStatus
-	(*CopyProgress)(nil),          // 15: provisionr.v1.CopyProgress
-	(*BootEvidence)(nil),          // 16: provisionr.v1.BootEvidence
-	(*LaunchRequest)(nil),         // 17: provisionr.v1.LaunchRequest
-	(*BakedImage)(nil),            // 18: provisionr.v1.BakedImage
-	(*KeptDisk)(nil),              // 19: provisionr.v1.KeptDisk
-	(*Choice)(nil),                // 20: provisionr.v1.Choice
-	(*Wish)(nil),                  // 21: provisionr.v1.Wish
-	(*Offer)(nil),                 // 22: provisionr.v1.Offer
-	(*Misfit)(nil),                // 23: provisionr.v1.Misfit
-	(*Seed)(nil),                  // 24: provisionr.v1.Seed
-	(*Proof)(nil),                 // 25: provisionr.v1.Proof
-	(*MissingProof)(nil),          // 26: provisionr.v1.MissingProof
-	nil,                           // 27: provisionr.v1.LaunchRequest.LabelsEntry
-	nil,                           // 28: provisionr.v1.Choice.ExtraEntry
-	nil,                           // 29: provisionr.v1.Seed.AgentSha256Entry
-	(*Metadata)(nil),              // 30: provisionr.v1.Metadata
-	(*OperatingSystem)(nil),       // 31: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 32: provisionr.v1.Hardware
-	(*Image)(nil),                 // 33: provisionr.v1.Image
-	(*Placement)(nil),             // 34: provisionr.v1.Placement
-	(*Spot)(nil),                  // 35: provisionr.v1.Spot
-	(*BackupReport)(nil),          // 36: provisionr.v1.BackupReport
-	(*timestamppb.Timestamp)(nil), // 37: google.protobuf.Timestamp
-	(*JobStatus)(nil),             // 38: provisionr.v1.JobStatus
-	(*Failure)(nil),               // 39: provisionr.v1.Failure
-	(*Membership)(nil),            // 40: provisionr.v1.Membership
-	(*Network)(nil),               // 41: provisionr.v1.Network
-	(*LoadBalancer)(nil),          // 42: provisionr.v1.LoadBalancer
+	(*StartAttempt)(nil),          // 13: provisionr.v1.StartAttempt
+	(*Notice)(nil),                // 14: provisionr.v1.Notice
+	(*AgentStatus)(nil),           // 15: provisionr.v1.AgentStatus
+	(*CopyProgress)(nil),          // 16: provisionr.v1.CopyProgress
+	(*BootEvidence)(nil),          // 17: provisionr.v1.BootEvidence
+	(*LaunchRequest)(nil),         // 18: provisionr.v1.LaunchRequest
+	(*BakedImage)(nil),            // 19: provisionr.v1.BakedImage
+	(*KeptDisk)(nil),              // 20: provisionr.v1.KeptDisk
+	(*Choice)(nil),                // 21: provisionr.v1.Choice
+	(*Wish)(nil),                  // 22: provisionr.v1.Wish
+	(*Offer)(nil),                 // 23: provisionr.v1.Offer
+	(*Misfit)(nil),                // 24: provisionr.v1.Misfit
+	(*Seed)(nil),                  // 25: provisionr.v1.Seed
+	(*Proof)(nil),                 // 26: provisionr.v1.Proof
+	(*MissingProof)(nil),          // 27: provisionr.v1.MissingProof
+	nil,                           // 28: provisionr.v1.LaunchRequest.LabelsEntry
+	nil,                           // 29: provisionr.v1.Choice.ExtraEntry
+	nil,                           // 30: provisionr.v1.Seed.AgentSha256Entry
+	(*Metadata)(nil),              // 31: provisionr.v1.Metadata
+	(*OperatingSystem)(nil),       // 32: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 33: provisionr.v1.Hardware
+	(*Image)(nil),                 // 34: provisionr.v1.Image
+	(*Placement)(nil),             // 35: provisionr.v1.Placement
+	(*Spot)(nil),                  // 36: provisionr.v1.Spot
+	(*BackupReport)(nil),          // 37: provisionr.v1.BackupReport
+	(*timestamppb.Timestamp)(nil), // 38: google.protobuf.Timestamp
+	(*JobStatus)(nil),             // 39: provisionr.v1.JobStatus
+	(*Failure)(nil),               // 40: provisionr.v1.Failure
+	(*Membership)(nil),            // 41: provisionr.v1.Membership
+	(Permission)(0),               // 42: provisionr.v1.Permission
+	(*Network)(nil),               // 43: provisionr.v1.Network
+	(*LoadBalancer)(nil),          // 44: provisionr.v1.LoadBalancer
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
-	30, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
+	31, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
 	4,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
 	6,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
-	31, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
-	32, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
-	33, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
-	34, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
-	35, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
-	30, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
+	32, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
+	33, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
+	34, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
+	35, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
+	36, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
+	31, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
 	4,  // 9: provisionr.v1.Slot.disks_with:type_name -> provisionr.v1.MachineSpec
-	36, // 10: provisionr.v1.Slot.backup:type_name -> provisionr.v1.BackupReport
+	37, // 10: provisionr.v1.Slot.backup:type_name -> provisionr.v1.BackupReport
 	0,  // 11: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
-	37, // 12: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
-	37, // 13: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
-	17, // 14: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
-	37, // 15: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
-	14, // 16: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
-	16, // 17: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
-	37, // 18: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
-	13, // 19: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
+	38, // 12: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
+	38, // 13: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
+	18, // 14: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
+	38, // 15: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
+	15, // 16: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
+	17, // 17: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
+	38, // 18: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
+	14, // 19: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
 	10, // 20: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
 	9,  // 21: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
 	9,  // 22: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
 	8,  // 23: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	37, // 24: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	38, // 25: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	39, // 26: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
-	39, // 27: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	38, // 24: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	39, // 25: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	40, // 26: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	40, // 27: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
 	12, // 28: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
-	7,  // 29: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
-	37, // 30: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
-	40, // 31: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
-	37, // 32: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
-	37, // 33: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	37, // 34: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	37, // 35: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	2,  // 36: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
-	37, // 37: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	37, // 38: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	11, // 39: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
-	36, // 40: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
-	37, // 41: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
-	37, // 42: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	37, // 43: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	39, // 44: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	15, // 45: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
-	37, // 46: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	31, // 47: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	32, // 48: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	24, // 49: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	20, // 50: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	33, // 51: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	34, // 52: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	35, // 53: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	27, // 54: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	37, // 55: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
-	28, // 56: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	31, // 57: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	32, // 58: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	33, // 59: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	34, // 60: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	35, // 61: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	41, // 62: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	42, // 63: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	20, // 64: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	23, // 65: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
-	29, // 66: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 67: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	37, // 68: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	39, // 69: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	26, // 70: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	37, // 71: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 72: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	73, // [73:73] is the sub-list for method output_type
-	73, // [73:73] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	13, // 29: provisionr.v1.MachineStatus.start:type_name -> provisionr.v1.StartAttempt
+	7,  // 30: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
+	38, // 31: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
+	41, // 32: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
+	42, // 33: provisionr.v1.MachineStatus.deleted_by:type_name -> provisionr.v1.Permission
+	38, // 34: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
+	38, // 35: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	38, // 36: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	38, // 37: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	2,  // 38: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
+	38, // 39: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	38, // 40: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	11, // 41: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	37, // 42: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
+	38, // 43: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
+	38, // 44: provisionr.v1.StartAttempt.since:type_name -> google.protobuf.Timestamp
+	38, // 45: provisionr.v1.StartAttempt.trying_since:type_name -> google.protobuf.Timestamp
+	38, // 46: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	38, // 47: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	40, // 48: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	16, // 49: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
+	38, // 50: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	32, // 51: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	33, // 52: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	25, // 53: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	21, // 54: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	34, // 55: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	35, // 56: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	36, // 57: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	28, // 58: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	38, // 59: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
+	29, // 60: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	32, // 61: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	33, // 62: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	34, // 63: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	35, // 64: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	36, // 65: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	43, // 66: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	44, // 67: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	21, // 68: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	24, // 69: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
+	30, // 70: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 71: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	38, // 72: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	40, // 73: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	27, // 74: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	38, // 75: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 76: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	77, // [77:77] is the sub-list for method output_type
+	77, // [77:77] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -3499,17 +3614,18 @@ func file_provisionr_v1_machine_proto_init() {
 	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_fleet_proto_init()
 	file_provisionr_v1_infra_proto_init()
+	file_provisionr_v1_loss_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_pool_proto_init()
-	file_provisionr_v1_machine_proto_msgTypes[11].OneofWrappers = []any{}
-	file_provisionr_v1_machine_proto_msgTypes[22].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[12].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_machine_proto_rawDesc), len(file_provisionr_v1_machine_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

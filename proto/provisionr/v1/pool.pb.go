@@ -111,10 +111,15 @@ type Pool struct {
 	Rollout *Rollout `protobuf:"bytes,6,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// The state of the pool's lifetime and automatic scaling. Output only.
 	Fleet *FleetStatus `protobuf:"bytes,10,opt,name=fleet,proto3" json:"fleet,omitempty"`
+	// True if safety.whenStopped defaults to start. In pools from 0.4.0 or earlier, it defaults to replace. Output only.
+	StartsByDefault bool `protobuf:"varint,30,opt,name=starts_by_default,json=startsByDefault,proto3" json:"starts_by_default,omitempty"`
 	// The images that new machines boot from, one for each of the pool's recent selectors. Output only.
 	Images []*PinnedImage `protobuf:"bytes,20,rep,name=images,proto3" json:"images,omitempty"`
 	// The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, leave it. Output only.
-	Origin        *Origin `protobuf:"bytes,21,opt,name=origin,proto3" json:"origin,omitempty"`
+	Origin *Origin `protobuf:"bytes,21,opt,name=origin,proto3" json:"origin,omitempty"`
+	// The provider of each slot, starting with slot 1, as a position in spec.providers that counts from 0. It is recorded when that list
+	// changes, so that machines can stay where they are. Slots beyond its end take the providers in turn. Output only.
+	SlotProviders []uint32 `protobuf:"varint,29,rep,packed,name=slot_providers,json=slotProviders,proto3" json:"slot_providers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -205,6 +210,13 @@ func (x *Pool) GetFleet() *FleetStatus {
 	return nil
 }
 
+func (x *Pool) GetStartsByDefault() bool {
+	if x != nil {
+		return x.StartsByDefault
+	}
+	return false
+}
+
 func (x *Pool) GetImages() []*PinnedImage {
 	if x != nil {
 		return x.Images
@@ -215,6 +227,13 @@ func (x *Pool) GetImages() []*PinnedImage {
 func (x *Pool) GetOrigin() *Origin {
 	if x != nil {
 		return x.Origin
+	}
+	return nil
+}
+
+func (x *Pool) GetSlotProviders() []uint32 {
+	if x != nil {
+		return x.SlotProviders
 	}
 	return nil
 }
@@ -775,7 +794,11 @@ type Revision struct {
 	// How many of the generations that follow only changed the size, and are not kept.
 	Resizes uint64 `protobuf:"varint,21,opt,name=resizes,proto3" json:"resizes,omitempty"`
 	// The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
-	Network       *NetworkSpec `protobuf:"bytes,22,opt,name=network,proto3" json:"network,omitempty"`
+	Network *NetworkSpec `protobuf:"bytes,22,opt,name=network,proto3" json:"network,omitempty"`
+	// The pool's slotProviders at this generation.
+	SlotProviders []uint32 `protobuf:"varint,29,rep,packed,name=slot_providers,json=slotProviders,proto3" json:"slot_providers,omitempty"`
+	// The losses that were agreed to. Unset if an earlier release stored the generation: it then allows all that follows from it.
+	Consents      *Consents `protobuf:"bytes,30,opt,name=consents,proto3" json:"consents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -880,6 +903,20 @@ func (x *Revision) GetNetwork() *NetworkSpec {
 	return nil
 }
 
+func (x *Revision) GetSlotProviders() []uint32 {
+	if x != nil {
+		return x.SlotProviders
+	}
+	return nil
+}
+
+func (x *Revision) GetConsents() *Consents {
+	if x != nil {
+		return x.Consents
+	}
+	return nil
+}
+
 // Undo says why a generation was rolled back.
 type Undo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -966,9 +1003,9 @@ type PoolSpec struct {
 	Provider string `protobuf:"bytes,3,opt,name=provider,proto3" json:"provider,omitempty"`
 	// The names of several Providers, instead of provider. No other is ever used.
 	Providers []string `protobuf:"bytes,73,rep,name=providers,proto3" json:"providers,omitempty"`
-	// How slots are assigned to providers. With spread, by slot number: db-1 to the first, db-2 to the second; a change of the list moves
-	// the slots whose provider it changes. With fallback, a new machine goes to the first that has capacity, and none moves while its
-	// provider is in the list. Default: spread.
+	// How slots are assigned to providers. With spread, they take turns: db-1 goes to the first, db-2 to the second. Adding a provider
+	// moves only its share of the machines, and removing one moves only its own. With fallback, a new machine goes to the first that has
+	// capacity, and none moves while its provider is in the list. Default: spread.
 	ProviderPolicy string `protobuf:"bytes,74,opt,name=provider_policy,json=providerPolicy,proto3" json:"provider_policy,omitempty"`
 	// The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use
 	// have no effect, so a move changes one line. With extends, this map is merged, while a pool's own provider or providers overrides
@@ -1073,8 +1110,8 @@ type PoolSpec struct {
 	Records []*StaticRecord `protobuf:"bytes,52,rep,name=records,proto3" json:"records,omitempty"`
 	// Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk.
 	Endpoints []*PoolEndpoint `protobuf:"bytes,53,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
-	// Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML
-	// or JSON omits size. It is never stored.
+	// Set in a gRPC request to keep the pool's current size, because gRPC cannot tell an omitted size from 0. It is set for you when
+	// YAML or JSON omits size. It is never stored.
 	KeepSize bool `protobuf:"varint,54,opt,name=keep_size,json=keepSize,proto3" json:"keep_size,omitempty"`
 	// How changes reach the machines: waves, maintenance windows and failure handling.
 	Rollout *RolloutPolicy `protobuf:"bytes,55,opt,name=rollout,proto3" json:"rollout,omitempty"`
@@ -2274,12 +2311,20 @@ type Safety struct {
 	// How many machines may be out of service before Provisionr stops interrupting healthy ones. Default: a quarter of size, at
 	// least 1.
 	MaxUnavailable *uint32 `protobuf:"varint,1,opt,name=max_unavailable,json=maxUnavailable,proto3,oneof" json:"max_unavailable,omitempty"`
+	// Refuse to delete or shrink the pool, and to delete its machines or kept disks. Its ttl and machineTtl are suspended, and automatic
+	// scaling only adds machines. Repair and the replacements that you approve go on. Lifting the protection must be a change of its own,
+	// such as `provisionr unprotect POOL`, and the ttl then counts from the start.
+	Protect bool `protobuf:"varint,18,opt,name=protect,proto3" json:"protect,omitempty"`
 	// Refuse to shrink the pool below this many machines, for example the replication factor of its data.
 	KeepAtLeast uint32 `protobuf:"varint,17,opt,name=keep_at_least,json=keepAtLeast,proto3" json:"keep_at_least,omitempty"`
-	// Do not restart or replace unreachable machines automatically.
+	// Do not start, restart or replace unreachable machines automatically.
 	RepairDisabled bool `protobuf:"varint,2,opt,name=repair_disabled,json=repairDisabled,proto3" json:"repair_disabled,omitempty"`
-	// How long an agent must be disconnected before its machine is replaced, if that is not running. A running machine is restarted after
-	// ten times as long. Default: 120s.
+	// What happens to a machine that has been switched off. With start, it is started again, and replaced only if it cannot be started
+	// for ten times silentAfter plus bootDeadline. With replace, it is replaced after silentAfter, and loses everything except its kept
+	// disks. Default: start, or replace in a pool that was created by 0.4.0 or earlier and has never had this setting.
+	WhenStopped string `protobuf:"bytes,30,opt,name=when_stopped,json=whenStopped,proto3" json:"when_stopped,omitempty"`
+	// How long an agent must be disconnected before its machine is replaced, if the provider no longer lists it. A running machine is
+	// restarted after ten times as long. Default: 120s.
 	SilentAfter *durationpb.Duration `protobuf:"bytes,3,opt,name=silent_after,json=silentAfter,proto3" json:"silent_after,omitempty"`
 	// How long a machine has from launch until it joins the cluster, and from a restart until its agent is back. Default: 600s.
 	BootDeadline *durationpb.Duration `protobuf:"bytes,4,opt,name=boot_deadline,json=bootDeadline,proto3" json:"boot_deadline,omitempty"`
@@ -2331,6 +2376,13 @@ func (x *Safety) GetMaxUnavailable() uint32 {
 	return 0
 }
 
+func (x *Safety) GetProtect() bool {
+	if x != nil {
+		return x.Protect
+	}
+	return false
+}
+
 func (x *Safety) GetKeepAtLeast() uint32 {
 	if x != nil {
 		return x.KeepAtLeast
@@ -2343,6 +2395,13 @@ func (x *Safety) GetRepairDisabled() bool {
 		return x.RepairDisabled
 	}
 	return false
+}
+
+func (x *Safety) GetWhenStopped() string {
+	if x != nil {
+		return x.WhenStopped
+	}
+	return ""
 }
 
 func (x *Safety) GetSilentAfter() *durationpb.Duration {
@@ -2702,7 +2761,7 @@ var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xb1\x04\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\x90\x05\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -2715,9 +2774,11 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x06status\x18\x05 \x01(\v2\x19.provisionr.v1.PoolStatusR\x06status\x126\n" +
 	"\arollout\x18\x06 \x01(\v2\x16.provisionr.v1.RolloutB\x04\xb0\xed\x18\x05R\arollout\x126\n" +
 	"\x05fleet\x18\n" +
-	" \x01(\v2\x1a.provisionr.v1.FleetStatusB\x04\xb0\xed\x18\x05R\x05fleet\x128\n" +
+	" \x01(\v2\x1a.provisionr.v1.FleetStatusB\x04\xb0\xed\x18\x05R\x05fleet\x120\n" +
+	"\x11starts_by_default\x18\x1e \x01(\bB\x04\xb0\xed\x18\bR\x0fstartsByDefault\x128\n" +
 	"\x06images\x18\x14 \x03(\v2\x1a.provisionr.v1.PinnedImageB\x04\xb0\xed\x18\x06R\x06images\x123\n" +
-	"\x06origin\x18\x15 \x01(\v2\x15.provisionr.v1.OriginB\x04\xb0\xed\x18\x06R\x06origin\"\xd7\x01\n" +
+	"\x06origin\x18\x15 \x01(\v2\x15.provisionr.v1.OriginB\x04\xb0\xed\x18\x06R\x06origin\x12+\n" +
+	"\x0eslot_providers\x18\x1d \x03(\rB\x04\xb0\xed\x18\bR\rslotProviders\"\xd7\x01\n" +
 	"\x06Origin\x125\n" +
 	"\x04tool\x18\x01 \x01(\tB!\xbaH\x1er\x1c\x18?2\x18^[^\\x00-\\x1f\\x7f-\\x9f]*$R\x04tool\x126\n" +
 	"\x04file\x18\x02 \x01(\tB\"\xbaH\x1fr\x1d\x18\x80\b2\x18^[^\\x00-\\x1f\\x7f-\\x9f]*$R\x04file\x12\x12\n" +
@@ -2763,7 +2824,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +
 	"\amachine\x18\x03 \x01(\tR\amachine\x128\n" +
-	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xeb\x03\n" +
+	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xd3\x04\n" +
 	"\bRevision\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -2776,7 +2837,9 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x04undo\x18\a \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\x12D\n" +
 	"\asecrets\x18\x14 \x03(\v2$.provisionr.v1.Revision.SecretsEntryB\x04\xb0\xed\x18\x06R\asecrets\x12\x1e\n" +
 	"\aresizes\x18\x15 \x01(\x04B\x04\xb0\xed\x18\x06R\aresizes\x12:\n" +
-	"\anetwork\x18\x16 \x01(\v2\x1a.provisionr.v1.NetworkSpecB\x04\xb0\xed\x18\x06R\anetwork\x1a:\n" +
+	"\anetwork\x18\x16 \x01(\v2\x1a.provisionr.v1.NetworkSpecB\x04\xb0\xed\x18\x06R\anetwork\x12+\n" +
+	"\x0eslot_providers\x18\x1d \x03(\rB\x04\xb0\xed\x18\bR\rslotProviders\x129\n" +
+	"\bconsents\x18\x1e \x01(\v2\x17.provisionr.v1.ConsentsB\x04\xb0\xed\x18\bR\bconsents\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"t\n" +
@@ -2940,11 +3003,13 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x04Spot\x12C\n" +
 	"\tmax_price\x18\x01 \x01(\tB&\xbaH#r!2\x1f^([0-9]{1,6}([.][0-9]{1,6})?)?$R\bmaxPrice\x12\x1a\n" +
 	"\bfallback\x18\x02 \x01(\bR\bfallback\x12L\n" +
-	"\freturn_after\x18\x03 \x01(\v2\x19.google.protobuf.DurationB\x0e\xbaH\a\xaa\x01\x042\x02\b<\xb0\xed\x18\x06R\vreturnAfter\"\xdb\x03\n" +
+	"\freturn_after\x18\x03 \x01(\v2\x19.google.protobuf.DurationB\x0e\xbaH\a\xaa\x01\x042\x02\b<\xb0\xed\x18\x06R\vreturnAfter\"\xbb\x04\n" +
 	"\x06Safety\x12,\n" +
-	"\x0fmax_unavailable\x18\x01 \x01(\rH\x00R\x0emaxUnavailable\x88\x01\x01\x120\n" +
+	"\x0fmax_unavailable\x18\x01 \x01(\rH\x00R\x0emaxUnavailable\x88\x01\x01\x12\x1e\n" +
+	"\aprotect\x18\x12 \x01(\bB\x04\xb0\xed\x18\bR\aprotect\x120\n" +
 	"\rkeep_at_least\x18\x11 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xb0\xed\x18\x05R\vkeepAtLeast\x12'\n" +
-	"\x0frepair_disabled\x18\x02 \x01(\bR\x0erepairDisabled\x12N\n" +
+	"\x0frepair_disabled\x18\x02 \x01(\bR\x0erepairDisabled\x12>\n" +
+	"\fwhen_stopped\x18\x1e \x01(\tB\x1b\xbaH\x14r\x12R\x00R\x05startR\areplace\xb0\xed\x18\bR\vwhenStopped\x12N\n" +
 	"\fsilent_after\x18\x03 \x01(\v2\x19.google.protobuf.DurationB\x10\xbaH\r\xaa\x01\n" +
 	"\"\x04\b\x80\xa3\x052\x02\b\x05R\vsilentAfter\x12P\n" +
 	"\rboot_deadline\x18\x04 \x01(\v2\x19.google.protobuf.DurationB\x10\xbaH\r\xaa\x01\n" +
@@ -3049,34 +3114,35 @@ var file_provisionr_v1_pool_proto_goTypes = []any{
 	(*Failure)(nil),               // 32: provisionr.v1.Failure
 	(*Caller)(nil),                // 33: provisionr.v1.Caller
 	(*NetworkSpec)(nil),           // 34: provisionr.v1.NetworkSpec
-	(*durationpb.Duration)(nil),   // 35: google.protobuf.Duration
-	(*LoadBalancer)(nil),          // 36: provisionr.v1.LoadBalancer
-	(*Repository)(nil),            // 37: provisionr.v1.Repository
-	(*Package)(nil),               // 38: provisionr.v1.Package
-	(*File)(nil),                  // 39: provisionr.v1.File
-	(*UserAccount)(nil),           // 40: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 41: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 42: provisionr.v1.Firewall
-	(*Service)(nil),               // 43: provisionr.v1.Service
-	(*Jobs)(nil),                  // 44: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 45: provisionr.v1.Scaling
-	(*Download)(nil),              // 46: provisionr.v1.Download
-	(*Group)(nil),                 // 47: provisionr.v1.Group
-	(*Ssh)(nil),                   // 48: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 49: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 50: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 51: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 52: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 53: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 54: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 55: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 56: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 57: provisionr.v1.Check
-	(*Command)(nil),               // 58: provisionr.v1.Command
-	(*Timer)(nil),                 // 59: provisionr.v1.Timer
-	(*Backups)(nil),               // 60: provisionr.v1.Backups
-	(*ServiceCertificate)(nil),    // 61: provisionr.v1.ServiceCertificate
-	(*BackupStatus)(nil),          // 62: provisionr.v1.BackupStatus
+	(*Consents)(nil),              // 35: provisionr.v1.Consents
+	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
+	(*LoadBalancer)(nil),          // 37: provisionr.v1.LoadBalancer
+	(*Repository)(nil),            // 38: provisionr.v1.Repository
+	(*Package)(nil),               // 39: provisionr.v1.Package
+	(*File)(nil),                  // 40: provisionr.v1.File
+	(*UserAccount)(nil),           // 41: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 42: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 43: provisionr.v1.Firewall
+	(*Service)(nil),               // 44: provisionr.v1.Service
+	(*Jobs)(nil),                  // 45: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 46: provisionr.v1.Scaling
+	(*Download)(nil),              // 47: provisionr.v1.Download
+	(*Group)(nil),                 // 48: provisionr.v1.Group
+	(*Ssh)(nil),                   // 49: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 50: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 51: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 52: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 53: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 54: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 55: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 56: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 57: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 58: provisionr.v1.Check
+	(*Command)(nil),               // 59: provisionr.v1.Command
+	(*Timer)(nil),                 // 60: provisionr.v1.Timer
+	(*Backups)(nil),               // 61: provisionr.v1.Backups
+	(*ServiceCertificate)(nil),    // 62: provisionr.v1.ServiceCertificate
+	(*BackupStatus)(nil),          // 63: provisionr.v1.BackupStatus
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	29, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
@@ -3104,68 +3170,69 @@ var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	9,  // 22: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
 	24, // 23: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
 	34, // 24: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
-	32, // 25: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
-	25, // 26: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
-	13, // 27: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	14, // 28: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	16, // 29: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	35, // 30: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
-	17, // 31: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	36, // 32: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	37, // 33: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	38, // 34: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	39, // 35: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	40, // 36: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	41, // 37: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	42, // 38: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	43, // 39: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	26, // 40: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	18, // 41: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	35, // 42: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	35, // 43: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	44, // 44: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	45, // 45: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	19, // 46: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	20, // 47: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	46, // 48: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	47, // 49: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	48, // 50: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	27, // 51: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	49, // 52: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	50, // 53: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	51, // 54: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	52, // 55: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	53, // 56: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	54, // 57: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	55, // 58: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	12, // 59: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	56, // 60: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	57, // 61: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	58, // 62: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
-	59, // 63: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
-	60, // 64: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
-	61, // 65: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
-	28, // 66: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
-	16, // 67: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
-	17, // 68: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
-	18, // 69: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
-	36, // 70: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	15, // 71: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	15, // 72: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	35, // 73: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
-	35, // 74: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	35, // 75: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	35, // 76: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	23, // 77: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	22, // 78: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
-	62, // 79: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
-	32, // 80: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	11, // 81: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
-	82, // [82:82] is the sub-list for method output_type
-	82, // [82:82] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	35, // 25: provisionr.v1.Revision.consents:type_name -> provisionr.v1.Consents
+	32, // 26: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	25, // 27: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
+	13, // 28: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	14, // 29: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	16, // 30: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	36, // 31: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
+	17, // 32: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	37, // 33: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	38, // 34: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	39, // 35: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	40, // 36: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	41, // 37: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	42, // 38: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	43, // 39: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	44, // 40: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	26, // 41: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	18, // 42: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	36, // 43: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	36, // 44: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	45, // 45: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	46, // 46: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	19, // 47: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	20, // 48: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	47, // 49: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	48, // 50: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	49, // 51: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	27, // 52: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	50, // 53: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	51, // 54: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	52, // 55: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	53, // 56: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	54, // 57: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	55, // 58: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	56, // 59: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	12, // 60: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	57, // 61: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	58, // 62: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	59, // 63: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
+	60, // 64: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
+	61, // 65: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
+	62, // 66: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
+	28, // 67: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
+	16, // 68: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
+	17, // 69: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
+	18, // 70: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
+	37, // 71: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	15, // 72: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	15, // 73: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	36, // 74: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
+	36, // 75: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	36, // 76: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	36, // 77: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	23, // 78: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	22, // 79: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
+	63, // 80: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
+	32, // 81: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	11, // 82: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
+	83, // [83:83] is the sub-list for method output_type
+	83, // [83:83] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -3180,6 +3247,7 @@ func file_provisionr_v1_pool_proto_init() {
 	file_provisionr_v1_fleet_proto_init()
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_access_proto_init()
+	file_provisionr_v1_loss_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_rollout_proto_init()
 	file_provisionr_v1_pool_proto_msgTypes[9].OneofWrappers = []any{}

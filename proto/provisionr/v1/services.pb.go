@@ -429,7 +429,7 @@ func (x *PlanRequest) GetScaleTo() uint32 {
 // Deletion names an object whose deletion is to be planned. Its Change has the action delete, and errors if it would be refused.
 type Deletion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Pool, Zone, Network, Provider, User, Vpn, VpnPeer or Workflow.
+	// Pool, Zone, Network, Provider, User, Vpn, VpnPeer or Workflow; or Disk for a kept disk, whose name is PROVIDER/ID.
 	Kind          string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1459,7 +1459,9 @@ type WriteResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	// After PutSecret: the rollouts that have yet to bring the value to all machines of their pools.
-	Rollouts      []*RolloutStatus `protobuf:"bytes,10,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
+	Rollouts []*RolloutStatus `protobuf:"bytes,10,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
+	// After DeleteInfra: a sentence for people if a slot's data was given up and its disks were not deleted.
+	Note          string `protobuf:"bytes,15,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1506,6 +1508,13 @@ func (x *WriteResponse) GetRollouts() []*RolloutStatus {
 		return x.Rollouts
 	}
 	return nil
+}
+
+func (x *WriteResponse) GetNote() string {
+	if x != nil {
+		return x.Note
+	}
+	return ""
 }
 
 type ListProofsRequest struct {
@@ -5917,8 +5926,9 @@ type AuditEntry struct {
 	Machine    string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
 	Slot       string                 `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
 	ProviderId string                 `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"`
-	// The provider's state: starting, running, stopped or gone; empty if there is no instance. For a kept disk, its number and
-	// size. For a firewall group, the rule.
+	// The provider's state: starting, running, stopped or gone; empty if there is no instance. For a kept disk, its number, its
+	// size, and whether it is current, superseded (by a verified copy), not copied, or of an unfinished move.
+	// For a firewall group, the rule.
 	State   string `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
 	Address string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	// The recorded phase. Unset if there is no record.
@@ -6305,7 +6315,8 @@ type DeleteInfraRequest struct {
 	Kind      string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	RequestId string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+	// Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are. For the kind
+	// disks, the name is then PROVIDER/SLOT: the slot may start without its data, and its disks stay at the provider.
 	Abandon bool `protobuf:"varint,4,opt,name=abandon,proto3" json:"abandon,omitempty"`
 	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
 	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
@@ -11713,11 +11724,12 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04size\x18\x02 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x04size\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12*\n" +
-	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"{\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"\x8f\x01\n" +
 	"\rWriteResponse\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x128\n" +
 	"\brollouts\x18\n" +
-	" \x03(\v2\x1c.provisionr.v1.RolloutStatusR\brollouts\"\x7f\n" +
+	" \x03(\v2\x1c.provisionr.v1.RolloutStatusR\brollouts\x12\x12\n" +
+	"\x04note\x18\x0f \x01(\tR\x04note\"\x7f\n" +
 	"\x11ListProofsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x18\n" +

@@ -1893,7 +1893,7 @@ type InfraServiceClient interface {
 	GetNetwork(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Network, error)
 	GetProvider(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Provider, error)
 	// DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones,
-	// networks, providers or disks. Disks are named PROVIDER/ID.
+	// networks, providers or disks. Disks are named PROVIDER/ID. A disk that its slot or a move still needs is refused.
 	DeleteInfra(ctx context.Context, in *DeleteInfraRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// AuditProvider compares the instances at a provider with the cluster's records.
 	AuditProvider(ctx context.Context, in *AuditProviderRequest, opts ...grpc.CallOption) (*AuditProviderResponse, error)
@@ -2098,7 +2098,7 @@ type InfraServiceServer interface {
 	GetNetwork(context.Context, *GetObjectRequest) (*Network, error)
 	GetProvider(context.Context, *GetObjectRequest) (*Provider, error)
 	// DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones,
-	// networks, providers or disks. Disks are named PROVIDER/ID.
+	// networks, providers or disks. Disks are named PROVIDER/ID. A disk that its slot or a move still needs is refused.
 	DeleteInfra(context.Context, *DeleteInfraRequest) (*WriteResponse, error)
 	// AuditProvider compares the instances at a provider with the cluster's records.
 	AuditProvider(context.Context, *AuditProviderRequest) (*AuditProviderResponse, error)

@@ -88,7 +88,7 @@ func (x Bake_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Bake_Phase.Descriptor instead.
 func (Bake_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68, 0}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71, 0}
 }
 
 // Entry is the payload of one Raft log entry: a batch of requests, each of which is applied atomically.
@@ -256,6 +256,7 @@ type Command struct {
 	//	*Command_EndTurn
 	//	*Command_SteerRollout
 	//	*Command_RecordRestart
+	//	*Command_RecordStart
 	//	*Command_ReplaceMachine
 	//	*Command_RemoveMachine
 	//	*Command_InitializeService
@@ -278,16 +279,20 @@ type Command struct {
 	//	*Command_RecordGrowth
 	//	*Command_AbortCopy
 	//	*Command_ReleaseDisks
+	//	*Command_DeleteDisk
 	//	*Command_RecordBake
 	//	*Command_RecordMemberships
 	//	*Command_StageTurn
+	//	*Command_DeleteInstance
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// If set, the command is refused unless this holds.
 	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
 	// A hash of the API request. A request is refused if its ID was used before with another fingerprint.
 	Fingerprint []byte `protobuf:"bytes,201,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// What the command's approved plan rests on. The command is refused unless all of them hold.
-	Premises      []*Premise `protobuf:"bytes,202,rep,name=premises,proto3" json:"premises,omitempty"`
+	Premises []*Premise `protobuf:"bytes,202,rep,name=premises,proto3" json:"premises,omitempty"`
+	// The losses that the command's plan has named, by pool.
+	Consents      map[string]*v1.Consents `protobuf:"bytes,203,rep,name=consents,proto3" json:"consents,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -644,6 +649,15 @@ func (x *Command) GetRecordRestart() *RecordRestart {
 	return nil
 }
 
+func (x *Command) GetRecordStart() *RecordStart {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordStart); ok {
+			return x.RecordStart
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetReplaceMachine() *ReplaceMachine {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ReplaceMachine); ok {
@@ -842,6 +856,15 @@ func (x *Command) GetReleaseDisks() *ReleaseDisks {
 	return nil
 }
 
+func (x *Command) GetDeleteDisk() *DeleteDisk {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DeleteDisk); ok {
+			return x.DeleteDisk
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRecordBake() *RecordBake {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RecordBake); ok {
@@ -869,6 +892,15 @@ func (x *Command) GetStageTurn() *StageTurn {
 	return nil
 }
 
+func (x *Command) GetDeleteInstance() *DeleteInstance {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DeleteInstance); ok {
+			return x.DeleteInstance
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPrecondition() *Precondition {
 	if x != nil {
 		return x.Precondition
@@ -886,6 +918,13 @@ func (x *Command) GetFingerprint() []byte {
 func (x *Command) GetPremises() []*Premise {
 	if x != nil {
 		return x.Premises
+	}
+	return nil
+}
+
+func (x *Command) GetConsents() map[string]*v1.Consents {
+	if x != nil {
+		return x.Consents
 	}
 	return nil
 }
@@ -1034,6 +1073,10 @@ type Command_RecordRestart struct {
 	RecordRestart *RecordRestart `protobuf:"bytes,110,opt,name=record_restart,json=recordRestart,proto3,oneof"`
 }
 
+type Command_RecordStart struct {
+	RecordStart *RecordStart `protobuf:"bytes,190,opt,name=record_start,json=recordStart,proto3,oneof"`
+}
+
 type Command_ReplaceMachine struct {
 	ReplaceMachine *ReplaceMachine `protobuf:"bytes,35,opt,name=replace_machine,json=replaceMachine,proto3,oneof"`
 }
@@ -1122,6 +1165,10 @@ type Command_ReleaseDisks struct {
 	ReleaseDisks *ReleaseDisks `protobuf:"bytes,141,opt,name=release_disks,json=releaseDisks,proto3,oneof"`
 }
 
+type Command_DeleteDisk struct {
+	DeleteDisk *DeleteDisk `protobuf:"bytes,142,opt,name=delete_disk,json=deleteDisk,proto3,oneof"`
+}
+
 type Command_RecordBake struct {
 	RecordBake *RecordBake `protobuf:"bytes,130,opt,name=record_bake,json=recordBake,proto3,oneof"`
 }
@@ -1132,6 +1179,10 @@ type Command_RecordMemberships struct {
 
 type Command_StageTurn struct {
 	StageTurn *StageTurn `protobuf:"bytes,161,opt,name=stage_turn,json=stageTurn,proto3,oneof"`
+}
+
+type Command_DeleteInstance struct {
+	DeleteInstance *DeleteInstance `protobuf:"bytes,191,opt,name=delete_instance,json=deleteInstance,proto3,oneof"`
 }
 
 func (*Command_InitCluster) isCommand_Kind() {}
@@ -1204,6 +1255,8 @@ func (*Command_SteerRollout) isCommand_Kind() {}
 
 func (*Command_RecordRestart) isCommand_Kind() {}
 
+func (*Command_RecordStart) isCommand_Kind() {}
+
 func (*Command_ReplaceMachine) isCommand_Kind() {}
 
 func (*Command_RemoveMachine) isCommand_Kind() {}
@@ -1248,11 +1301,15 @@ func (*Command_AbortCopy) isCommand_Kind() {}
 
 func (*Command_ReleaseDisks) isCommand_Kind() {}
 
+func (*Command_DeleteDisk) isCommand_Kind() {}
+
 func (*Command_RecordBake) isCommand_Kind() {}
 
 func (*Command_RecordMemberships) isCommand_Kind() {}
 
 func (*Command_StageTurn) isCommand_Kind() {}
+
+func (*Command_DeleteInstance) isCommand_Kind() {}
 
 // Premise is an object as a plan found it.
 type Premise struct {
@@ -2371,6 +2428,69 @@ func (x *ReleaseDisks) GetProvider() string {
 	return ""
 }
 
+// DeleteDisk permits the deletion of a kept disk, unless its slot needs it. It is committed before the provider is called.
+type DeleteDisk struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	// The disk as the provider lists it.
+	Disk *v1.KeptDisk `protobuf:"bytes,2,opt,name=disk,proto3" json:"disk,omitempty"`
+	// True if the provider lists another disk with the same slot, set and number, such as a restored snapshot.
+	HasTwin       bool `protobuf:"varint,3,opt,name=has_twin,json=hasTwin,proto3" json:"has_twin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteDisk) Reset() {
+	*x = DeleteDisk{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteDisk) ProtoMessage() {}
+
+func (x *DeleteDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteDisk.ProtoReflect.Descriptor instead.
+func (*DeleteDisk) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *DeleteDisk) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *DeleteDisk) GetDisk() *v1.KeptDisk {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+func (x *DeleteDisk) GetHasTwin() bool {
+	if x != nil {
+		return x.HasTwin
+	}
+	return false
+}
+
 // DiskHome says which kept disks hold a slot's current data. Like them, it outlives the slot and its pool.
 type DiskHome struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -2386,14 +2506,18 @@ type DiskHome struct {
 	Machine *v1.MachineSpec `protobuf:"bytes,6,opt,name=machine,proto3" json:"machine,omitempty"`
 	PoolUid string          `protobuf:"bytes,7,opt,name=pool_uid,json=poolUid,proto3" json:"pool_uid,omitempty"`
 	// The latest set that a machine was launched with to take over from another set.
-	Begun         *BegunSet `protobuf:"bytes,8,opt,name=begun,proto3" json:"begun,omitempty"`
+	Begun *BegunSet `protobuf:"bytes,8,opt,name=begun,proto3" json:"begun,omitempty"`
+	// The earlier disks whose data reached this set through verified copies, oldest first.
+	Copied []*CopiedDisk `protobuf:"bytes,20,rep,name=copied,proto3" json:"copied,omitempty"`
+	// The time of the slot's last backup when this record was written.
+	LastBackup    *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DiskHome) Reset() {
 	*x = DiskHome{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2405,7 +2529,7 @@ func (x *DiskHome) String() string {
 func (*DiskHome) ProtoMessage() {}
 
 func (x *DiskHome) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2418,7 +2542,7 @@ func (x *DiskHome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskHome.ProtoReflect.Descriptor instead.
 func (*DiskHome) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DiskHome) GetSlot() string {
@@ -2477,6 +2601,90 @@ func (x *DiskHome) GetBegun() *BegunSet {
 	return nil
 }
 
+func (x *DiskHome) GetCopied() []*CopiedDisk {
+	if x != nil {
+		return x.Copied
+	}
+	return nil
+}
+
+func (x *DiskHome) GetLastBackup() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastBackup
+	}
+	return nil
+}
+
+// CopiedDisk is a kept disk that a move has copied and verified.
+type CopiedDisk struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	Set      uint32                 `protobuf:"varint,2,opt,name=set,proto3" json:"set,omitempty"`
+	Number   uint32                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	// The number of the slot's current disk that has the data now.
+	Onto          uint32 `protobuf:"varint,4,opt,name=onto,proto3" json:"onto,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopiedDisk) Reset() {
+	*x = CopiedDisk{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopiedDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopiedDisk) ProtoMessage() {}
+
+func (x *CopiedDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopiedDisk.ProtoReflect.Descriptor instead.
+func (*CopiedDisk) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *CopiedDisk) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *CopiedDisk) GetSet() uint32 {
+	if x != nil {
+		return x.Set
+	}
+	return 0
+}
+
+func (x *CopiedDisk) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CopiedDisk) GetOnto() uint32 {
+	if x != nil {
+		return x.Onto
+	}
+	return 0
+}
+
 // Mount says what a kept disk holds.
 type Mount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2487,14 +2695,16 @@ type Mount struct {
 	// True once the slot has served without it, so that its data is outdated.
 	Left bool `protobuf:"varint,3,opt,name=left,proto3" json:"left,omitempty"`
 	// The label of its file system, by which agents find that.
-	Label         string `protobuf:"bytes,4,opt,name=label,proto3" json:"label,omitempty"`
+	Label string `protobuf:"bytes,4,opt,name=label,proto3" json:"label,omitempty"`
+	// Its size, which may exceed what the pool asks for. 0 if unknown.
+	SizeGib       uint32 `protobuf:"varint,5,opt,name=size_gib,json=sizeGib,proto3" json:"size_gib,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2506,7 +2716,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2519,7 +2729,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Mount) GetNumber() uint32 {
@@ -2550,6 +2760,13 @@ func (x *Mount) GetLabel() string {
 	return ""
 }
 
+func (x *Mount) GetSizeGib() uint32 {
+	if x != nil {
+		return x.SizeGib
+	}
+	return 0
+}
+
 // BegunSet says what a new set of kept disks was made for.
 type BegunSet struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2563,7 +2780,7 @@ type BegunSet struct {
 
 func (x *BegunSet) Reset() {
 	*x = BegunSet{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2792,7 @@ func (x *BegunSet) String() string {
 func (*BegunSet) ProtoMessage() {}
 
 func (x *BegunSet) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +2805,7 @@ func (x *BegunSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BegunSet.ProtoReflect.Descriptor instead.
 func (*BegunSet) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BegunSet) GetSet() uint32 {
@@ -2623,7 +2840,7 @@ type RecordNotice struct {
 
 func (x *RecordNotice) Reset() {
 	*x = RecordNotice{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2852,7 @@ func (x *RecordNotice) String() string {
 func (*RecordNotice) ProtoMessage() {}
 
 func (x *RecordNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2865,7 @@ func (x *RecordNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordNotice.ProtoReflect.Descriptor instead.
 func (*RecordNotice) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordNotice) GetId() string {
@@ -2678,7 +2895,7 @@ type RecordRestart struct {
 
 func (x *RecordRestart) Reset() {
 	*x = RecordRestart{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2690,7 +2907,7 @@ func (x *RecordRestart) String() string {
 func (*RecordRestart) ProtoMessage() {}
 
 func (x *RecordRestart) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2703,7 +2920,7 @@ func (x *RecordRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestart.ProtoReflect.Descriptor instead.
 func (*RecordRestart) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecordRestart) GetId() string {
@@ -2727,6 +2944,68 @@ func (x *RecordRestart) GetError() string {
 	return ""
 }
 
+// RecordStart records that a stopped machine is about to be started through its provider. With accepted or error, it records the
+// provider's answer instead.
+type RecordStart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Accepted      bool                   `protobuf:"varint,2,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordStart) Reset() {
+	*x = RecordStart{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordStart) ProtoMessage() {}
+
+func (x *RecordStart) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordStart.ProtoReflect.Descriptor instead.
+func (*RecordStart) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RecordStart) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RecordStart) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *RecordStart) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // RecordGrowth records that the provider has grown a kept disk of a machine.
 type RecordGrowth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2740,7 +3019,7 @@ type RecordGrowth struct {
 
 func (x *RecordGrowth) Reset() {
 	*x = RecordGrowth{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2752,7 +3031,7 @@ func (x *RecordGrowth) String() string {
 func (*RecordGrowth) ProtoMessage() {}
 
 func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2765,7 +3044,7 @@ func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGrowth.ProtoReflect.Descriptor instead.
 func (*RecordGrowth) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RecordGrowth) GetId() string {
@@ -2800,7 +3079,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +3091,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +3104,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -2856,7 +3135,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2868,7 +3147,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2881,7 +3160,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -2917,7 +3196,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2929,7 +3208,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2942,7 +3221,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -2978,7 +3257,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3269,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3282,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EndTurn) GetId() string {
@@ -3054,7 +3333,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3345,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3358,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -3178,7 +3457,7 @@ type ReplaceMachine struct {
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3190,7 +3469,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3203,7 +3482,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -3237,7 +3516,7 @@ type HoldMachine struct {
 
 func (x *HoldMachine) Reset() {
 	*x = HoldMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3249,7 +3528,7 @@ func (x *HoldMachine) String() string {
 func (*HoldMachine) ProtoMessage() {}
 
 func (x *HoldMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3262,7 +3541,7 @@ func (x *HoldMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldMachine.ProtoReflect.Descriptor instead.
 func (*HoldMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HoldMachine) GetId() string {
@@ -3310,7 +3589,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3322,7 +3601,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3335,7 +3614,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -3356,7 +3635,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3368,7 +3647,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3381,7 +3660,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -3406,7 +3685,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3418,7 +3697,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3431,7 +3710,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -3479,7 +3758,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3491,7 +3770,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3504,7 +3783,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -3529,7 +3808,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3820,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3833,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -3599,7 +3878,7 @@ type SteerWorkflow struct {
 
 func (x *SteerWorkflow) Reset() {
 	*x = SteerWorkflow{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3611,7 +3890,7 @@ func (x *SteerWorkflow) String() string {
 func (*SteerWorkflow) ProtoMessage() {}
 
 func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3624,7 +3903,7 @@ func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflow.ProtoReflect.Descriptor instead.
 func (*SteerWorkflow) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SteerWorkflow) GetWorkflow() string {
@@ -3669,7 +3948,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3681,7 +3960,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3694,7 +3973,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -3747,7 +4026,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3759,7 +4038,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3772,7 +4051,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -3851,7 +4130,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3863,7 +4142,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3876,7 +4155,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -3912,7 +4191,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3924,7 +4203,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3937,7 +4216,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -3972,7 +4251,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3984,7 +4263,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3997,7 +4276,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -4048,7 +4327,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4339,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4073,7 +4352,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetPhase) GetId() string {
@@ -4217,7 +4496,7 @@ type RecordProven struct {
 
 func (x *RecordProven) Reset() {
 	*x = RecordProven{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4229,7 +4508,7 @@ func (x *RecordProven) String() string {
 func (*RecordProven) ProtoMessage() {}
 
 func (x *RecordProven) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4242,7 +4521,7 @@ func (x *RecordProven) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordProven.ProtoReflect.Descriptor instead.
 func (*RecordProven) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RecordProven) GetPool() string {
@@ -4286,7 +4565,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4298,7 +4577,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4311,7 +4590,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BindKey) GetId() string {
@@ -4352,7 +4631,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4364,7 +4643,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4377,7 +4656,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Quarantine) GetId() string {
@@ -4404,7 +4683,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4416,7 +4695,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4429,7 +4708,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -4463,7 +4742,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4475,7 +4754,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4488,7 +4767,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -4542,7 +4821,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +4833,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +4846,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -4598,7 +4877,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4610,7 +4889,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4623,7 +4902,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Authority) GetId() string {
@@ -4677,7 +4956,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4689,7 +4968,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4702,7 +4981,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -4730,7 +5009,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4742,7 +5021,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4755,7 +5034,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -4806,7 +5085,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4818,7 +5097,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4831,7 +5110,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -4865,7 +5144,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4877,7 +5156,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4890,7 +5169,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -4911,7 +5190,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4923,7 +5202,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4936,7 +5215,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -4959,7 +5238,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4971,7 +5250,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4984,7 +5263,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -5022,7 +5301,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5034,7 +5313,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5047,7 +5326,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -5091,7 +5370,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5103,7 +5382,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5116,7 +5395,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *JoinToken) GetId() string {
@@ -5156,7 +5435,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5447,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5460,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -5202,7 +5481,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5214,7 +5493,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5227,7 +5506,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -5260,7 +5539,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5272,7 +5551,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5285,7 +5564,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -5309,7 +5588,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5321,7 +5600,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5334,7 +5613,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Revocation) GetId() string {
@@ -5367,7 +5646,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5379,7 +5658,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5392,7 +5671,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -5413,7 +5692,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5425,7 +5704,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5438,7 +5717,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -5465,7 +5744,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5477,7 +5756,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5490,7 +5769,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -5536,7 +5815,7 @@ type Bake struct {
 
 func (x *Bake) Reset() {
 	*x = Bake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5548,7 +5827,7 @@ func (x *Bake) String() string {
 func (*Bake) ProtoMessage() {}
 
 func (x *Bake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5561,7 +5840,7 @@ func (x *Bake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bake.ProtoReflect.Descriptor instead.
 func (*Bake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Bake) GetId() string {
@@ -5681,7 +5960,7 @@ type RecordBake struct {
 
 func (x *RecordBake) Reset() {
 	*x = RecordBake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5693,7 +5972,7 @@ func (x *RecordBake) String() string {
 func (*RecordBake) ProtoMessage() {}
 
 func (x *RecordBake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5706,7 +5985,7 @@ func (x *RecordBake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBake.ProtoReflect.Descriptor instead.
 func (*RecordBake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RecordBake) GetBake() *Bake {
@@ -5734,7 +6013,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5746,7 +6025,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5759,7 +6038,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *BootStage) GetId() string {
@@ -5800,7 +6079,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5812,7 +6091,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5825,7 +6104,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -6030,7 +6309,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[72]
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6042,7 +6321,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[72]
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6055,7 +6334,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6088,7 +6367,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[73]
+	mi := &file_raftlog_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6100,7 +6379,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[73]
+	mi := &file_raftlog_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6113,7 +6392,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -6169,7 +6448,7 @@ type RecordMemberships struct {
 
 func (x *RecordMemberships) Reset() {
 	*x = RecordMemberships{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	mi := &file_raftlog_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6181,7 +6460,7 @@ func (x *RecordMemberships) String() string {
 func (*RecordMemberships) ProtoMessage() {}
 
 func (x *RecordMemberships) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	mi := &file_raftlog_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6194,7 +6473,7 @@ func (x *RecordMemberships) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMemberships.ProtoReflect.Descriptor instead.
 func (*RecordMemberships) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RecordMemberships) GetId() string {
@@ -6223,7 +6502,7 @@ type StageTurn struct {
 
 func (x *StageTurn) Reset() {
 	*x = StageTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	mi := &file_raftlog_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6514,7 @@ func (x *StageTurn) String() string {
 func (*StageTurn) ProtoMessage() {}
 
 func (x *StageTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	mi := &file_raftlog_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6527,7 @@ func (x *StageTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageTurn.ProtoReflect.Descriptor instead.
 func (*StageTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *StageTurn) GetId() string {
@@ -6270,6 +6549,70 @@ func (x *StageTurn) GetStage() v1.Turn_Stage {
 		return x.Stage
 	}
 	return v1.Turn_Stage(0)
+}
+
+// DeleteInstance commits the deletion of an instance that is no machine of a pool: one without a record, a duplicate, or one that
+// has baked an image.
+type DeleteInstance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The machine ID in the instance's tags.
+	Id       string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Provider string `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
+	// For duplicates: the provider's ID of the instance that stays.
+	Keep          string `protobuf:"bytes,3,opt,name=keep,proto3" json:"keep,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteInstance) Reset() {
+	*x = DeleteInstance{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteInstance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteInstance) ProtoMessage() {}
+
+func (x *DeleteInstance) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteInstance.ProtoReflect.Descriptor instead.
+func (*DeleteInstance) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *DeleteInstance) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *DeleteInstance) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *DeleteInstance) GetKeep() string {
+	if x != nil {
+		return x.Keep
+	}
+	return ""
 }
 
 var file_raftlog_v1_log_proto_extTypes = []protoimpl.ExtensionInfo{
@@ -6297,7 +6640,7 @@ var File_raftlog_v1_log_proto protoreflect.FileDescriptor
 const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14raftlog/v1/log.proto\x12\n" +
-	"raftlog.v1\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
+	"raftlog.v1\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/loss.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
 	"\x05Entry\x12/\n" +
 	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"\xcc\x01\n" +
 	"\aRequest\x12\x0e\n" +
@@ -6305,7 +6648,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd3\"\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xc4%\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -6350,7 +6693,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"begin_turn\x18  \x01(\v2\x15.raftlog.v1.BeginTurnB\x04\xb0\xed\x18\x05H\x00R\tbeginTurn\x126\n" +
 	"\bend_turn\x18! \x01(\v2\x13.raftlog.v1.EndTurnB\x04\xb0\xed\x18\x05H\x00R\aendTurn\x12U\n" +
 	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x14\xb0\xed\x18\x05\xea\xf1\x18\fpools/{pool}H\x00R\fsteerRollout\x12H\n" +
-	"\x0erecord_restart\x18n \x01(\v2\x19.raftlog.v1.RecordRestartB\x04\xb0\xed\x18\x06H\x00R\rrecordRestart\x12\\\n" +
+	"\x0erecord_restart\x18n \x01(\v2\x19.raftlog.v1.RecordRestartB\x04\xb0\xed\x18\x06H\x00R\rrecordRestart\x12C\n" +
+	"\frecord_start\x18\xbe\x01 \x01(\v2\x17.raftlog.v1.RecordStartB\x04\xb0\xed\x18\bH\x00R\vrecordStart\x12\\\n" +
 	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x15\xb0\xed\x18\x05\xea\xf1\x18\rmachines/{id}H\x00R\x0ereplaceMachine\x12Y\n" +
 	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x15\xb0\xed\x18\x05\xea\xf1\x18\rmachines/{id}H\x00R\rremoveMachine\x12T\n" +
 	"\x12initialize_service\x18a \x01(\v2\x1d.raftlog.v1.InitializeServiceB\x04\xb0\xed\x18\x05H\x00R\x11initializeService\x122\n" +
@@ -6379,14 +6723,21 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"abort_copy\x18\x8c\x01 \x01(\v2\x15.raftlog.v1.AbortCopyB\x04\xb0\xed\x18\x06H\x00R\tabortCopy\x12F\n" +
 	"\rrelease_disks\x18\x8d\x01 \x01(\v2\x18.raftlog.v1.ReleaseDisksB\x04\xb0\xed\x18\x06H\x00R\freleaseDisks\x12@\n" +
+	"\vdelete_disk\x18\x8e\x01 \x01(\v2\x16.raftlog.v1.DeleteDiskB\x04\xb0\xed\x18\bH\x00R\n" +
+	"deleteDisk\x12@\n" +
 	"\vrecord_bake\x18\x82\x01 \x01(\v2\x16.raftlog.v1.RecordBakeB\x04\xb0\xed\x18\x06H\x00R\n" +
 	"recordBake\x12U\n" +
 	"\x12record_memberships\x18\xa0\x01 \x01(\v2\x1d.raftlog.v1.RecordMembershipsB\x04\xb0\xed\x18\aH\x00R\x11recordMemberships\x12=\n" +
 	"\n" +
-	"stage_turn\x18\xa1\x01 \x01(\v2\x15.raftlog.v1.StageTurnB\x04\xb0\xed\x18\aH\x00R\tstageTurn\x12C\n" +
+	"stage_turn\x18\xa1\x01 \x01(\v2\x15.raftlog.v1.StageTurnB\x04\xb0\xed\x18\aH\x00R\tstageTurn\x12L\n" +
+	"\x0fdelete_instance\x18\xbf\x01 \x01(\v2\x1a.raftlog.v1.DeleteInstanceB\x04\xb0\xed\x18\bH\x00R\x0edeleteInstance\x12C\n" +
 	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
 	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprint\x126\n" +
-	"\bpremises\x18\xca\x01 \x03(\v2\x13.raftlog.v1.PremiseB\x04\xb0\xed\x18\aR\bpremisesB\x06\n" +
+	"\bpremises\x18\xca\x01 \x03(\v2\x13.raftlog.v1.PremiseB\x04\xb0\xed\x18\aR\bpremises\x12D\n" +
+	"\bconsents\x18\xcb\x01 \x03(\v2!.raftlog.v1.Command.ConsentsEntryB\x04\xb0\xed\x18\bR\bconsents\x1aT\n" +
+	"\rConsentsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.provisionr.v1.ConsentsR\x05value:\x028\x01B\x06\n" +
 	"\x04kind\"\x80\x01\n" +
 	"\aPremise\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -6465,7 +6816,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\">\n" +
 	"\fReleaseDisks\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x1a\n" +
-	"\bprovider\x18\x02 \x01(\tR\bprovider\"\xa6\x02\n" +
+	"\bprovider\x18\x02 \x01(\tR\bprovider\"p\n" +
+	"\n" +
+	"DeleteDisk\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12+\n" +
+	"\x04disk\x18\x02 \x01(\v2\x17.provisionr.v1.KeptDiskR\x04disk\x12\x19\n" +
+	"\bhas_twin\x18\x03 \x01(\bR\ahasTwin\"\x9f\x03\n" +
 	"\bDiskHome\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x1a\n" +
 	"\bprovider\x18\x02 \x01(\tR\bprovider\x12\x10\n" +
@@ -6474,12 +6830,22 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x05disks\x18\x05 \x03(\v2\x11.raftlog.v1.MountB\x04\xb0\xed\x18\aR\x05disks\x12:\n" +
 	"\amachine\x18\x06 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\aR\amachine\x12\x1f\n" +
 	"\bpool_uid\x18\a \x01(\tB\x04\xb0\xed\x18\aR\apoolUid\x120\n" +
-	"\x05begun\x18\b \x01(\v2\x14.raftlog.v1.BegunSetB\x04\xb0\xed\x18\aR\x05begun\"]\n" +
+	"\x05begun\x18\b \x01(\v2\x14.raftlog.v1.BegunSetB\x04\xb0\xed\x18\aR\x05begun\x124\n" +
+	"\x06copied\x18\x14 \x03(\v2\x16.raftlog.v1.CopiedDiskB\x04\xb0\xed\x18\bR\x06copied\x12A\n" +
+	"\vlast_backup\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\bR\n" +
+	"lastBackup\"f\n" +
+	"\n" +
+	"CopiedDisk\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x10\n" +
+	"\x03set\x18\x02 \x01(\rR\x03set\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\rR\x06number\x12\x12\n" +
+	"\x04onto\x18\x04 \x01(\rR\x04onto\"~\n" +
 	"\x05Mount\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
 	"\x04left\x18\x03 \x01(\bR\x04left\x12\x14\n" +
-	"\x05label\x18\x04 \x01(\tR\x05label\"]\n" +
+	"\x05label\x18\x04 \x01(\tR\x05label\x12\x1f\n" +
+	"\bsize_gib\x18\x05 \x01(\rB\x04\xb0\xed\x18\bR\asizeGib\"]\n" +
 	"\bBegunSet\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\rR\x03set\x12\x16\n" +
 	"\x06copied\x18\x02 \x03(\tR\x06copied\x12'\n" +
@@ -6488,6 +6854,10 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12-\n" +
 	"\x06notice\x18\x02 \x01(\v2\x15.provisionr.v1.NoticeR\x06notice\"Q\n" +
 	"\rRecordRestart\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"O\n" +
+	"\vRecordStart\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\"M\n" +
@@ -6786,7 +7156,11 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\tStageTurn\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12/\n" +
-	"\x05stage\x18\x03 \x01(\x0e2\x19.provisionr.v1.Turn.StageR\x05stage:9\n" +
+	"\x05stage\x18\x03 \x01(\x0e2\x19.provisionr.v1.Turn.StageR\x05stage\"P\n" +
+	"\x0eDeleteInstance\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\bprovider\x18\x02 \x01(\tR\bprovider\x12\x12\n" +
+	"\x04keep\x18\x03 \x01(\tR\x04keep:9\n" +
 	"\achanges\x12\x1d.google.protobuf.FieldOptions\x18\x9d\x8e\x03 \x01(\tR\achangesB=Z;github.com/provisionr/provisionr/proto/raftlog/v1;raftlogv1b\x06proto3"
 
 var (
@@ -6802,7 +7176,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_raftlog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(Bake_Phase)(0),                   // 0: raftlog.v1.Bake.Phase
 	(*Entry)(nil),                     // 1: raftlog.v1.Entry
@@ -6826,103 +7200,110 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*HandOver)(nil),                  // 19: raftlog.v1.HandOver
 	(*AbortCopy)(nil),                 // 20: raftlog.v1.AbortCopy
 	(*ReleaseDisks)(nil),              // 21: raftlog.v1.ReleaseDisks
-	(*DiskHome)(nil),                  // 22: raftlog.v1.DiskHome
-	(*Mount)(nil),                     // 23: raftlog.v1.Mount
-	(*BegunSet)(nil),                  // 24: raftlog.v1.BegunSet
-	(*RecordNotice)(nil),              // 25: raftlog.v1.RecordNotice
-	(*RecordRestart)(nil),             // 26: raftlog.v1.RecordRestart
-	(*RecordGrowth)(nil),              // 27: raftlog.v1.RecordGrowth
-	(*AdoptMachine)(nil),              // 28: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),         // 29: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),                 // 30: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),                   // 31: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),              // 32: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),            // 33: raftlog.v1.ReplaceMachine
-	(*HoldMachine)(nil),               // 34: raftlog.v1.HoldMachine
-	(*RemoveMachine)(nil),             // 35: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),                // 36: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),                 // 37: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),                // 38: raftlog.v1.ExpirePool
-	(*StartRun)(nil),                  // 39: raftlog.v1.StartRun
-	(*SteerWorkflow)(nil),             // 40: raftlog.v1.SteerWorkflow
-	(*SeeTriggers)(nil),               // 41: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),                // 42: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),                // 43: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),                  // 44: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),               // 45: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),                  // 46: raftlog.v1.SetPhase
-	(*RecordProven)(nil),              // 47: raftlog.v1.RecordProven
-	(*BindKey)(nil),                   // 48: raftlog.v1.BindKey
-	(*Quarantine)(nil),                // 49: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),               // 50: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),             // 51: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),               // 52: raftlog.v1.RecordEvent
-	(*Authority)(nil),                 // 53: raftlog.v1.Authority
-	(*PutAuthority)(nil),              // 54: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),                 // 55: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),              // 56: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),                // 57: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),             // 58: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),                 // 59: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),               // 60: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),                 // 61: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),              // 62: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),              // 63: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),           // 64: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),                // 65: raftlog.v1.Revocation
-	(*Revoke)(nil),                    // 66: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),          // 67: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),             // 68: raftlog.v1.ForgetMachine
-	(*Bake)(nil),                      // 69: raftlog.v1.Bake
-	(*RecordBake)(nil),                // 70: raftlog.v1.RecordBake
-	(*BootStage)(nil),                 // 71: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),            // 72: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),            // 73: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),            // 74: raftlog.v1.AppliedRequest
-	(*RecordMemberships)(nil),         // 75: raftlog.v1.RecordMemberships
-	(*StageTurn)(nil),                 // 76: raftlog.v1.StageTurn
-	nil,                               // 77: raftlog.v1.ApplyObjects.OriginsEntry
-	nil,                               // 78: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 79: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 80: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 81: provisionr.v1.Caller
-	(*v1.Metadata)(nil),               // 82: provisionr.v1.Metadata
-	(*v1.Version)(nil),                // 83: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 84: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 85: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 86: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 87: provisionr.v1.Member
-	(*v1.ProviderOutage)(nil),         // 88: provisionr.v1.ProviderOutage
-	(*v1.PinnedImage)(nil),            // 89: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 90: provisionr.v1.Undo
-	(*v1.MachineSpec)(nil),            // 91: provisionr.v1.MachineSpec
-	(*v1.Notice)(nil),                 // 92: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 93: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 94: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 95: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 96: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 97: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 98: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 99: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 100: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 101: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 102: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 103: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 104: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 105: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 106: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 107: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 108: provisionr.v1.ZoneKey
-	(*v1.Membership)(nil),             // 109: provisionr.v1.Membership
-	(v1.Turn_Stage)(0),                // 110: provisionr.v1.Turn.Stage
-	(*v1.Origin)(nil),                 // 111: provisionr.v1.Origin
-	(*v1.JobStatus)(nil),              // 112: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 113: google.protobuf.FieldOptions
+	(*DeleteDisk)(nil),                // 22: raftlog.v1.DeleteDisk
+	(*DiskHome)(nil),                  // 23: raftlog.v1.DiskHome
+	(*CopiedDisk)(nil),                // 24: raftlog.v1.CopiedDisk
+	(*Mount)(nil),                     // 25: raftlog.v1.Mount
+	(*BegunSet)(nil),                  // 26: raftlog.v1.BegunSet
+	(*RecordNotice)(nil),              // 27: raftlog.v1.RecordNotice
+	(*RecordRestart)(nil),             // 28: raftlog.v1.RecordRestart
+	(*RecordStart)(nil),               // 29: raftlog.v1.RecordStart
+	(*RecordGrowth)(nil),              // 30: raftlog.v1.RecordGrowth
+	(*AdoptMachine)(nil),              // 31: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),         // 32: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),                 // 33: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),                   // 34: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),              // 35: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),            // 36: raftlog.v1.ReplaceMachine
+	(*HoldMachine)(nil),               // 37: raftlog.v1.HoldMachine
+	(*RemoveMachine)(nil),             // 38: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),                // 39: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),                 // 40: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),                // 41: raftlog.v1.ExpirePool
+	(*StartRun)(nil),                  // 42: raftlog.v1.StartRun
+	(*SteerWorkflow)(nil),             // 43: raftlog.v1.SteerWorkflow
+	(*SeeTriggers)(nil),               // 44: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),                // 45: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),                // 46: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),                  // 47: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),               // 48: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),                  // 49: raftlog.v1.SetPhase
+	(*RecordProven)(nil),              // 50: raftlog.v1.RecordProven
+	(*BindKey)(nil),                   // 51: raftlog.v1.BindKey
+	(*Quarantine)(nil),                // 52: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),               // 53: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),             // 54: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),               // 55: raftlog.v1.RecordEvent
+	(*Authority)(nil),                 // 56: raftlog.v1.Authority
+	(*PutAuthority)(nil),              // 57: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),                 // 58: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),              // 59: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),                // 60: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),             // 61: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),                 // 62: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),               // 63: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),                 // 64: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),              // 65: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 66: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 67: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 68: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 69: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 70: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),             // 71: raftlog.v1.ForgetMachine
+	(*Bake)(nil),                      // 72: raftlog.v1.Bake
+	(*RecordBake)(nil),                // 73: raftlog.v1.RecordBake
+	(*BootStage)(nil),                 // 74: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 75: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),            // 76: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 77: raftlog.v1.AppliedRequest
+	(*RecordMemberships)(nil),         // 78: raftlog.v1.RecordMemberships
+	(*StageTurn)(nil),                 // 79: raftlog.v1.StageTurn
+	(*DeleteInstance)(nil),            // 80: raftlog.v1.DeleteInstance
+	nil,                               // 81: raftlog.v1.Command.ConsentsEntry
+	nil,                               // 82: raftlog.v1.ApplyObjects.OriginsEntry
+	nil,                               // 83: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 84: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 85: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 86: provisionr.v1.Caller
+	(*v1.Metadata)(nil),               // 87: provisionr.v1.Metadata
+	(*v1.Version)(nil),                // 88: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 89: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 90: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 91: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 92: provisionr.v1.Member
+	(*v1.ProviderOutage)(nil),         // 93: provisionr.v1.ProviderOutage
+	(*v1.PinnedImage)(nil),            // 94: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 95: provisionr.v1.Undo
+	(*v1.KeptDisk)(nil),               // 96: provisionr.v1.KeptDisk
+	(*v1.MachineSpec)(nil),            // 97: provisionr.v1.MachineSpec
+	(*v1.Notice)(nil),                 // 98: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 99: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 100: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 101: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 102: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 103: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 104: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 105: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 106: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 107: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 108: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 109: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 110: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 111: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 112: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 113: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 114: provisionr.v1.ZoneKey
+	(*v1.Membership)(nil),             // 115: provisionr.v1.Membership
+	(v1.Turn_Stage)(0),                // 116: provisionr.v1.Turn.Stage
+	(*v1.Consents)(nil),               // 117: provisionr.v1.Consents
+	(*v1.Origin)(nil),                 // 118: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 119: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 120: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	80,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	81,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	85,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	86,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	3,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	7,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	8,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -6931,149 +7312,157 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	16,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
 	17,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
 	18,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	45,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	46,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	48,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	49,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	50,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	51,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	52,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	54,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	56,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	62,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	63,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	64,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	67,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	68,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	71,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	48,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	49,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	51,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	52,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	53,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	54,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	55,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	57,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	59,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	65,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	66,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	67,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	70,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	71,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	74,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
 	19,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	25,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	28,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	59,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	60,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	57,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	58,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	27,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	31,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	62,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	63,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	60,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	61,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
 	11,  // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	29,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	30,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	31,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	32,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	26,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
-	33,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	35,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
-	10,  // 41: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	66,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
-	6,   // 43: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	39,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	42,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	43,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	44,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	41,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	36,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	37,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	38,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
-	12,  // 52: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
-	14,  // 53: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
-	34,  // 54: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
-	40,  // 55: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
-	47,  // 56: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
-	13,  // 57: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
-	27,  // 58: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
-	20,  // 59: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
-	21,  // 60: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
-	70,  // 61: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
-	75,  // 62: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
-	76,  // 63: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
-	5,   // 64: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	4,   // 65: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
-	82,  // 66: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
-	83,  // 67: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	84,  // 68: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	85,  // 69: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	86,  // 70: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	87,  // 71: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	88,  // 72: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
-	89,  // 73: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	86,  // 74: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	90,  // 75: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	77,  // 76: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
-	23,  // 77: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
-	91,  // 78: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
-	24,  // 79: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
-	23,  // 80: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
-	92,  // 81: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	80,  // 82: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	80,  // 83: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	93,  // 84: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	94,  // 85: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	80,  // 86: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	78,  // 87: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	95,  // 88: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	96,  // 89: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	97,  // 90: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	80,  // 91: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	80,  // 92: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	98,  // 93: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	99,  // 94: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	100, // 95: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	101, // 96: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	102, // 97: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	80,  // 98: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	103, // 99: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	103, // 100: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	80,  // 101: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	104, // 102: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	80,  // 103: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	93,  // 104: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	93,  // 105: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	105, // 106: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	106, // 107: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	100, // 108: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	107, // 109: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	80,  // 110: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	100, // 111: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	80,  // 112: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	53,  // 113: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	79,  // 114: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	55,  // 115: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	97,  // 116: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	108, // 117: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	108, // 118: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	97,  // 119: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	80,  // 120: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	80,  // 121: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	61,  // 122: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	80,  // 123: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	65,  // 124: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	0,   // 125: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	80,  // 126: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	80,  // 127: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	102, // 128: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	69,  // 129: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	73,  // 130: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	85,  // 131: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	86,  // 132: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	106, // 133: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	53,  // 134: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	55,  // 135: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	61,  // 136: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	74,  // 137: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	65,  // 138: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	22,  // 139: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	69,  // 140: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	83,  // 141: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	83,  // 142: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	109, // 143: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
-	80,  // 144: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
-	110, // 145: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
-	111, // 146: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	112, // 147: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	113, // 148: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	149, // [149:149] is the sub-list for method output_type
-	149, // [149:149] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	148, // [148:149] is the sub-list for extension extendee
-	0,   // [0:148] is the sub-list for field type_name
+	32,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	33,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	34,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	35,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	28,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
+	29,  // 39: raftlog.v1.Command.record_start:type_name -> raftlog.v1.RecordStart
+	36,  // 40: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	38,  // 41: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	10,  // 42: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
+	69,  // 43: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	6,   // 44: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
+	42,  // 45: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	45,  // 46: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	46,  // 47: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	47,  // 48: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	44,  // 49: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	39,  // 50: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	40,  // 51: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	41,  // 52: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	12,  // 53: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
+	14,  // 54: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
+	37,  // 55: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
+	43,  // 56: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
+	50,  // 57: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
+	13,  // 58: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
+	30,  // 59: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
+	20,  // 60: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
+	21,  // 61: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
+	22,  // 62: raftlog.v1.Command.delete_disk:type_name -> raftlog.v1.DeleteDisk
+	73,  // 63: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
+	78,  // 64: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
+	79,  // 65: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
+	80,  // 66: raftlog.v1.Command.delete_instance:type_name -> raftlog.v1.DeleteInstance
+	5,   // 67: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	4,   // 68: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
+	81,  // 69: raftlog.v1.Command.consents:type_name -> raftlog.v1.Command.ConsentsEntry
+	87,  // 70: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
+	88,  // 71: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	89,  // 72: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	90,  // 73: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	91,  // 74: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	92,  // 75: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	93,  // 76: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
+	94,  // 77: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	91,  // 78: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	95,  // 79: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	82,  // 80: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
+	96,  // 81: raftlog.v1.DeleteDisk.disk:type_name -> provisionr.v1.KeptDisk
+	25,  // 82: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
+	97,  // 83: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
+	26,  // 84: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
+	24,  // 85: raftlog.v1.DiskHome.copied:type_name -> raftlog.v1.CopiedDisk
+	85,  // 86: raftlog.v1.DiskHome.last_backup:type_name -> google.protobuf.Timestamp
+	25,  // 87: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
+	98,  // 88: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	85,  // 89: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	85,  // 90: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	99,  // 91: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	100, // 92: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	85,  // 93: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	83,  // 94: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	101, // 95: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	102, // 96: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	103, // 97: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	85,  // 98: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	85,  // 99: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	104, // 100: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	105, // 101: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	106, // 102: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	107, // 103: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	108, // 104: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	85,  // 105: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	109, // 106: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	109, // 107: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	85,  // 108: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	110, // 109: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	85,  // 110: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	99,  // 111: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	99,  // 112: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	111, // 113: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	112, // 114: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	106, // 115: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	113, // 116: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	85,  // 117: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	106, // 118: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	85,  // 119: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	56,  // 120: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	84,  // 121: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	58,  // 122: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	103, // 123: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	114, // 124: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	114, // 125: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	103, // 126: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	85,  // 127: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	85,  // 128: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	64,  // 129: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	85,  // 130: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	68,  // 131: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	0,   // 132: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	85,  // 133: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	85,  // 134: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	108, // 135: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	72,  // 136: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	76,  // 137: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	90,  // 138: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	91,  // 139: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	112, // 140: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	56,  // 141: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	58,  // 142: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	64,  // 143: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	77,  // 144: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	68,  // 145: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	23,  // 146: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	72,  // 147: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	88,  // 148: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	88,  // 149: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	115, // 150: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
+	85,  // 151: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
+	116, // 152: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
+	117, // 153: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
+	118, // 154: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	119, // 155: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	120, // 156: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	157, // [157:157] is the sub-list for method output_type
+	157, // [157:157] is the sub-list for method input_type
+	157, // [157:157] is the sub-list for extension type_name
+	156, // [156:157] is the sub-list for extension extendee
+	0,   // [0:156] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -7117,6 +7506,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_EndTurn)(nil),
 		(*Command_SteerRollout)(nil),
 		(*Command_RecordRestart)(nil),
+		(*Command_RecordStart)(nil),
 		(*Command_ReplaceMachine)(nil),
 		(*Command_RemoveMachine)(nil),
 		(*Command_InitializeService)(nil),
@@ -7139,13 +7529,15 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_RecordGrowth)(nil),
 		(*Command_AbortCopy)(nil),
 		(*Command_ReleaseDisks)(nil),
+		(*Command_DeleteDisk)(nil),
 		(*Command_RecordBake)(nil),
 		(*Command_RecordMemberships)(nil),
 		(*Command_StageTurn)(nil),
+		(*Command_DeleteInstance)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[71].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[41].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[74].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -7165,7 +7557,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   79,
+			NumMessages:   84,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

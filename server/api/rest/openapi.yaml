@@ -245,7 +245,7 @@ paths:
       x-role: admin
   /v1/disks/{name}:
     delete:
-      description: DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones, networks, providers or disks. Disks are named PROVIDER/ID.
+      description: DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones, networks, providers or disks. Disks are named PROVIDER/ID. A disk that its slot or a move still needs is refused.
       operationId: DeleteDisk
       parameters:
         - in: path
@@ -257,7 +257,7 @@ paths:
           name: requestId
           schema:
             type: string
-        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+        - description: 'Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are. For the kind disks, the name is then PROVIDER/SLOT: the slot may start without its data, and its disks stay at the provider.'
           in: query
           name: abandon
           schema:
@@ -1230,7 +1230,7 @@ paths:
       x-role: viewer
   /v1/networks/{name}:
     delete:
-      description: DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones, networks, providers or disks. Disks are named PROVIDER/ID.
+      description: DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones, networks, providers or disks. Disks are named PROVIDER/ID. A disk that its slot or a move still needs is refused.
       operationId: DeleteNetwork
       parameters:
         - example: local
@@ -1243,7 +1243,7 @@ paths:
           name: requestId
           schema:
             type: string
-        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+        - description: 'Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are. For the kind disks, the name is then PROVIDER/SLOT: the slot may start without its data, and its disks stay at the provider.'
           in: query
           name: abandon
           schema:
@@ -1694,7 +1694,7 @@ paths:
       x-role: viewer
   /v1/providers/{name}:
     delete:
-      description: DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones, networks, providers or disks. Disks are named PROVIDER/ID.
+      description: DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones, networks, providers or disks. Disks are named PROVIDER/ID. A disk that its slot or a move still needs is refused.
       operationId: DeleteProvider
       parameters:
         - example: local
@@ -1707,7 +1707,7 @@ paths:
           name: requestId
           schema:
             type: string
-        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+        - description: 'Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are. For the kind disks, the name is then PROVIDER/SLOT: the slot may start without its data, and its disks stay at the provider.'
           in: query
           name: abandon
           schema:
@@ -2945,7 +2945,7 @@ paths:
           name: requestId
           schema:
             type: string
-        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+        - description: 'Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are. For the kind disks, the name is then PROVIDER/SLOT: the slot may start without its data, and its disks stay at the provider.'
           in: query
           name: abandon
           schema:
@@ -3064,7 +3064,7 @@ paths:
           name: requestId
           schema:
             type: string
-        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+        - description: 'Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are. For the kind disks, the name is then PROVIDER/SLOT: the slot may start without its data, and its disks stay at the provider.'
           in: query
           name: abandon
           schema:
@@ -3725,7 +3725,7 @@ paths:
       x-role: viewer
   /v1/zones/{name}:
     delete:
-      description: DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones, networks, providers or disks. Disks are named PROVIDER/ID.
+      description: DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones, networks, providers or disks. Disks are named PROVIDER/ID. A disk that its slot or a move still needs is refused.
       operationId: DeleteZone
       parameters:
         - example: default
@@ -3738,7 +3738,7 @@ paths:
           name: requestId
           schema:
             type: string
-        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+        - description: 'Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are. For the kind disks, the name is then PROVIDER/SLOT: the slot may start without its data, and its disks stay at the provider.'
           in: query
           name: abandon
           schema:
@@ -4504,7 +4504,7 @@ components:
         slot:
           type: string
         state:
-          description: 'The provider''s state: starting, running, stopped or gone; empty if there is no instance. For a kept disk, its number and size. For a firewall group, the rule.'
+          description: 'The provider''s state: starting, running, stopped or gone; empty if there is no instance. For a kept disk, its number, its size, and whether it is current, superseded (by a verified copy), not copied, or of an unfinished move. For a firewall group, the rule.'
           type: string
         verdict:
           description: One of matched, orphan (an instance without a record), missing (a record without an instance), expected (a temporary mismatch during launch or deletion), kept (a kept disk) or altered (a rule that a pool's firewall group has or lacks, unlike its manifest). A baked image is cached (in use, or being made) or garbage (about to be deleted).
@@ -4611,6 +4611,41 @@ components:
         - signs
         - certificate
         - servicesCertificate
+      type: object
+    AutomaticDeletion:
+      description: AutomaticDeletion sums up the machines that one standing setting has deleted from one pool.
+      properties:
+        count:
+          description: How many machines were deleted from first to last.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        first:
+          format: date-time
+          type: string
+        last:
+          format: date-time
+          type: string
+        machines:
+          description: The names of the latest machines, at most ten, with the last one at the end.
+          items:
+            type: string
+          type: array
+        permission:
+          $ref: '#/components/schemas/Permission'
+        pool:
+          description: Empty for instances that belonged to no pool.
+          type: string
+        reason:
+          description: Why the last one was deleted.
+          type: string
+      required:
+        - pool
+        - permission
+        - machines
+        - count
+        - reason
       type: object
     AwsProvider:
       description: AwsProvider is a region of an AWS account. Credentials come from the AWS SDK's default chain on the servers.
@@ -5732,6 +5767,11 @@ components:
     Cluster:
       description: Cluster holds cluster-wide settings and counters. There is exactly one.
       properties:
+        automaticDeletions:
+          description: What Provisionr has deleted without a person's command, oldest first. An entry is shown for a day after its last deletion.
+          items:
+            $ref: '#/components/schemas/AutomaticDeletion'
+          type: array
         created:
           format: date-time
           type: string
@@ -5774,6 +5814,7 @@ components:
         - zoneIndex
         - defaultZone
         - paused
+        - automaticDeletions
       type: object
     CollectedFile:
       description: CollectedFile is a file that was collected from a machine.
@@ -6107,6 +6148,84 @@ components:
             - type: "null"
           description: How many bytes of standard output precede that end.
       type: object
+    Consent:
+      description: Consent allows one kind of loss in some slots of a pool.
+      properties:
+        generation:
+          description: The generation for which the consent was given. It does not allow replacing a machine that was made for this or a later one.
+          pattern: ^-?[0-9]+$
+          type: string
+        kind:
+          $ref: '#/components/schemas/Kind'
+        permission:
+          $ref: '#/components/schemas/Permission'
+        slots:
+          description: The numbers of the slots, in ascending order.
+          items:
+            format: int64
+            maximum: 4294967295
+            minimum: 0
+            type: integer
+          type: array
+      required:
+        - kind
+        - permission
+        - slots
+        - generation
+      type: object
+    ConsentInput:
+      additionalProperties: false
+      description: Consent allows one kind of loss in some slots of a pool.
+      properties:
+        generation:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: The generation for which the consent was given. It does not allow replacing a machine that was made for this or a later one.
+        kind:
+          anyOf:
+            - $ref: '#/components/schemas/Kind'
+            - type: integer
+            - type: "null"
+        permission:
+          anyOf:
+            - $ref: '#/components/schemas/Permission'
+            - type: integer
+            - type: "null"
+        slots:
+          description: The numbers of the slots, in ascending order.
+          items:
+            format: int64
+            maximum: 4294967295
+            minimum: 0
+            type: integer
+          type:
+            - array
+            - "null"
+      type: object
+    Consents:
+      description: Consents are the losses that may follow from a generation of a pool.
+      properties:
+        given:
+          items:
+            $ref: '#/components/schemas/Consent'
+          type: array
+      required:
+        - given
+      type: object
+    ConsentsInput:
+      additionalProperties: false
+      description: Consents are the losses that may follow from a generation of a pool.
+      properties:
+        given:
+          items:
+            $ref: '#/components/schemas/ConsentInput'
+          type:
+            - array
+            - "null"
+      type: object
     Consistency:
       description: Consistency selects how up to date a read must be.
       enum:
@@ -6278,7 +6397,7 @@ components:
       description: Deletion names an object whose deletion is to be planned. Its Change has the action delete, and errors if it would be refused.
       properties:
         kind:
-          description: Pool, Zone, Network, Provider, User, Vpn, VpnPeer or Workflow.
+          description: Pool, Zone, Network, Provider, User, Vpn, VpnPeer or Workflow; or Disk for a kept disk, whose name is PROVIDER/ID.
           type:
             - string
             - "null"
@@ -7278,6 +7397,9 @@ components:
           description: The pool generation that the machine had applied when it was last observed. 0 if unknown.
           pattern: ^-?[0-9]+$
           type: string
+        instanceState:
+          description: 'For a silent agent whose machine is not running, what the provider says of the machine: stopped or unlisted. Otherwise empty.'
+          type: string
         kind:
           $ref: '#/components/schemas/FailureKind'
         next:
@@ -7298,6 +7420,7 @@ components:
         - next
         - command
         - generation
+        - instanceState
       type: object
     FailureInput:
       additionalProperties: false
@@ -7327,6 +7450,11 @@ components:
             - type: integer
             - type: "null"
           description: The pool generation that the machine had applied when it was last observed. 0 if unknown.
+        instanceState:
+          description: 'For a silent agent whose machine is not running, what the provider says of the machine: stopped or unlisted. Otherwise empty.'
+          type:
+            - string
+            - "null"
         kind:
           anyOf:
             - $ref: '#/components/schemas/FailureKind'
@@ -8857,6 +8985,14 @@ components:
       required:
         - name
       type: object
+    Kind:
+      description: Kind is what happens to a slot.
+      enum:
+        - KIND_UNSPECIFIED
+        - KIND_REMOVE
+        - KIND_REPLACE
+        - KIND_LEAVE_DISK
+      type: string
     LaunchRequest:
       description: LaunchRequest contains everything a provider needs to launch a machine except secrets, which are derived at launch.
       properties:
@@ -9858,6 +9994,9 @@ components:
           description: When the phase times out. Unset if it has no deadline.
           format: date-time
           type: string
+        deletedBy:
+          $ref: '#/components/schemas/Permission'
+          description: What allowed the deletion of the machine. Set from when it begins to leave.
         evidence:
           $ref: '#/components/schemas/BootEvidence'
           description: Diagnostics from a failed boot.
@@ -9957,6 +10096,9 @@ components:
           description: Since when the machine keeps its pool's services stopped, because during a move only one machine of its slot may run them.
           format: date-time
           type: string
+        start:
+          $ref: '#/components/schemas/StartAttempt'
+          description: The latest attempt to start the machine after it had stopped. It stays set when the machine is back.
         stillServes:
           description: True if the machine is degraded or unreachable, but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names, member lists and load balancers.
           type: boolean
@@ -9998,6 +10140,7 @@ components:
         - publicAddress
         - retries
         - loadBalancers
+        - deletedBy
       type: object
     MachineStatusInput:
       additionalProperties: false
@@ -10047,6 +10190,12 @@ components:
           type:
             - string
             - "null"
+        deletedBy:
+          anyOf:
+            - $ref: '#/components/schemas/Permission'
+            - type: integer
+            - type: "null"
+          description: What allowed the deletion of the machine. Set from when it begins to leave.
         evidence:
           anyOf:
             - $ref: '#/components/schemas/BootEvidenceInput'
@@ -10205,6 +10354,11 @@ components:
           type:
             - string
             - "null"
+        start:
+          anyOf:
+            - $ref: '#/components/schemas/StartAttemptInput'
+            - type: "null"
+          description: The latest attempt to start the machine after it had stopped. It stays set when the machine is back.
         stillServes:
           description: True if the machine is degraded or unreachable, but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names, member lists and load balancers.
           type:
@@ -11922,6 +12076,23 @@ components:
         - unit
         - file
       type: object
+    Permission:
+      description: Permission is what allows Provisionr to delete a machine or a disk. Nothing is deleted without one.
+      enum:
+        - PERMISSION_UNSPECIFIED
+        - PERMISSION_PLAN
+        - PERMISSION_COMMAND
+        - PERMISSION_UNUSED
+        - PERMISSION_REPAIR
+        - PERMISSION_SCALING
+        - PERMISSION_LIFETIME
+        - PERMISSION_JOB
+        - PERMISSION_NOTICE
+        - PERMISSION_SPOT
+        - PERMISSION_WORKFLOW
+        - PERMISSION_UNDO
+        - PERMISSION_STRAY
+      type: string
     Phase:
       description: Phase is a stage in a machine's lifecycle.
       enum:
@@ -12360,9 +12531,20 @@ components:
         rollout:
           $ref: '#/components/schemas/Rollout'
           description: The progress of the current generation. Output only.
+        slotProviders:
+          description: The provider of each slot, starting with slot 1, as a position in spec.providers that counts from 0. It is recorded when that list changes, so that machines can stay where they are. Slots beyond its end take the providers in turn. Output only.
+          items:
+            format: int64
+            maximum: 4294967295
+            minimum: 0
+            type: integer
+          type: array
         spec:
           $ref: '#/components/schemas/PoolSpec'
           description: The desired state of the pool.
+        startsByDefault:
+          description: True if safety.whenStopped defaults to start. In pools from 0.4.0 or earlier, it defaults to replace. Output only.
+          type: boolean
         status:
           $ref: '#/components/schemas/PoolStatus'
           description: The observed state of the pool. Output only.
@@ -12370,7 +12552,9 @@ components:
         - apiVersion
         - kind
         - initializations
+        - startsByDefault
         - images
+        - slotProviders
       type: object
     PoolEndpoint:
       description: PoolEndpoint is a service that each machine of a pool offers.
@@ -12474,9 +12658,24 @@ components:
             - $ref: '#/components/schemas/RolloutInput'
             - type: "null"
           description: The progress of the current generation. Output only.
+        slotProviders:
+          description: The provider of each slot, starting with slot 1, as a position in spec.providers that counts from 0. It is recorded when that list changes, so that machines can stay where they are. Slots beyond its end take the providers in turn. Output only.
+          items:
+            format: int64
+            maximum: 4294967295
+            minimum: 0
+            type: integer
+          type:
+            - array
+            - "null"
         spec:
           $ref: '#/components/schemas/PoolSpecInput'
           description: The desired state of the pool.
+        startsByDefault:
+          description: True if safety.whenStopped defaults to start. In pools from 0.4.0 or earlier, it defaults to replace. Output only.
+          type:
+            - boolean
+            - "null"
         status:
           anyOf:
             - $ref: '#/components/schemas/PoolStatusInput'
@@ -12598,7 +12797,7 @@ components:
           description: Adopted machines keep their own host names, instead of taking those of their slots. Their names in the cluster's DNS do not change.
           type: boolean
         keepSize:
-          description: Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML or JSON omits size. It is never stored.
+          description: Set in a gRPC request to keep the pool's current size, because gRPC cannot tell an omitted size from 0. It is set for you when YAML or JSON omits size. It is never stored.
           type: boolean
         loadBalancers:
           description: Existing groups of the provider's load balancers. The machines that serve are their members, and leave them for every turn.
@@ -12658,7 +12857,7 @@ components:
           description: 'The name of the Provider that supplies the machines. Changing it moves them, slot by slot. Default: local.'
           type: string
         providerPolicy:
-          description: 'How slots are assigned to providers. With spread, by slot number: db-1 to the first, db-2 to the second; a change of the list moves the slots whose provider it changes. With fallback, a new machine goes to the first that has capacity, and none moves while its provider is in the list. Default: spread.'
+          description: 'How slots are assigned to providers. With spread, they take turns: db-1 goes to the first, db-2 to the second. Adding a provider moves only its share of the machines, and removing one moves only its own. With fallback, a new machine goes to the first that has capacity, and none moves while its provider is in the list. Default: spread.'
           type: string
         providers:
           description: The names of several Providers, instead of provider. No other is ever used.
@@ -12917,7 +13116,7 @@ components:
             - boolean
             - "null"
         keepSize:
-          description: Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML or JSON omits size. It is never stored.
+          description: Set in a gRPC request to keep the pool's current size, because gRPC cannot tell an omitted size from 0. It is set for you when YAML or JSON omits size. It is never stored.
           type:
             - boolean
             - "null"
@@ -13026,7 +13225,7 @@ components:
                 - fallback
               type: string
             - type: "null"
-          description: 'How slots are assigned to providers. With spread, by slot number: db-1 to the first, db-2 to the second; a change of the list moves the slots whose provider it changes. With fallback, a new machine goes to the first that has capacity, and none moves while its provider is in the list. Default: spread.'
+          description: 'How slots are assigned to providers. With spread, they take turns: db-1 goes to the first, db-2 to the second. Adding a provider moves only its share of the machines, and removing one moves only its own. With fallback, a new machine goes to the first that has capacity, and none moves while its provider is in the list. Default: spread.'
         providers:
           description: The names of several Providers, instead of provider. No other is ever used.
           items:
@@ -14556,6 +14755,9 @@ components:
           type: string
         caller:
           $ref: '#/components/schemas/Caller'
+        consents:
+          $ref: '#/components/schemas/Consents'
+          description: 'The losses that were agreed to. Unset if an earlier release stored the generation: it then allows all that follows from it.'
         generation:
           pattern: ^-?[0-9]+$
           type: string
@@ -14577,6 +14779,14 @@ components:
             type: string
           description: The revisions of those secrets, by name, of which this generation uses an earlier value. Of all others it uses the current one.
           type: object
+        slotProviders:
+          description: The pool's slotProviders at this generation.
+          items:
+            format: int64
+            maximum: 4294967295
+            minimum: 0
+            type: integer
+          type: array
         spec:
           $ref: '#/components/schemas/PoolSpec'
         undo:
@@ -14588,6 +14798,7 @@ components:
         - proven
         - secrets
         - resizes
+        - slotProviders
       type: object
     RevisionInfo:
       description: RevisionInfo is one generation of a pool.
@@ -14642,6 +14853,11 @@ components:
           anyOf:
             - $ref: '#/components/schemas/CallerInput'
             - type: "null"
+        consents:
+          anyOf:
+            - $ref: '#/components/schemas/ConsentsInput'
+            - type: "null"
+          description: 'The losses that were agreed to. Unset if an earlier release stored the generation: it then allows all that follows from it.'
         generation:
           anyOf:
             - pattern: ^-?[0-9]+$
@@ -14678,6 +14894,16 @@ components:
           description: The revisions of those secrets, by name, of which this generation uses an earlier value. Of all others it uses the current one.
           type:
             - object
+            - "null"
+        slotProviders:
+          description: The pool's slotProviders at this generation.
+          items:
+            format: int64
+            maximum: 4294967295
+            minimum: 0
+            type: integer
+          type:
+            - array
             - "null"
         spec:
           anyOf:
@@ -15415,16 +15641,24 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        protect:
+          description: Refuse to delete or shrink the pool, and to delete its machines or kept disks. Its ttl and machineTtl are suspended, and automatic scaling only adds machines. Repair and the replacements that you approve go on. Lifting the protection must be a change of its own, such as `provisionr unprotect POOL`, and the ttl then counts from the start.
+          type: boolean
         repairDisabled:
-          description: Do not restart or replace unreachable machines automatically.
+          description: Do not start, restart or replace unreachable machines automatically.
           type: boolean
         silentAfter:
-          description: 'How long an agent must be disconnected before its machine is replaced, if that is not running. A running machine is restarted after ten times as long. Default: 120s.'
+          description: 'How long an agent must be disconnected before its machine is replaced, if the provider no longer lists it. A running machine is restarted after ten times as long. Default: 120s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
+        whenStopped:
+          description: 'What happens to a machine that has been switched off. With start, it is started again, and replaced only if it cannot be started for ten times silentAfter plus bootDeadline. With replace, it is replaced after silentAfter, and loses everything except its kept disks. Default: start, or replace in a pool that was created by 0.4.0 or earlier and has never had this setting.'
+          type: string
       required:
+        - protect
         - keepAtLeast
         - repairDisabled
+        - whenStopped
       type: object
     SafetyInput:
       additionalProperties: false
@@ -15466,17 +15700,31 @@ components:
           type:
             - integer
             - "null"
+        protect:
+          description: Refuse to delete or shrink the pool, and to delete its machines or kept disks. Its ttl and machineTtl are suspended, and automatic scaling only adds machines. Repair and the replacements that you approve go on. Lifting the protection must be a change of its own, such as `provisionr unprotect POOL`, and the ttl then counts from the start.
+          type:
+            - boolean
+            - "null"
         repairDisabled:
-          description: Do not restart or replace unreachable machines automatically.
+          description: Do not start, restart or replace unreachable machines automatically.
           type:
             - boolean
             - "null"
         silentAfter:
-          description: 'How long an agent must be disconnected before its machine is replaced, if that is not running. A running machine is restarted after ten times as long. Default: 120s.'
+          description: 'How long an agent must be disconnected before its machine is replaced, if the provider no longer lists it. A running machine is restarted after ten times as long. Default: 120s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
             - "null"
+        whenStopped:
+          anyOf:
+            - enum:
+                - ""
+                - start
+                - replace
+              type: string
+            - type: "null"
+          description: 'What happens to a machine that has been switched off. With start, it is started again, and replaced only if it cannot be started for ten times silentAfter plus bootDeadline. With replace, it is replaced after silentAfter, and loses everything except its kept disks. Default: start, or replace in a pool that was created by 0.4.0 or earlier and has never had this setting.'
       type: object
     ScalePoolBody:
       additionalProperties: false
@@ -16825,6 +17073,69 @@ components:
         - STAGE_LEAVING
         - STAGE_RETURNING
       type: string
+    StartAttempt:
+      description: StartAttempt is an attempt to start a stopped machine through its provider.
+      properties:
+        accepted:
+          description: True once the provider has accepted the request.
+          type: boolean
+        error:
+          description: The provider's error. If neither this nor accepted is set, its answer is unknown.
+          type: string
+        number:
+          description: The number of this attempt. Counting begins again at 1 after a day without attempts.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        since:
+          description: When the provider was asked.
+          format: date-time
+          type: string
+        tryingSince:
+          description: When the first attempt was made since the machine became unreachable. Unset once the machine is back.
+          format: date-time
+          type: string
+      required:
+        - accepted
+        - error
+        - number
+      type: object
+    StartAttemptInput:
+      additionalProperties: false
+      description: StartAttempt is an attempt to start a stopped machine through its provider.
+      properties:
+        accepted:
+          description: True once the provider has accepted the request.
+          type:
+            - boolean
+            - "null"
+        error:
+          description: The provider's error. If neither this nor accepted is set, its answer is unknown.
+          type:
+            - string
+            - "null"
+        number:
+          description: The number of this attempt. Counting begins again at 1 after a day without attempts.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        since:
+          description: When the provider was asked.
+          format: date-time
+          type:
+            - string
+            - "null"
+        tryingSince:
+          description: When the first attempt was made since the machine became unreachable. Unset once the machine is back.
+          format: date-time
+          type:
+            - string
+            - "null"
+      type: object
     State:
       description: State is where the machine stands.
       enum:
@@ -19632,6 +19943,9 @@ components:
     WriteResponse:
       description: WriteResponse reports the version at which a write was committed.
       properties:
+        note:
+          description: 'After DeleteInfra: a sentence for people if a slot''s data was given up and its disks were not deleted.'
+          type: string
         rollouts:
           description: 'After PutSecret: the rollouts that have yet to bring the value to all machines of their pools.'
           items:
@@ -19641,10 +19955,16 @@ components:
           $ref: '#/components/schemas/Version'
       required:
         - rollouts
+        - note
       type: object
     Zone:
       description: Zone is a DNS domain for which the servers are authoritative.
       properties:
+        addedRecords:
+          description: The sorted names of the records that PutRecord added. Applying a manifest that omits them keeps them. Output only.
+          items:
+            type: string
+          type: array
         apiVersion:
           description: Always provisionr/v1.
           type: string
@@ -19660,11 +19980,19 @@ components:
       required:
         - apiVersion
         - kind
+        - addedRecords
       type: object
     ZoneInput:
       additionalProperties: false
       description: Zone is a DNS domain for which the servers are authoritative.
       properties:
+        addedRecords:
+          description: The sorted names of the records that PutRecord added. Applying a manifest that omits them keeps them. Output only.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         apiVersion:
           anyOf:
             - enum:

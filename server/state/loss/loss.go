@@ -1,0 +1,52 @@
+package loss
+
+import (
+	"fmt"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// Loss is the deletion of one machine, kept disk or instance.
+type Loss struct {
+	// Pool is empty for an instance that belongs to none. Name is that of the slot, or the ID of such an instance.
+	Pool, Name string
+	// Disk is set for a kept disk.
+	Disk string
+	// Machine is set for a machine of a pool, and Decision says what becomes of its slot and its disks.
+	Machine  *provisionrv1.Machine
+	Decision replace.Decision
+	// Surplus means that the pool no longer has the machine's slot.
+	Surplus bool
+}
+
+// Of returns the loss of a machine, given its pool's newest generation and the decision on its slot.
+func Of(pool *provisionrv1.Pool, m *provisionrv1.Machine, decision replace.Decision) Loss {
+	surplus := !state.Stays(pool, m.GetSpec().GetIndex()) || pool.GetMetadata().GetDeleted() != nil
+	return Loss{Pool: m.GetSpec().GetPool(), Name: m.GetSpec().GetSlot(), Machine: m, Decision: decision, Surplus: surplus}
+}
+
+// OfDisk returns the loss of a slot's kept disk.
+func OfDisk(pool, slot, disk string) Loss { return Loss{Pool: pool, Name: slot, Disk: disk} }
+
+// Kinds returns the consents that a change of the pool needs in order to take the machine. It is empty if the pool wants it as it is.
+func (l Loss) Kinds() []Kind {
+	switch {
+	case l.Surplus:
+		return []Kind{Remove}
+	case l.Decision.Differs == "":
+		return nil
+	case l.Decision.Block == nil && len(l.Decision.With(replace.LeftBehind)) > 0:
+		return []Kind{Replace, LeaveDisk}
+	}
+	return []Kind{Replace}
+}
+
+// String words the loss of a machine.
+func (l Loss) String() string {
+	if l.Surplus || l.Decision.Differs == "" {
+		return fmt.Sprintf("machine %s is deleted, with %s", l.Name, l.Decision.Loss())
+	}
+	return fmt.Sprintf("machine %s is replaced, with %s: %s", l.Name, l.Decision.Loss(), l.Decision.Differs)
+}

@@ -1,0 +1,95 @@
+package loss
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// None is the lack of a permission.
+const None = provisionrv1.Permission_PERMISSION_UNSPECIFIED
+
+// Permission returns what allows the deletion of a machine according to the records, or [None]. What a person has decided comes first,
+// so that it is not reported as an automatic deletion.
+func (l Loss) Permission(s *state.Snapshot, now time.Time) provisionrv1.Permission {
+	pool, status := s.Pool(l.Pool), l.Machine.GetStatus()
+	switch poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil; {
+	case !state.Served(l.Machine) && status.GetPhase() != provisionrv1.Phase_PHASE_READY:
+		return provisionrv1.Permission_PERMISSION_UNUSED
+	case poolDeleted && pool.GetFleet().GetExpired():
+		return provisionrv1.Permission_PERMISSION_LIFETIME
+	case poolDeleted, l.Machine.GetMetadata().GetDeleted() != nil, status.GetReplace() != "":
+		return provisionrv1.Permission_PERMISSION_COMMAND
+	}
+	if permission := l.consent(s, pool); permission != None {
+		return permission
+	}
+	return l.standingPermission(s, pool, now)
+}
+
+// consent returns the permission under which all kinds of the loss were agreed to, or [None]. Two generations count: the newest, and
+// the one that the rollout has brought to the machine so far.
+func (l Loss) consent(s *state.Snapshot, pool *provisionrv1.Pool) (permission provisionrv1.Permission) {
+	newest, reached := s.CurrentRevision(pool), s.CurrentRevision(s.PoolAt(pool, state.Wanted(pool, l.Machine)))
+	if l.Surplus {
+		if pool.GetSpec().GetSafety().GetProtect() {
+			return None
+		}
+		reached = newest // A new size does not wait for the waves.
+	}
+	for _, kind := range l.Kinds() {
+		if permission = cmp.Or(consentIn(newest, kind, l.Machine), consentIn(reached, kind, l.Machine)); permission == None {
+			return None
+		}
+	}
+	return permission
+}
+
+// standingPermission returns the setting or workflow that lets Provisionr delete the machine by itself now, or [None].
+func (l Loss) standingPermission(s *state.Snapshot, pool *provisionrv1.Pool, now time.Time) provisionrv1.Permission {
+	status, safety := l.Machine.GetStatus(), pool.GetSpec().GetSafety()
+	repairIsDue := status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE && !status.GetDeadline().AsTime().After(now)
+	switch {
+	case provider.Reclaims(status.GetNotice()), l.Decision.Announced != "":
+		return provisionrv1.Permission_PERMISSION_NOTICE
+	case state.Spent(pool, l.Machine):
+		return provisionrv1.Permission_PERMISSION_JOB
+	case l.Decision.Cause == replace.Aged && !safety.GetProtect():
+		return provisionrv1.Permission_PERMISSION_LIFETIME
+	case repairIsDue && !safety.GetRepairDisabled() && !s.Paused(pool):
+		return provisionrv1.Permission_PERMISSION_REPAIR
+	case s.Works()[l.Machine.GetMetadata().GetName()].Action == "replace":
+		return provisionrv1.Permission_PERMISSION_WORKFLOW
+	case l.Decision.BackToSpot:
+		return provisionrv1.Permission_PERMISSION_SPOT
+	}
+	return None
+}
+
+// Refusal says why a loss must wait, and which command lets it go on. It returns nil if the permission suffices.
+func (l Loss) Refusal(s *state.Snapshot, permission provisionrv1.Permission) *provisionrv1.Failure {
+	protected := s.Pool(l.Pool).GetSpec().GetSafety().GetProtect()
+	if s.FeatureLevel() < state.LevelLosses || permission != None && !(protected && l.Disk != "") {
+		return nil
+	}
+	f := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: "deletion"}
+	switch {
+	case l.Disk != "":
+		f.Cause = fmt.Sprintf("disk %s of %s is not deleted, because pool %s has safety.protect", l.Disk, l.Name, l.Pool)
+		f.Command = "provisionr unprotect " + l.Pool
+	case l.Surplus && protected:
+		f.Cause = fmt.Sprintf("%s was scaled away, but is not deleted, because pool %s has safety.protect", l.Name, l.Pool)
+		f.Command = "provisionr unprotect " + l.Pool
+	case l.Surplus:
+		f.Cause, f.Command = "nobody has approved that "+l.String(), "provisionr machine remove "+l.Name
+	default:
+		f.Cause, f.Command = "nobody has approved that "+l.String()+l.Decision.Surprises(), "provisionr machine replace "+l.Name
+	}
+	f.Next = "it stays until you run `" + f.Command + "`"
+	return f
+}
