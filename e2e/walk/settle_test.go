@@ -101,6 +101,7 @@ func (w *walk) attend(p *pool, tried map[string]int, late bool) {
 	}
 	rollout, commands := w.advice(p.name)
 	w.checkReason(p, rollout)
+	w.checkForeseen(p)
 	if e := correction(rollout); e != "" && tried[e] < 2 {
 		w.count("waits", rollout.State+" until a corrected apply")
 		tried[e]++
@@ -179,6 +180,17 @@ func (w *walk) checkHalts() {
 		if w.Read().Pool(name).GetRollout().GetHalted() != "" {
 			rollout, _ := w.advice(name)
 			w.checkReason(w.pools[name], rollout)
+		}
+	}
+}
+
+// checkForeseen fails if a machine waits for an approval: the operator has approved every plan, so one of them has left a loss out.
+func (w *walk) checkForeseen(p *pool) {
+	for m := range w.Read().MachinesOf(p.name) {
+		for _, warning := range m.Status.Warnings {
+			if strings.HasPrefix(warning.Cause, "nobody has approved") {
+				w.fail("no plan foresaw a loss", "%s", warning.Cause)
+			}
 		}
 	}
 }

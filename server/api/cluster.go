@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 )
 
 type clusterService struct {
@@ -29,13 +30,24 @@ func (s *clusterService) GetCluster(ctx context.Context, req *provisionrv1.GetCl
 		return nil, err
 	}
 	resp := &provisionrv1.GetClusterResponse{
-		Cluster: snapshot.Cluster(), ServerVersion: s.Version, Leader: s.Raft.Leader(),
+		Cluster: visibleCluster(ctx, snapshot.Cluster()), ServerVersion: s.Version, Leader: s.Raft.Leader(),
 		Version: snapshot.Version(), Caller: auth.CallerOf(ctx), Authorities: s.Authority.Authorities(),
 	}
 	for m := range snapshot.Members() {
 		resp.Servers = append(resp.Servers, m.GetApiAddress())
 	}
 	return resp, nil
+}
+
+// visibleCluster returns the cluster's record with only the recent deletions, and only those in pools that the caller may see.
+func visibleCluster(ctx context.Context, cluster *provisionrv1.Cluster) *provisionrv1.Cluster {
+	if len(cluster.GetAutomaticDeletions()) == 0 {
+		return cluster
+	}
+	cluster = state.ShallowCopy(cluster)
+	hidden := func(d *provisionrv1.AutomaticDeletion) bool { return !auth.Sees(ctx, d.GetPool()) }
+	cluster.AutomaticDeletions = slices.DeleteFunc(loss.RecentDeletions(cluster, time.Now()), hidden)
+	return cluster
 }
 
 func (s *clusterService) TransferLeadership(ctx context.Context, req *provisionrv1.TransferLeadershipRequest) (*provisionrv1.TransferLeadershipResponse, error) {

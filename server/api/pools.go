@@ -12,6 +12,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/api/fanout"
 	"github.com/provisionr/provisionr/server/network/reach"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/pool/bake/recipe"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -71,9 +72,20 @@ func (s *poolService) DeletePool(ctx context.Context, req *provisionrv1.DeletePo
 }
 
 func (s *poolService) ScalePool(ctx context.Context, req *provisionrv1.ScalePoolRequest) (*provisionrv1.WriteResponse, error) {
-	return s.writtenAsApproved(ctx, req, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{
-		ScalePool: &raftlogv1.ScalePool{Name: req.Name, Size: req.Size},
-	}})
+	scale := &raftlogv1.ScalePool{Name: req.Name, Size: req.Size}
+	if req.Fingerprint != "" {
+		return s.writtenAsApproved(ctx, req, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: scale}})
+	}
+	// A caller who names no plan approves the one of this moment.
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return nil, err
+	}
+	p, err := plan.Make(ctx, s.request(ctx, snapshot, plan.Request{Scale: scale}))
+	if err != nil {
+		return nil, err
+	}
+	return s.written(ctx, req.RequestId, p.Command)
 }
 
 func (s *poolService) ListProofs(ctx context.Context, req *provisionrv1.ListProofsRequest) (*provisionrv1.ListProofsResponse, error) {

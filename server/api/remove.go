@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
@@ -25,7 +26,7 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 	switch stays := state.Stays(pool, m.GetSpec().GetIndex()); {
 	case stays:
 		size--
-	case req.DryRun:
+	case req.DryRun && !loss.AwaitsRemoval(s.State.Read(), m, time.Now()):
 		return nil, errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
 	out := &provisionrv1.RemoveMachineResponse{Size: size, Losses: []string{

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/e2e/support/losstest"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -155,6 +156,8 @@ func TestRolloutStatus(t *testing.T) {
 			}
 		}, "done: generation 2 is proven on all 3 machines"},
 		{"another machine takes a place", func() {
+			_, err := c.Do(t.Context(), nil, newID(), losstest.Replace(machines[1]))
+			c.ok(err)
 			c.phase(machines[1], provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_TERMINATING)
 		}, "progressing: zk-2: it is terminating"},
 	} {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/provisionr/provisionr/e2e/support/losstest"
 	"github.com/provisionr/provisionr/internal/api/etag"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
@@ -136,6 +137,8 @@ func TestPlanOfTheWayBackDuringAMove(t *testing.T) {
 	_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{
 		CreateMachine: &raftlogv1.CreateMachine{Id: "m-replacement", Pool: "db", Index: 1, PoolGeneration: 2, Heir: true},
 	}})
+	c.ok(err)
+	_, err = c.Do(t.Context(), nil, newID(), losstest.Replace(c.store.Read().Slot("db-1").GetHolder()))
 	c.ok(err)
 	c.phase(c.store.Read().Slot("db-1").GetHolder(), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_DRAINING)
 	got := c.changes(c.poolWith("db", "provider: east"))[0]

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 )
 
 // LossKind says what is lost or exposed. The values enter fingerprints, so add new ones at the end.
@@ -55,6 +57,23 @@ func (r *Plan) loseMachine(kind LossKind, m *provisionrv1.Machine) {
 	}
 }
 
+// consentsOf returns what the command allows in a pool. A cluster that is being upgraded does not get to see them.
+func (r *Plan) consentsOf(pool string) *provisionrv1.Consents {
+	if r.Before.FeatureLevel() < state.LevelLosses {
+		return &provisionrv1.Consents{}
+	}
+	if r.Command.Consents == nil {
+		r.Command.Consents = map[string]*provisionrv1.Consents{}
+	}
+	r.Command.Consents[pool] = cmp.Or(r.Command.Consents[pool], &provisionrv1.Consents{})
+	return r.Command.Consents[pool]
+}
+
+// consent lets the command cause a loss in a slot. Call it only where the plan tells of that loss: any other waits for a person.
+func (r *Plan) consent(kind loss.Kind, o outcome) {
+	loss.Allow(r.consentsOf(o.To.GetPool()), kind, provisionrv1.Permission_PERMISSION_PLAN, 0, o.To.GetIndex())
+}
+
 // Fingerprint identifies the plan's effects in this cluster. A second part, after a dot, stands for losses that providers told of.
 func (r *Plan) Fingerprint() string {
 	facts := []string{r.Before.Cluster().GetId()}
@@ -71,8 +90,8 @@ func (r *Plan) Fingerprint() string {
 		}
 		facts = append(facts, m.GetUid()+runplan.Hash(edit))
 	}
-	for _, loss := range r.Losses {
-		facts = append(facts, fmt.Sprintf("%d %q %q", loss.Kind, loss.Pool, loss.Subject))
+	for _, l := range r.Losses {
+		facts = append(facts, fmt.Sprintf("%d %q %q", l.Kind, l.Pool, l.Subject))
 	}
 	if len(r.reported) == 0 {
 		return digest(facts)
@@ -121,8 +140,8 @@ func (r *Plan) premises() (all []*raftlogv1.Premise) {
 			}
 		}
 	}
-	for _, loss := range r.Losses {
-		add("Pool", loss.Pool)
+	for _, l := range r.Losses {
+		add("Pool", l.Pool)
 	}
 	return all
 }

@@ -59,7 +59,7 @@ func (r *Plan) deletionLosses(o *provisionrv1.Object, c *provisionrv1.Change) {
 	case "Pool":
 		for m := range snapshot.MachinesOf(c.Name) {
 			if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-				r.deleteMachine(m, c)
+				r.deleteMachine(r.After.Pool(c.Name), m, c)
 			}
 		}
 		for n := range snapshot.PoolNames(o.GetPool()) {

@@ -7,6 +7,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
@@ -18,6 +19,9 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 		say(&c.Warnings, "the next machine of SLOTS has to wait: %s", o.Block)
 	case o.Via != nil && news:
 		say(&c.Warnings, "the data of SLOTS is at %s: the next machine starts there, and then moves to %s", o.From, o.To.GetProvider())
+	}
+	if o.Via != nil {
+		r.consent(loss.Replace, o) // This plan or an earlier one has said so.
 	}
 	for _, d := range o.Disks {
 		changes := !slices.Contains(o.was.Disks, d) || o.was.Block != nil
@@ -31,6 +35,7 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 		case d.Number == 0, o.Block != nil:
 		case d.Fate == replace.LeftBehind && (soon || changes):
 			lose(DiskLeftBehind, o.From, "the next machine of SLOTS starts without the data on kept %s: that is not copied, and stays at %s")
+			r.consent(loss.LeaveDisk, o)
 			if soon && slices.Contains(state.KeptDisks(o.Via.GetHardware()), d.Number) {
 				say(&c.Losses, "until SLOTS has moved, it serves from all its old disks, with data that may be outdated on kept %s", d)
 			}

@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/feature"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
@@ -66,6 +67,7 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots,
 	if o.Differs != "" {
 		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which is then replaced, with %s: %s",
 			o.Loss(), o.Differs)
+		r.consent(loss.Replace, o)
 	}
 	for _, d := range o.With(replace.Copied) {
 		if data := replace.Data(r.After, o.slot); data == nil || data.GetReleased() {

@@ -12,6 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/network/routes"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
@@ -28,6 +29,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 	var replaced, deleted int
 	said := bySlots{slots: map[sentence][]string{}}
 	lines, lost := (*listing)(&c.Machines), (*listing)(&c.Losses)
+	r.consentsOf(name) // Even if it names no loss, the plan takes the place of earlier ones.
 	outcomes := r.outcomes(then)
 	for _, o := range outcomes {
 		switch {
@@ -41,7 +43,8 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 			if o.was.Differs == "" {
 				r.loseMachine(MachineReplaced, o.machine)
 			}
-			lost.add("machine %s is replaced, with %s: %s", o.slot, o.Loss(), o.Differs)
+			lost.add("%s", loss.Of(then, o.machine, o.Decision))
+			r.consent(loss.Replace, o)
 			if !o.Misplaced && !o.Adopted {
 				replaced++
 			} else if o.Misplaced && o.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_PENDING {
@@ -61,7 +64,8 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 			r.describeUndo(then, undone, o, said.of(o.slot), c)
 		}
 		if !o.stays && o.machine != nil && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !leaving(o.machine)) {
-			r.deleteMachine(o.machine, c)
+			r.deleteMachine(then, o.machine, c)
+			r.consent(loss.Remove, o)
 			turnover = true
 			if !o.Adopted {
 				deleted++
@@ -139,10 +143,10 @@ func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
 	return !state.SameButForSize(future.CurrentRevision(snapshot.Pool(pool)), future.CurrentRevision(future.Pool(pool)))
 }
 
-func (r *Plan) deleteMachine(m *provisionrv1.Machine, c *provisionrv1.Change) {
+func (r *Plan) deleteMachine(pool *provisionrv1.Pool, m *provisionrv1.Machine, c *provisionrv1.Change) {
 	r.loseMachine(MachineDeleted, m)
 	c.Machines = append(c.Machines, "delete "+m.GetSpec().GetSlot())
-	c.Losses = append(c.Losses, fmt.Sprintf("machine %s is deleted, with %s", m.GetSpec().GetSlot(), replace.Of(r.Before, m, r.Now).Loss()))
+	c.Losses = append(c.Losses, loss.Of(pool, m, replace.Of(r.Before, m, r.Now)).String())
 }
 
 // unknownMachines returns the machines that a pool's firewall refers to and that no pool will have.

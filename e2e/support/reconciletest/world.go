@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/e2e/support/losstest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm"
@@ -224,10 +225,11 @@ func (w *World) must(command *raftlogv1.Command) {
 	}
 }
 
-// Apply applies objects, which must succeed.
+// Apply applies objects, which must succeed, and approves every loss that follows.
 func (w *World) Apply(objects ...*provisionrv1.Object) {
 	w.t.Helper()
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}})
+	command := &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}}
+	w.must(losstest.Approved(w.Read(), command))
 }
 
 // Pool applies a pool of that size, of the first provider by name; changes may alter it. Agents may be silent for 20

@@ -45,7 +45,7 @@ func newApplier(tx *state.Tx, index uint64, sub uint32, r *raftlogv1.Request) *a
 // finish records the request's result and advances the state's version and, if names changed, the zone index.
 func (a *applier) finish(err *errs.Error) {
 	if a.names && a.Cluster() != nil {
-		c := proto.CloneOf(a.Cluster())
+		c := state.ShallowCopy(a.Cluster())
 		c.ZoneIndex = a.version.GetIndex()
 		a.PutCluster(c)
 	}
@@ -161,6 +161,8 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.reportMachine(kind.ReportMachine)
 	case *raftlogv1.Command_BootStage:
 		return a.bootStage(kind.BootStage)
+	case *raftlogv1.Command_DeleteInstance:
+		return a.deleteInstance(kind.DeleteInstance)
 	case *raftlogv1.Command_ForgetMachine:
 		return a.forgetMachine(kind.ForgetMachine.GetId())
 	case *raftlogv1.Command_HandOver:

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
@@ -37,7 +38,7 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 		}
 	}
 	s.Phase, s.Reason, s.Since, s.Deadline = provisionrv1.Phase_PHASE_CONVERGING, "the copy of its data was given up", a.now, nil
-	s.Standby = nil
+	s.Standby, s.DeletedBy = nil, loss.None
 	a.Put(m)
 	a.phaseEvent(m)
 	return nil

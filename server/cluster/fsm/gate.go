@@ -1,10 +1,18 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
 )
+
+// maxAutomaticDeletions bounds the entries of the cluster's list. Each stands for one pool and one permission.
+const maxAutomaticDeletions = 256
 
 // permit is the gate that every deletion of a machine, disk or instance passes before a provider is called.
 func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.Error {
@@ -12,4 +20,66 @@ func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.
 		return errs.New(errs.Conflict, "%s", refusal.GetCause()).WithHint("%s", refusal.GetNext())
 	}
 	return nil
+}
+
+// permitLeaving takes a machine through the gate as it begins to leave, and notes the permission in its record, which the caller stores.
+// Its later steps need no other: it is out of service by then.
+func (a *applier) permitLeaving(m *provisionrv1.Machine) *errs.Error {
+	if err := a.refuseIfHeld(m); err != nil || findings.Leaves(m) || a.FeatureLevel() < state.LevelLosses {
+		return err
+	}
+	l := loss.Recorded(&a.Snapshot, m, a.now.AsTime())
+	m.Status.DeletedBy = l.Permission(&a.Snapshot, a.now.AsTime())
+	return a.permit(l, m.Status.DeletedBy)
+}
+
+// deleteInstance permits the deletion of an instance that is no machine of a pool.
+func (a *applier) deleteInstance(c *raftlogv1.DeleteInstance) *errs.Error {
+	m, provider := a.Machine(c.GetId()), clip(c.GetProvider(), maxName)
+	l, permission, why := loss.Loss{Name: clip(c.GetId(), maxName)}, provisionrv1.Permission_PERMISSION_STRAY, ""
+	switch onRecord := m != nil && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE; {
+	case onRecord && c.GetKeep() == "":
+		return errs.New(errs.Conflict, "instance %s is not deleted: it is machine %s", l.Name, m.GetSpec().GetSlot())
+	case onRecord:
+		l.Pool, l.Name = m.GetSpec().GetPool(), "a duplicate of "+m.GetSpec().GetSlot()
+		why = "provider " + provider + " had launched the machine twice"
+	case a.Bake(c.GetId()) != nil:
+		permission = provisionrv1.Permission_PERMISSION_UNUSED
+	case m.GetStatus().GetLost():
+		permission = provisionrv1.Permission_PERMISSION_COMMAND
+	default:
+		why = "provider " + provider + " listed it with this cluster's tags"
+	}
+	if err := a.permit(l, permission); err != nil {
+		return err
+	}
+	a.recordDeletion(l.Pool, l.Name, permission, why)
+	return nil
+}
+
+// recordDeletion adds a deletion to those that `status` shows, unless a person asked for it or the machine was never used.
+func (a *applier) recordDeletion(pool, name string, permission provisionrv1.Permission, why string) {
+	switch permission {
+	case loss.None, provisionrv1.Permission_PERMISSION_PLAN, provisionrv1.Permission_PERMISSION_COMMAND, provisionrv1.Permission_PERMISSION_UNUSED:
+		return
+	}
+	all := loss.RecentDeletions(a.Cluster(), a.now.AsTime())
+	entry := &provisionrv1.AutomaticDeletion{Pool: pool, Permission: permission, First: a.now}
+	if i := slices.IndexFunc(all, func(d *provisionrv1.AutomaticDeletion) bool { return d.Pool == pool && d.Permission == permission }); i >= 0 {
+		entry = state.ShallowCopy(all[i])
+		all = slices.Delete(all, i, i+1)
+	}
+	if permission == provisionrv1.Permission_PERMISSION_STRAY && slices.Contains(entry.Machines, name) {
+		return // The provider's call failed, and is repeated.
+	}
+	entry.Machines = appendBounded(entry.Machines, name, maxNamed)
+	entry.Count, entry.Last, entry.Reason = entry.Count+1, a.now, clip(why, maxDetail)
+	cluster := state.ShallowCopy(a.Cluster())
+	cluster.AutomaticDeletions = appendBounded(all, entry, maxAutomaticDeletions)
+	a.PutCluster(cluster)
+}
+
+// appendBounded returns a new list that ends with the item, and lacks the oldest items beyond the limit.
+func appendBounded[T any](list []T, item T, limit int) []T {
+	return append(slices.Clone(list[max(0, len(list)+1-limit):]), item)
 }

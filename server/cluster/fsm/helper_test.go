@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/e2e/support/losstest"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -206,6 +207,9 @@ func (w *world) serving(id, pool string, index uint32) {
 }
 
 func (w *world) die(id string, from provisionrv1.Phase) {
+	if s := w.store.Read(); from == ready && s.FeatureLevel() >= state.LevelLosses && s.Machine(id).GetMetadata().GetDeleted() == nil {
+		w.must(losstest.Replace(id))
+	}
 	w.must(move(id, terminating, from))
 	w.must(move(id, gone, terminating))
 }

@@ -33,7 +33,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 		return errs.New(errs.Conflict, "machine %s cannot go from %s to %s", c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
 	}
 	if leaves := rules.Rank(c.GetTo()) > rules.Rank(provisionrv1.Phase_PHASE_UNREACHABLE); leaves && !findings.Leaves(m) {
-		if err := a.refuseIfHeld(m); err != nil {
+		if err := a.permitLeaving(m); err != nil {
 			return err
 		}
 		m.Status.Hold = nil
@@ -89,6 +89,9 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	if ready := provisionrv1.Phase_PHASE_READY; before != c.GetTo() {
 		a.names = a.names || before == ready || c.GetTo() == ready
 		a.phaseEvent(m)
+		if c.GetTo() == provisionrv1.Phase_PHASE_TERMINATING {
+			a.recordDeletion(m.GetSpec().GetPool(), m.GetSpec().GetSlot(), s.GetDeletedBy(), s.GetReason())
+		}
 	}
 	return nil
 }

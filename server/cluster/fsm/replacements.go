@@ -34,7 +34,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	if err != nil {
 		return err
 	}
-	if err := a.refuseIfHeld(holder); err != nil {
+	if err := a.permitLeaving(holder); err != nil {
 		return err
 	}
 	phase := replacement.GetStatus().GetPhase()

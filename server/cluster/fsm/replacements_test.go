@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/e2e/support/losstest"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/network/dnszone"
@@ -48,6 +49,7 @@ func TestHandOver(t *testing.T) {
 	w.must(launch("m-h", 1))
 	w.must(move("m-h", converging, launching))
 	zone := w.store.Read().Cluster().GetZoneIndex()
+	w.must(losstest.Replace("m-1"))
 	w.must(handOver("web-1", "m-1", "m-h"))
 	after := w.store.Read()
 	if got := names(after, "web-1.provisionr.internal."); !slices.Equal(got, []string{
@@ -77,6 +79,7 @@ func TestReplacementsAndHoldersDie(t *testing.T) {
 		t.Errorf("after the replacement's end: %v", s)
 	}
 	w.must(createReplacement("m-3", "web", 1, 1))
+	w.must(losstest.Replace("m-1"))
 	w.must(move("m-1", terminating, ready))
 	w.must(handOver("web-1", "m-1", "m-3"))
 	if s := w.store.Read(); s.Slot("web-1").GetHolder() != "m-3" || s.Machine("m-1").GetStatus().GetPhase() != terminating {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/e2e/support/losstest"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -119,6 +120,7 @@ func TestTurns(t *testing.T) {
 	w.must(w.turn("m-1"))
 	w.refuse(errs.Conflict, w.turn("m-1"))
 	w.refuse(errs.Conflict, w.turn("m-2"))
+	w.must(losstest.Replace("m-2"))
 	replaced := move("m-2", terminating, ready)
 	replaced.GetSetPhase().InTurn = true
 	w.refuse(errs.Conflict, replaced)

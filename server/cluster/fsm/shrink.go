@@ -13,6 +13,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -31,6 +32,9 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 	switch {
 	case present == nil || present.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "pool %s is being deleted, with %s", name, slot)
+	case loss.AwaitsRemoval(&a.Snapshot, m, a.now.AsTime()):
+		a.approveRemoval(present, number)
+		return a.permitLeaving(m) // It tells of a hold or a protection that would still keep the machine.
 	case !state.Stays(present, number):
 		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	case a.Slot(slot).GetHolder() != c.GetId():

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/e2e/support/losstest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -117,6 +118,9 @@ func TestNamesDuringMoves(t *testing.T) {
 			case len(live) == 0 || slot.GetHeir() == "" && rapid.Bool().Draw(t, "replacement"):
 				w.apply(create(fmt.Sprint("m-", step), "a", index, s.Pool("a").GetMetadata().GetGeneration(), slot.GetHolder() != ""))
 			default:
+				if s.Machine(slot.GetHolder()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
+					w.apply(losstest.Replace(slot.GetHolder()))
+				}
 				w.apply(nextOf(t, s, pick(t, "machine", live...)))
 			}
 			before, s := s.Machine(slot.GetHolder()), w.store.Read()

@@ -78,7 +78,8 @@ func (b *bakery) lead(ctx context.Context) {
 		term, end := context.WithCancel(ctx)
 		loop := bake.Loop{Config: b.config}
 		loop.Commit = func(ctx context.Context, c *raftlogv1.Command) error {
-			if ctx.Err() != nil || b.lose != nil && b.lose() {
+			// The permit to delete the baking machine changes no record, so it is repeated before each try and cannot count as progress.
+			if ctx.Err() != nil || b.lose != nil && c.GetDeleteInstance() == nil && b.lose() {
 				end()
 				return context.Canceled
 			}

@@ -112,6 +112,10 @@ func (t *site) capture(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake
 func (t *site) terminate(ctx context.Context, b *raftlogv1.Bake) error {
 	if b.GetLaunch().GetChoice() != nil {
 		p, err := t.provider(ctx)
+		if err == nil && t.Store.Read().FeatureLevel() >= state.LevelLosses {
+			deletion := &raftlogv1.DeleteInstance{Id: b.GetId(), Provider: b.GetProvider()}
+			err = t.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: deletion}})
+		}
 		if err == nil {
 			err = p.Terminate(ctx, b.GetId(), b.GetProviderId())
 		}

@@ -85,6 +85,9 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 		}
 		all = append(all, w)
 	}
+	if w := p.unapproved(ps, m); w != nil {
+		add(state.ShallowCopy(w), timestamppb.New(p.now))
+	}
 	if status.GetNotice() != nil {
 		add(p.noticeWarning(ps, m), timestamppb.New(p.now))
 	}

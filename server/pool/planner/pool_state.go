@@ -154,7 +154,7 @@ func (ps *poolState) poolOn(p *planner, m *provisionrv1.Machine) *provisionrv1.P
 
 // queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.
 func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
-	if s := ps.slots[m.GetSpec().GetIndex()]; s.awaitsReplacement(m) || s.blocked() {
+	if s := ps.slots[m.GetSpec().GetIndex()]; !s.member || s.awaitsReplacement(m) || s.mustStay() {
 		return
 	}
 	// A machine that serves is replaced in a turn. A stopped rollout grants none, and a person may be replacing it to mend just that.

@@ -8,6 +8,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
@@ -33,6 +34,9 @@ func (p *planner) decideSlot(ps *poolState, s *slot) {
 	}
 	s.Decision = replace.Decide(p.Snapshot, replace.Slot{Pool: ps.poolFor(p, m), Index: s.index, Old: m, New: s.replacement, Now: p.now})
 	p.due(s.Until)
+	if s.Cause != replace.None {
+		s.unapproved = loss.Of(ps.pool, m, s.Decision).Wait(p.Snapshot, p.now)
+	}
 	// A replacement is kept even while its holder is unreachable.
 	phase := m.GetStatus().GetPhase()
 	waits := phase == ready || phase == degraded || phase == draining && s.Moves || s.replacement != nil
@@ -51,6 +55,17 @@ func (p *planner) decided(ps *poolState, m *provisionrv1.Machine) replace.Decisi
 		return s.Decision
 	}
 	return replace.Of(p.Snapshot, m, p.now)
+}
+
+// unapproved returns why a machine stays although its pool no longer wants it, or nil.
+func (p *planner) unapproved(ps *poolState, m *provisionrv1.Machine) *provisionrv1.Failure {
+	switch s := ps.slots[m.GetSpec().GetIndex()]; {
+	case m == s.holder:
+		return s.unapproved
+	case s.member:
+		return nil
+	}
+	return loss.Recorded(p.Snapshot, m, p.now).Wait(p.Snapshot, p.now)
 }
 
 // keepsName reports whether the holder keeps the slot until a replacement is prepared: it is in service, or could recover by itself. A
@@ -160,7 +175,7 @@ func (ps *poolState) planReplacements(p *planner) {
 	for _, s := range ps.considered {
 		switch {
 		case s.replacement == nil && s.Announced == "" && s.outdated == "":
-		case s.holder == nil || !s.keepsName(), s.blocked():
+		case s.holder == nil || !s.keepsName(), s.mustStay():
 		case ps.view.Slot(s.index).Hold != nil && !s.reclaimed:
 		case s.replacement != nil && s.awaitsReplacement(s.holder) && s.Announced == "":
 			ps.promoteMover(p, s)

@@ -178,7 +178,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	}
 	s, known, settled := ps.slots[view.Index], p.recall(id), p.settled(m)
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
-	out.Released = known.Released
+	out.Released, out.Unapproved = known.Released, s.unapproved
 	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watched[id]
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
@@ -268,7 +268,7 @@ func (ps *poolState) want(p *planner, s *slot) rollout.Want {
 	}
 	if s.Cause != replace.None {
 		// A machine that does not work is left to repair, and one that gets a replacement waits for it.
-		if !poolview.Works(m) || s.Order != replace.DeleteFirst || s.blocked() {
+		if !poolview.Works(m) || s.Order != replace.DeleteFirst || s.mustStay() {
 			return rollout.Want{}
 		}
 		return rollout.Want{Kind: rollout.Replace, Reason: s.Why}

@@ -26,7 +26,9 @@ type slot struct {
 	leaving int
 	// Decision is what was decided for the holder. outdated is its reason, if the holder is in a state to wait for a replacement.
 	replace.Decision
-	outdated string
+	// unapproved is set if the pool wants another machine in place of the holder, but nothing permits that loss.
+	unapproved *provisionrv1.Failure
+	outdated   string
 	// reclaimed is set if the holder is [replace.Reclaimed], and returns if it [planner.mayReturn].
 	reclaimed, returns bool
 	// prepared is set if the replacement has nothing left to prove but the name.
@@ -59,6 +61,9 @@ func byIndex(a, b *slot) int { return cmp.Compare(a.index, b.index) }
 
 // copying reports whether the slot has a replacement that is of no use without the holder's data.
 func (s *slot) copying() bool { return s.replacement != nil && s.Copies }
+
+// mustStay reports whether the holder should be replaced, but cannot be yet.
+func (s *slot) mustStay() bool { return s.blocked() || s.unapproved != nil }
 
 // blocked reports whether the holder should be replaced, but its data could not follow.
 func (s *slot) blocked() bool {

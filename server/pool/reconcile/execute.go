@@ -182,6 +182,11 @@ func (c caller) terminate(ctx context.Context, a planner.Action) error {
 	if a.Op == planner.Terminate && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_TERMINATING || a.Op == planner.Reap && planner.LiveRecord(m) {
 		return errMachineChanged
 	}
+	if a.Op == planner.Reap {
+		if err := c.commitDeletion(ctx, &raftlogv1.DeleteInstance{Id: a.Machine, Provider: a.Provider}); err != nil {
+			return err
+		}
+	}
 	c.Hook(string(a.Op) + ".before")
 	err = p.Terminate(ctx, a.Machine, a.ProviderID)
 	c.Hook(string(a.Op) + ".called")
@@ -193,6 +198,14 @@ func (c caller) terminate(ctx context.Context, a planner.Action) error {
 			Message: "terminated at provider " + a.Provider + " an instance that had no machine record"}))
 	}
 	return err
+}
+
+// commitDeletion takes an instance that is no machine of a pool through the state machine's gate, once all servers have one.
+func (c caller) commitDeletion(ctx context.Context, d *raftlogv1.DeleteInstance) error {
+	if c.Store.Read().FeatureLevel() < state.LevelLosses {
+		return nil
+	}
+	return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: d}})
 }
 
 // prune deletes the duplicates of a machine that has been launched.
@@ -207,6 +220,9 @@ func (c caller) prune(ctx context.Context, a planner.Action) error {
 	phase := m.GetStatus().GetPhase()
 	if !planner.LiveRecord(m) || phase == provisionrv1.Phase_PHASE_LAUNCHING || phase == provisionrv1.Phase_PHASE_TERMINATING {
 		return errMachineChanged
+	}
+	if err := c.commitDeletion(ctx, &raftlogv1.DeleteInstance{Id: a.Machine, Provider: a.Provider, Keep: a.ProviderID}); err != nil {
+		return err
 	}
 	c.Hook("prune.before")
 	err = p.Prune(ctx, a.Machine, a.ProviderID)

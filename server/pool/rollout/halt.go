@@ -53,7 +53,7 @@ func (w *planner) haltOnFailure() bool {
 		why, failure := "", s.Failure
 		switch {
 		case !s.Served || s.Wanted != w.Generation:
-		case w.inMaintenance(s), findings.Audits(s.Failure):
+		case w.inMaintenance(s), findings.Audits(s.Failure), s.Unapproved != nil:
 		case s.Proven != w.Generation:
 			if why = w.failsToProve(s); why == "" && s.Move != nil {
 				why, failure = w.failsToMove(s), s.Move.Failure

@@ -53,6 +53,7 @@ func (p Pool) Plan(now time.Time) Plan {
 	if w.haltOnFailure() {
 		return w.Plan
 	}
+	w.explainUnapproved()
 	w.askLast()
 	w.release()
 	w.grantTurns()
@@ -225,6 +226,16 @@ func (w *planner) explainBudget() {
 	}
 	if w.MaxUnavailable == 0 {
 		w.Held = w.waits(forBudget, "", "safety.maxUnavailable is 0: nothing that works is interrupted").GetMessage()
+	}
+}
+
+// explainUnapproved records that the rollout waits for a person to approve a loss.
+func (w *planner) explainUnapproved() {
+	for _, s := range w.Slots {
+		if f := s.Unapproved; f != nil {
+			w.Held = w.waits(forMachine, s.Name, "%s; %s", f.GetCause(), f.GetNext()).GetMessage()
+			return
+		}
 	}
 }
 

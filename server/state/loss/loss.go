@@ -2,6 +2,7 @@ package loss
 
 import (
 	"fmt"
+	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -25,6 +26,11 @@ type Loss struct {
 func Of(pool *provisionrv1.Pool, m *provisionrv1.Machine, decision replace.Decision) Loss {
 	surplus := !state.Stays(pool, m.GetSpec().GetIndex()) || pool.GetMetadata().GetDeleted() != nil
 	return Loss{Pool: m.GetSpec().GetPool(), Name: m.GetSpec().GetSlot(), Machine: m, Decision: decision, Surplus: surplus}
+}
+
+// Recorded returns the loss of a machine with the generation that it is to have now.
+func Recorded(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) Loss {
+	return Of(s.Pool(m.GetSpec().GetPool()), m, replace.Of(s, m, now))
 }
 
 // OfDisk returns the loss of a slot's kept disk.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
@@ -69,6 +70,20 @@ func (l Loss) standingPermission(s *state.Snapshot, pool *provisionrv1.Pool, now
 		return provisionrv1.Permission_PERMISSION_SPOT
 	}
 	return None
+}
+
+// Wait returns the refusal that keeps a machine which its pool no longer wants, or nil if it is wanted or may go.
+func (l Loss) Wait(s *state.Snapshot, now time.Time) *provisionrv1.Failure {
+	if len(l.Kinds()) == 0 || findings.Leaves(l.Machine) {
+		return nil
+	}
+	return l.Refusal(s, l.Permission(s, now))
+}
+
+// AwaitsRemoval reports whether a machine was scaled away, and stays for want of a permission.
+func AwaitsRemoval(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) bool {
+	l := Recorded(s, m, now)
+	return l.Surplus && l.Wait(s, now) != nil
 }
 
 // Refusal says why a loss must wait, and which command lets it go on. It returns nil if the permission suffices.

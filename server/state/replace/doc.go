@@ -20,5 +20,5 @@
 // If db-1 has died or was scaled away before the move reached it, the answer has a Via: a machine at east that gets the disks, Recovers
 // them, and then moves like any other. If its pool was deleted meanwhile, the launch at west is blocked with DataElsewhere.
 //
-// The state machine reads To, Via, Order, Set, Copies, Recovers and Block, so a change to one of them needs a feature level.
+// The state machine reads the decision, so a change to anything but its words needs a feature level.
 package replace

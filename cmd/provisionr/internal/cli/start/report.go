@@ -27,6 +27,8 @@ type report struct {
 	Concerns []item     `json:"concerns"`
 	Changing []item     `json:"changing"`
 	Pools    []poolLine `json:"pools"`
+	// Deleted is what Provisionr has deleted by itself within a day, the latest first.
+	Deleted []item `json:"deleted"`
 	// partial is true for a caller who has only grants.
 	partial bool
 }
@@ -87,6 +89,7 @@ func (s survey) report(now time.Time) report {
 			})
 		}
 	}
+	r.Deleted = deleted(s.info.GetCluster().GetAutomaticDeletions())
 	// A list may be cut, so warnings come last, and what is about single machines after what is about more.
 	slices.SortStableFunc(r.Concerns, func(a, b item) int { return cmp.Compare(a.rank(), b.rank()) })
 	return r

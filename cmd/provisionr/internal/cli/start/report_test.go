@@ -85,3 +85,12 @@ func TestOnlyACallerWithGrantsIsToldOfHiddenPools(t *testing.T) {
 	viewer := &provisionrv1.GetClusterResponse{Caller: &provisionrv1.Caller{Role: provisionrv1.Role_ROLE_VIEWER}}
 	contains(t, survey{info: viewer}.text(false), "no pools yet")
 }
+
+func TestStatusShowsAutomaticDeletions(t *testing.T) {
+	at := timestamppb.New(time.Now().Add(-3 * time.Hour))
+	s := survey{info: &provisionrv1.GetClusterResponse{Cluster: &provisionrv1.Cluster{AutomaticDeletions: []*provisionrv1.AutomaticDeletion{
+		{Permission: provisionrv1.Permission_PERMISSION_REPAIR, Machines: []string{"db-2"}, Count: 1, Last: at, Reason: "replaced: it is gone"},
+		{Permission: provisionrv1.Permission_PERMISSION_JOB, Machines: []string{"ci-2", "ci-1", "ci-2"}, Count: 40, First: at, Last: at},
+	}}}}
+	contains(t, s.text(false), "Deleted automatically", "db-2, by repair (3h): it is gone", "40 machines since ")
+}

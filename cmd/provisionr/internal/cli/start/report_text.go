@@ -39,7 +39,8 @@ func (r report) write(w io.Writer, full bool) {
 	}
 	fmt.Fprintf(s, "Cluster %s: %d of %s ready in %s\n", r.Cluster, ready, text.Count(int(size), "machine"), text.Count(len(r.Pools), "pool"))
 	s.concerns(r.Concerns)
-	s.changes(r.Changing)
+	s.list("Changing", r.Changing)
+	s.list("Deleted automatically", r.Deleted)
 	s.pools(r.Pools, r.partial)
 }
 
@@ -88,11 +89,11 @@ func (s screen) concerns(items []item) {
 	})
 }
 
-func (s screen) changes(items []item) {
+func (s screen) list(title string, items []item) {
 	if len(items) == 0 {
 		return
 	}
-	s.section("Changing", len(items), maxChanges, func(n int) {
+	s.section(title, len(items), maxChanges, func(n int) {
 		for _, i := range items[:n] {
 			fmt.Fprintf(s, "  %s\n", s.fit(i.Title+i.age()+": "+cmp.Or(i.Detail, i.State), 2))
 		}

@@ -34,10 +34,11 @@ func NewStatus(o *session.Options) *cobra.Command {
 		Use:   "status",
 		Short: "Show what needs a person, what is changing, and the pools",
 		Long: `Show what needs a person, since when and what to run; what is changing; and each pool in a line.
+For a day, it also shows the machines that Provisionr deleted without a person's command, and why.
 Equal machines are folded, and long lists are cut to fit a screen. Without a leader it shows what one server last knew.
 
 It exits with 0 whenever it could read the state. For scripts, -o json has everything.
-Its fields are cluster, leader, and the lists concerns, changing and pools.`,
+Its fields are cluster, leader, and the lists concerns, changing, deleted and pools.`,
 		Args: cobra.NoArgs,
 		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
 			s, err := read(ctx, c)

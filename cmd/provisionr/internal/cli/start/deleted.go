@@ -1,0 +1,42 @@
+package start
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/text/fold"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// deletedBy names what stands behind each permission that needs no person.
+var deletedBy = map[provisionrv1.Permission]string{
+	provisionrv1.Permission_PERMISSION_REPAIR:   "by repair",
+	provisionrv1.Permission_PERMISSION_SCALING:  "by automatic scaling",
+	provisionrv1.Permission_PERMISSION_LIFETIME: "at the end of ttl or machineTtl",
+	provisionrv1.Permission_PERMISSION_JOB:      "after a job",
+	provisionrv1.Permission_PERMISSION_NOTICE:   "after the provider's notice",
+	provisionrv1.Permission_PERMISSION_SPOT:     "to return to spot capacity",
+	provisionrv1.Permission_PERMISSION_WORKFLOW: "by a workflow",
+	provisionrv1.Permission_PERMISSION_UNDO:     "by an automatic undo",
+	provisionrv1.Permission_PERMISSION_STRAY:    "because it was not on record",
+}
+
+// deleted returns an item for each pool and cause of automatic deletions, the latest first.
+func deleted(all []*provisionrv1.AutomaticDeletion) []item {
+	items := []item{}
+	for _, d := range slices.Backward(all) {
+		names := slices.Compact(slices.Sorted(slices.Values(d.GetMachines())))
+		title := fold.Brief(names, namedRanges)
+		if int(d.GetCount()) > len(names) {
+			title = fmt.Sprintf("%d machines since %s, most recently %s", d.GetCount(), timeOf(d.GetFirst()).Format(time.DateOnly), title)
+		}
+		items = append(items, item{
+			State: strings.ToLower(strings.TrimPrefix(d.GetPermission().String(), "PERMISSION_")),
+			Title: title + ", " + deletedBy[d.GetPermission()], Detail: strings.TrimPrefix(d.GetReason(), "replaced: "),
+			Since: timeOf(d.GetLast()), Pool: d.GetPool(), Machines: names,
+		})
+	}
+	return items
+}

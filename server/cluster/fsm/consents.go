@@ -1,0 +1,89 @@
+package fsm
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
+)
+
+const byPlan, byCommand = provisionrv1.Permission_PERMISSION_PLAN, provisionrv1.Permission_PERMISSION_COMMAND
+
+// consentsFor returns the losses that a pool's new generation allows. A plan names all that are to come, so its consents replace the
+// earlier ones. A generation without a plan keeps those, and adds what its command stands for.
+func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Consents {
+	if a.FeatureLevel() < state.LevelLosses {
+		return nil
+	}
+	command := a.request.GetCommand()
+	if planned, ok := command.GetConsents()[pool.GetMetadata().GetName()]; ok {
+		consents := proto.CloneOf(planned)
+		for _, c := range consents.GetGiven() {
+			c.Generation = pool.GetMetadata().GetGeneration()
+		}
+		shrinks := slices.ContainsFunc(consents.GetGiven(), func(c *provisionrv1.Consent) bool { return c.Kind == loss.Remove })
+		if shrinks && len(command.GetPremises()) == 0 {
+			// The caller is not bound to the plan's choice of machines, and that changes if one has failed since.
+			allowShrink(consents, byPlan, present, pool)
+		}
+		return consents
+	}
+	consents := a.remainingConsents(present)
+	switch {
+	case command.GetAutoscale() != nil:
+		allowShrink(consents, provisionrv1.Permission_PERMISSION_SCALING, present, pool)
+	case command.GetExpirePool() != nil:
+		allowShrink(consents, provisionrv1.Permission_PERMISSION_LIFETIME, present, pool)
+	case command.GetScalePool() != nil, command.GetRemoveMachine() != nil:
+		allowShrink(consents, byCommand, present, pool)
+	case command.GetApplyObjects().GetUndo() != nil:
+		a.allowInEverySlot(consents, provisionrv1.Permission_PERMISSION_UNDO, pool, loss.Replace, loss.LeaveDisk)
+	}
+	return consents
+}
+
+// remainingConsents returns a copy of a pool's consents, without those to remove slots that are gone or are wanted again.
+func (a *applier) remainingConsents(pool *provisionrv1.Pool) *provisionrv1.Consents {
+	consents := proto.CloneOf(a.CurrentRevision(pool).GetConsents())
+	if consents == nil { // An earlier release stored the generation, which allows all that follows from it.
+		consents = &provisionrv1.Consents{}
+		a.allowInEverySlot(consents, byPlan, pool, loss.Remove, loss.Replace, loss.LeaveDisk)
+	}
+	consents.Given = slices.DeleteFunc(consents.Given, func(c *provisionrv1.Consent) bool {
+		if c.Kind == loss.Remove {
+			c.Slots = slices.DeleteFunc(c.Slots, func(n uint32) bool {
+				return state.Stays(pool, n) || a.Slot(state.SlotNamed(pool.GetMetadata().GetName(), n)) == nil
+			})
+		}
+		return len(c.Slots) == 0
+	})
+	return consents
+}
+
+func (a *applier) allowInEverySlot(to *provisionrv1.Consents, permission provisionrv1.Permission, pool *provisionrv1.Pool, kinds ...loss.Kind) {
+	for _, kind := range kinds {
+		for slot := range a.SlotsOf(pool.GetMetadata().GetName()) {
+			loss.Allow(to, kind, permission, pool.GetMetadata().GetGeneration(), slot.GetIndex())
+		}
+	}
+}
+
+// allowShrink allows the removal of the slots that a pool has, and its new generation lacks.
+func allowShrink(to *provisionrv1.Consents, permission provisionrv1.Permission, present, pool *provisionrv1.Pool) {
+	for number := range state.FinalNumbers(present) {
+		if !state.Stays(pool, number) {
+			loss.Allow(to, loss.Remove, permission, pool.GetMetadata().GetGeneration(), number)
+		}
+	}
+}
+
+// approveRemoval records a person's consent to the removal of a slot that waited for one.
+func (a *applier) approveRemoval(pool *provisionrv1.Pool, number uint32) {
+	r := state.ShallowCopy(a.CurrentRevision(pool))
+	r.Consents = a.remainingConsents(pool)
+	loss.Allow(r.Consents, loss.Remove, byCommand, r.GetGeneration(), number)
+	a.Put(r)
+}

@@ -1,0 +1,71 @@
+package reconcile_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/e2e/support/losstest"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
+)
+
+// applyWithout applies a change as if its plan had overlooked one kind of loss.
+func (m *mover) applyWithout(overlooked loss.Kind, change specChange) {
+	pool := proto.CloneOf(m.Read().Pool("web"))
+	change(pool.Spec)
+	apply := &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{state.ObjectOf(pool)}}
+	command := losstest.Approved(m.Read(), &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: apply}})
+	consents := command.Consents["web"]
+	consents.Given = slices.DeleteFunc(consents.Given, func(c *provisionrv1.Consent) bool { return c.Kind == overlooked })
+	if err := m.Do(command); err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+// Safeguard: A loss that no plan has named waits, with the command that approves it.
+func TestUnforeseenLossWaits(t *testing.T) {
+	for name, tc := range map[string]struct {
+		overlooked loss.Kind
+		change     specChange
+		verb, slot string
+	}{
+		"a shrink":       {loss.Remove, func(s *provisionrv1.PoolSpec) { s.Size = 2 }, "remove", "web-3"},
+		"other hardware": {loss.Replace, func(s *provisionrv1.PoolSpec) { s.Hardware.Cpus = 2 }, "replace", "web-1"},
+		"a move":         {loss.Replace, func(s *provisionrv1.PoolSpec) { s.Provider = "b" }, "replace", "web-1"},
+		"data that stays behind": {
+			loss.LeaveDisk, func(s *provisionrv1.PoolSpec) { s.Provider, s.Rollout.MoveData = "b", "drain" }, "replace", "web-1",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			moving(t, withData, nil, func(m *mover) {
+				m.applyWithout(tc.overlooked, tc.change)
+				time.Sleep(10 * time.Minute)
+
+				if m.events("MachineDraining")+m.events("MachineTerminating")+m.events("RolloutHalted") > 0 || len(m.Instances()) != 3 {
+					t.Fatalf("want the same three machines and no halt, got:\n%s", m.Describe())
+				}
+				waiting := m.Read().MachineNamed(tc.slot)
+				want := strings.Join([]string{"provisionr machine", tc.verb, tc.slot}, " ")
+				if got := waiting.GetStatus().GetWarnings(); len(got) != 1 || got[0].GetCommand() != want {
+					t.Fatalf("%s has the warnings %v, want one with the command %q", tc.slot, got, want)
+				}
+
+				id := waiting.GetMetadata().GetName()
+				approval := map[string]*raftlogv1.Command{
+					"remove":  {Kind: &raftlogv1.Command_RemoveMachine{RemoveMachine: &raftlogv1.RemoveMachine{Id: id}}},
+					"replace": {Kind: &raftlogv1.Command_ReplaceMachine{ReplaceMachine: &raftlogv1.ReplaceMachine{Id: id, Reason: "approved"}}},
+				}
+				if err := m.Do(approval[tc.verb]); err != nil {
+					t.Fatal(err)
+				}
+				m.after("MachineGone", 1)
+			})
+		})
+	}
+}
