@@ -10,6 +10,10 @@ releases=/opt/provisionr
 link=/usr/local/bin/provisionr
 unit=/usr/local/lib/systemd/system/provisionr.service
 dropin=/etc/systemd/system/provisionr.service.d/cluster.conf
+root_dropin=/etc/systemd/system/provisionr.service.d/root.conf
+packaged_root_dropin=/usr/share/provisionr/root.conf
+packaged_unit=/usr/lib/systemd/system/provisionr.service
+indent_note='# Keep the next line indented, so that purging an old package of Provisionr spares the data.'
 work=/run/provisionr-cluster
 install -d -m 700 $work
 
@@ -69,8 +73,8 @@ survey() {
 	[ ! -e $data/identity/removed ] || fact removed
 	[ ! -e $data/going-down ] || fact going-down
 	[ ! -e $data/raft ] || [ -e $data/identity/beginning ] || fact log
-	[ ! -e /usr/share/provisionr/root.conf ] || fact packaged
-	[ ! -e /etc/default/provisionr ] || fact settings "$(sed -n 's/^PROVISIONR_FLAGS=//p' /etc/default/provisionr | tail -1)"
+	[ ! -e $packaged_root_dropin ] || fact packaged
+	[ ! -e /etc/default/provisionr ] || fact settings "$(sed -n 's/^ *PROVISIONR_FLAGS=//p' /etc/default/provisionr | tail -1)"
 	fact command "$(systemctl cat provisionr 2>/dev/null | sed -n 's/^ExecStart=//p' | tail -1)"
 	fact releases "$(ls $releases 2>/dev/null)"
 	if serving; then fact serving; fi
@@ -186,7 +190,7 @@ take_over() {
 }
 
 # forget_bootstrap takes that flag from a server that was set up by hand.
-forget_bootstrap() { sed -Ei '/^PROVISIONR_FLAGS=/s/ ?--bootstrap(=[a-z]+)?//' /etc/default/provisionr; }
+forget_bootstrap() { sed -Ei '/^ *PROVISIONR_FLAGS=/s/ ?--bootstrap(=[a-z]+)?//' /etc/default/provisionr; }
 
 # enter PROGRAM DROPIN UNIT USERS ENVIRONMENT starts a new server. What founds or joins the cluster is in the environment of this start
 # alone, so that a server which loses its disk never founds another.
@@ -222,6 +226,38 @@ change() {
 	if [ "$before" ]; then put $dropin "$before"; else rm $dropin; fi
 	restart 0 || fail "$log"$'\n'"it does not serve with its earlier release and flags either"
 	fail "$log"$'\n'"it serves again with its earlier release and flags"
+}
+
+# leave_package lets a server that no longer runs the package's program outlive the package. It restarts nothing.
+leave_package() {
+	alone
+	# Up to version 0.4.0, a purge deletes the data if a line begins with this name. systemd ignores the indentation.
+	sed -i --follow-symlinks "s/^PROVISIONR_FLAGS=/$indent_note\\n &/" /etc/default/provisionr
+	# Those versions also stop the service when they are removed, so dpkg's copy of their script gets the check that later ones have.
+	local prerm=/var/lib/dpkg/info/provisionr.prerm
+	if [ -e $prerm ] && ! grep -qF $dropin $prerm; then
+		sed -i "1a if grep -qs '^ExecStart=$releases/' $dropin; then exit 0; fi" $prerm
+	fi
+	if [ $root_dropin -ef $packaged_root_dropin ]; then put $root_dropin "$(cat $packaged_root_dropin)"; fi
+	[ -e $unit ] || put $unit "$(cat $packaged_unit)"
+	systemctl --quiet reenable provisionr
+}
+
+# return_to_package undoes leave_package for a server that runs the package's program again.
+return_to_package() {
+	alone
+	restore_package_settings
+	[ -e $unit ] || return 0
+	rm $unit
+	systemctl --quiet reenable provisionr
+}
+
+# restore_package_settings puts the settings back into the form that `provisionr server setup` writes.
+restore_package_settings() {
+	if grep -qsF "$indent_note" /etc/default/provisionr; then
+		sed -i --follow-symlinks "/^$indent_note/d; s/^ PROVISIONR_FLAGS=/PROVISIONR_FLAGS=/" /etc/default/provisionr
+	fi
+	if cmp -s $root_dropin $packaged_root_dropin; then ln -sfn $packaged_root_dropin $root_dropin; fi
 }
 
 # ask PROGRAM ADDRESS ARGUMENT... runs a command with the server's own credentials, in a directory that does not last.
@@ -268,6 +304,7 @@ uninstall() {
 	if [ -O $data/identity ]; then "$1" server release-host >/dev/null; fi
 	set_aside
 	case $(readlink $link) in $releases/* | /usr/bin/provisionr) rm $link ;; esac
+	restore_package_settings
 	rm -rf $unit $dropin $releases/{previous,.part,release-*}
 	rmdir ${dropin%/*} $releases 2>/dev/null || true
 	systemctl daemon-reload

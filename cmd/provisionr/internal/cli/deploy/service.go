@@ -63,5 +63,21 @@ func (h *host) start(ctx context.Context, step string, s service, more ...string
 		return err
 	}
 	_, err := h.shell.run(ctx, append([]string{step, s.program, h.dropInFor(s)}, more...)...)
-	return errors.Join(err, h.survey(ctx))
+	if err := errors.Join(err, h.survey(ctx)); err != nil {
+		return err
+	}
+	return h.assignService(ctx)
+}
+
+// assignService makes the service depend on an installed package only while it runs that package's program.
+func (h *host) assignService(ctx context.Context) error {
+	if !h.packaged {
+		return nil
+	}
+	step := "return_to_package"
+	if strings.HasPrefix(h.program, releasesDir+"/") {
+		step = "leave_package"
+	}
+	_, err := h.shell.run(ctx, step)
+	return err
 }

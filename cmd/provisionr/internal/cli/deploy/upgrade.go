@@ -86,9 +86,13 @@ func (d *deployment) upgrade(ctx context.Context) error {
 			return err
 		}
 	}
+	// An interrupted command may have restarted a server and left it depending on its package.
+	if err := d.hosts.each(func(ctx context.Context, h *host) error { return h.assignService(ctx) })(ctx); err != nil {
+		return err
+	}
 	d.say("all servers run %s", d.releases[d.hosts[0].architecture].origin)
 	if packaged := old.where(func(h *host) bool { return h.packaged }); len(packaged) > 0 {
-		d.say("on %s the server now runs from %s. Keep the package: removing it stops the server, and purging it deletes the data", packaged, releasesDir)
+		d.say("on %s the server now runs from %s, and needs the package only for --back", packaged, releasesDir)
 	}
 	if len(d.hosts.where((*host).held)) > 0 {
 		d.say(unfinished)
