@@ -66,7 +66,20 @@ type Client struct {
 	Workflows provisionrv1.WorkflowServiceClient
 }
 
-// New returns a client, which connects at its first call.
+// Connect returns a client, which connects at its first call. Go cannot tell an omitted size from 0, so its Apply fails rather than
+// empty a pool, unless the context is from [AllowEmpty]. Servers before version 0.5.0 do not check this.
+func Connect(config Config) (*Client, error) {
+	c, err := New(config)
+	if err != nil {
+		return nil, err
+	}
+	c.refuseEmpty = true
+	return c, nil
+}
+
+// New is like [Connect], but its Apply takes an omitted size for 0 and deletes the pool's machines.
+//
+// Deprecated: Use [Connect], with [AllowEmpty] where you mean a size of 0.
 func New(config Config) (*Client, error) {
 	conn, err := newConn(config)
 	if err != nil {
@@ -102,6 +115,11 @@ func IfMatch(ctx context.Context, version *provisionrv1.Version) context.Context
 // IfAbsent returns a context in which a write fails with codes.Aborted if its object exists.
 func IfAbsent(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "if-none-match", "*")
+}
+
+// AllowEmpty returns a context in which Apply may set the size of a pool to 0, which deletes its machines.
+func AllowEmpty(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "allow-empty", "true")
 }
 
 // Hint returns what a person can do about an error, or "".

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
@@ -48,6 +49,8 @@ type Conn struct {
 	channels []*grpc.ClientConn
 	current  atomic.Int32
 	calls    atomic.Int32
+	// refuseEmpty asks the servers to refuse an Apply that would empty a pool without [AllowEmpty].
+	refuseEmpty bool
 }
 
 func newConn(config Config) (*Conn, error) {
@@ -146,6 +149,9 @@ func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options
 	defer c.calls.Add(-1)
 	if m, ok := req.(proto.Message); ok {
 		req = withIdempotencyKey(m)
+	}
+	if c.refuseEmpty {
+		ctx = metadata.AppendToOutgoingContext(ctx, "allow-empty", "false")
 	}
 	// An error from a server is more useful than a failure to reach another one.
 	var answered error

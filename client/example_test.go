@@ -21,7 +21,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	c, err := client.New(config)
+	c, err := client.Connect(config)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -45,8 +45,8 @@ spec: {size: 2, os: {distribution: debian, release: "12"}}`))
 }
 
 // Connect with a token and no context file.
-func ExampleNew() {
-	c, err := client.New(client.Config{
+func ExampleConnect() {
+	c, err := client.Connect(client.Config{
 		Servers: []string{"cp-1.example.com:7443", "cp-2.example.com:7443", "cp-3.example.com:7443"},
 		CA:      []byte(os.Getenv("CLUSTER_CA")),
 		Token:   os.Getenv("PROVISIONR_TOKEN"),
@@ -57,7 +57,7 @@ func ExampleNew() {
 	defer c.Close()
 }
 
-// The remaining examples use a client from New.
+// The remaining examples use a client from Connect.
 var (
 	c   *client.Client
 	ctx = context.Background()

@@ -225,6 +225,12 @@ func TestClusterUpgrade(t *testing.T) {
 	want(version.Current, 3, version.Current.Level)
 	r.refused(clusterBack, "cannot go back")
 	result("cluster-upgrade-longest-write", max(pause, stop()).Seconds(), "s", election.Round(time.Millisecond).Seconds())
+
+	t.Log("the server starts with its data and flags after its package is purged")
+	r.on(2, `rm -r /usr/bin/provisionr /usr/share/provisionr /usr/lib/systemd/system/provisionr.service &&
+		sh /tmp/old/packaging/postremove purge && systemctl is-enabled provisionr && systemctl stop provisionr`)
+	r.run(clusterUp, "3 healthy servers")
+	r.on(2, `grep -q audit-days=33 /proc/$(systemctl show -P MainPID provisionr)/cmdline`)
 	r.run(clusterDown, "the package provisionr")
 }
 
@@ -235,7 +241,7 @@ func (r *rack) write() (stop func() time.Duration) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	c, err := client.New(config)
+	c, err := client.Connect(config)
 	if err != nil {
 		r.t.Fatal(err)
 	}

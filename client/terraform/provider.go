@@ -69,7 +69,7 @@ func (s settings) connect() (_ *client.Client, err error) {
 		config.Servers = s.Servers
 	}
 	config.Token = cmp.Or(s.Token.ValueString(), os.Getenv("PROVISIONR_TOKEN"), config.Token)
-	return client.New(config)
+	return client.Connect(config)
 }
 
 func (plugin) Resources(context.Context) []func() resource.Resource {

@@ -100,7 +100,7 @@ func (s *server) connect(others ...*server) (err error) {
 		return err
 	}
 	s.web = &http.Client{Transport: &http.Transport{TLSClientConfig: config, MaxIdleConnsPerHost: parallel}}
-	s.api, err = client.New(s.admin)
+	s.api, err = client.Connect(s.admin)
 	return err
 }
 

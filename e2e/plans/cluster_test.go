@@ -98,7 +98,7 @@ func newCluster(t *testing.T) *cluster {
 	})
 	certificate, err := tls.X509KeyPair(admin.Certificate, admin.Key)
 	c.ok(err)
-	c.api, err = client.New(client.Config{Servers: []string{address.String() + ":7443"}, CA: admin.Roots, Certificate: &certificate})
+	c.api, err = client.Connect(client.Config{Servers: []string{address.String() + ":7443"}, CA: admin.Roots, Certificate: &certificate})
 	c.ok(err)
 	t.Cleanup(func() { c.api.Close() })
 	return c

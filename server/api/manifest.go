@@ -98,6 +98,9 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	if err != nil {
 		return nil, err
 	}
+	if err := checkEmptiedPools(ctx, p); err != nil {
+		return nil, err
+	}
 	var version *provisionrv1.Version
 	switch {
 	case req.Fingerprint == "" && p.Rejected != nil:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/provisionr/provisionr/client"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
@@ -146,7 +147,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		recordOrigins(ctx, c, plan.GetVersion(), objects, req.Origins)
 	} else {
 		req.RequestId = session.RequestID()
-		applied, err := c.Manifests.Apply(ctx, req)
+		applied, err := c.Manifests.Apply(client.AllowEmpty(ctx), req) // An omitted size has become KeepSize.
 		if err != nil {
 			return err
 		}

@@ -79,7 +79,7 @@ func Dial(c *contexts.Context, learned contexts.Learned) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	api, err := apiclient.New(apiclient.Config(connection))
+	api, err := apiclient.Connect(apiclient.Config(connection))
 	if err != nil {
 		return nil, err
 	}
