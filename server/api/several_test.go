@@ -177,7 +177,7 @@ func TestPlanOfAnAddedProvider(t *testing.T) {
 	got := c.changes(c.poolWith("db", "providers: [east, west]"))[0]
 	sameLines(t, "machines", got.Machines, "converge db-1", "replace db-2")
 	sameLines(t, "moves", containing(got.Moves, ": from "),
-		"db-2: from provider east to provider west, because slots are spread by their number; with providerPolicy: fallback they would stay")
+		"db-2: from provider east to provider west, because slots are spread evenly; with providerPolicy: fallback they would stay")
 	got = c.changes(c.poolWith("db", "providers: [west, east], providerPolicy: fallback"))[0]
 	sameLines(t, "machines with fallback", got.Machines, "converge db-1", "converge db-2")
 }

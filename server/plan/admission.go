@@ -23,6 +23,12 @@ func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisio
 	if err != nil {
 		return nil, err
 	}
+	for i, o := range objects {
+		if zone := o.GetZone(); zone != nil {
+			zone.AddedRecords = nil // It is output only, so the state machine does not get it either.
+			objects[i] = state.ObjectOf(snapshot.WithAddedRecords(zone))
+		}
+	}
 	options := spec.Options{Known: knownIn(snapshot), Provider: snapshot.Provider, Done: ctx.Done()}
 	for p := range snapshot.Providers() {
 		options.ProviderNames = append(options.ProviderNames, p.GetMetadata().GetName())
@@ -132,6 +138,10 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 		}
 		if p := o.GetPool(); p != nil {
 			p.Status, p.Rollout, p.Initializations, p.Fleet, p.Images, p.Origin = nil, nil, nil, nil, nil, nil
+			p.SlotProviders = nil
+		}
+		if z := o.GetZone(); z != nil {
+			z.AddedRecords = nil
 		}
 		if p := o.GetProvider(); p != nil {
 			p.Status, p.Outage = nil, nil

@@ -28,7 +28,7 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *pr
 			why = ", or to " + anew + " if the machine dies first"
 		}
 	case state.Names(pool, from.Provider):
-		why = ", because slots are spread by their number; with providerPolicy: fallback they would stay"
+		why = ", because slots are spread evenly; with providerPolicy: fallback they would stay"
 	case state.FallsBack(pool) && len(pool.GetSpec().GetProviders()) > 1:
 		why = ", or to the next provider that has capacity"
 	}
@@ -109,6 +109,16 @@ func describeProviders(future *state.Snapshot, pool *provisionrv1.Pool, c *provi
 	case len(all) < 2:
 	case state.FallsBack(pool):
 		c.Outlook = append(c.Outlook, "a new machine goes to the first of "+strings.Join(all, ", ")+" that has capacity, and stays there")
+	case len(pool.GetSlotProviders()) > 0:
+		counts := map[string]int{}
+		for number := range state.FinalNumbers(pool) {
+			counts[state.ProviderFor(pool, number)]++
+		}
+		var shares []string
+		for _, provider := range all {
+			shares = append(shares, fmt.Sprintf("%d at %s", counts[provider], provider))
+		}
+		c.Outlook = append(c.Outlook, "slots are spread over the providers: "+strings.Join(shares, ", "))
 	default:
 		var turns []string
 		for i, provider := range all {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -74,8 +75,11 @@ func changedFields(before, after *provisionrv1.Object) []*provisionrv1.FieldChan
 	return spec.Diff(before, after)
 }
 
-// zoneConsequences warns of changes that would break validation or zone transfers.
+// zoneConsequences warns of changes that would break validation or zone transfers, and says which records stay.
 func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone, c *provisionrv1.Change) {
+	if n := len(after.GetAddedRecords()); n > 0 {
+		c.Outlook = append(c.Outlook, "the zone keeps "+text.Count(n, "record")+" added through the API; `provisionr delete record NAME` deletes one")
+	}
 	if state.Signed(before) && !state.Signed(after) {
 		c.Warnings = append(c.Warnings, "the zone is not signed any more: validating resolvers will reject it while its parent zone has a DS record")
 	}

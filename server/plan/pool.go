@@ -90,7 +90,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		}
 	}
 	said.write()
-	describeProviders(future, after, c)
+	describeProviders(future, then, c)
 	if respecified && future.Paused(then) {
 		c.Outlook = append(c.Outlook, "the pool is paused: its machines get this after `provisionr rollout resume`, "+
 			"but its DNS names, its new roles and new entries of its cloud firewall apply at once")

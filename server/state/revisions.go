@@ -87,6 +87,7 @@ func (s *Snapshot) PoolAt(p *provisionrv1.Pool, generation uint64) *provisionrv1
 	m.Generation = generation
 	return &provisionrv1.Pool{
 		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Metadata: m, Spec: r.GetSpec(), Status: p.GetStatus(), Rollout: p.GetRollout(), Fleet: p.GetFleet(),
+		SlotProviders: r.GetSlotProviders(),
 	}
 }
 
@@ -117,7 +118,7 @@ func (s *Snapshot) Roles(p *provisionrv1.Pool) []string {
 	return slices.Compact(roles)
 }
 
-// SameOnMachines reports whether two revisions give machines the same spec, values of secrets and settings of the network.
+// SameOnMachines reports whether two revisions give machines the same spec, providers, values of secrets and settings of the network.
 func SameOnMachines(a, b *provisionrv1.Revision) bool {
 	return sameInputs(a, b) && SameForMachines(a.GetSpec(), b.GetSpec())
 }
@@ -129,9 +130,10 @@ func SameButForSize(a, b *provisionrv1.Revision) bool {
 	return sameInputs(a, b) && proto.Equal(resized, b.GetSpec())
 }
 
-// sameInputs compares what two revisions take from other objects.
+// sameInputs compares what two revisions hold besides their specs.
 func sameInputs(a, b *provisionrv1.Revision) bool {
-	return maps.Equal(a.GetSecrets(), b.GetSecrets()) && proto.Equal(a.GetNetwork(), b.GetNetwork())
+	return maps.Equal(a.GetSecrets(), b.GetSecrets()) && proto.Equal(a.GetNetwork(), b.GetNetwork()) &&
+		slices.Equal(a.GetSlotProviders(), b.GetSlotProviders())
 }
 
 // Settings returns the part of a network that machines converge to: time sources, proxy and mirrors. They are those of a revision of a

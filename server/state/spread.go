@@ -15,11 +15,19 @@ func Names(p *provisionrv1.Pool, provider string) bool {
 // FallsBack reports whether a pool uses its next provider only when one has no capacity. Otherwise its slots are spread over them.
 func FallsBack(p *provisionrv1.Pool) bool { return p.GetSpec().GetProviderPolicy() == "fallback" }
 
+// SpreadsOverProviders reports whether a pool divides its slots among several providers.
+func SpreadsOverProviders(p *provisionrv1.Pool) bool {
+	return len(p.GetSpec().GetProviders()) > 1 && !FallsBack(p)
+}
+
 // ProviderFor returns the provider that a slot prefers. Slots are counted from 1.
 func ProviderFor(p *provisionrv1.Pool, index uint32) string {
 	all := p.GetSpec().GetProviders()
-	if len(all) < 2 || FallsBack(p) || index == 0 {
+	if !SpreadsOverProviders(p) || index == 0 {
 		return ProviderName(p)
+	}
+	if recorded := p.GetSlotProviders(); int(index) <= len(recorded) && int(recorded[index-1]) < len(all) {
+		return all[recorded[index-1]]
 	}
 	return all[int(index-1)%len(all)]
 }
@@ -35,9 +43,14 @@ func Destination(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 // NumberAtProvider counts a slot, from 1, among those that prefer the same provider. Zones take turns by it: with two providers of two
 // zones each, slots 1 and 3 would otherwise share a zone.
 func NumberAtProvider(p *provisionrv1.Pool, index uint32) uint32 {
-	n := uint32(len(p.GetSpec().GetProviders()))
-	if n < 2 || FallsBack(p) {
+	if !SpreadsOverProviders(p) {
 		return index
 	}
-	return (index + n - 1) / n
+	provider, number := ProviderFor(p, index), uint32(0)
+	for other := range index {
+		if ProviderFor(p, other+1) == provider {
+			number++
+		}
+	}
+	return number
 }

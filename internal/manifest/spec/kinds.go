@@ -86,6 +86,8 @@ func OutputOnly(f protoreflect.FieldDescriptor) bool {
 		return f.Name() == "keep_size"
 	case "Network":
 		return f.Name() == "written" || f.Name() == "host_routes"
+	case "Zone":
+		return f.Name() == "added_records"
 	case "Vpn":
 		return f.Name() == "held"
 	case "VpnPeer":

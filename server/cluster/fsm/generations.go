@@ -23,7 +23,7 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	next := &provisionrv1.Revision{
 		Pool: name, Generation: generation, Spec: pool.GetSpec(), At: a.now, Caller: a.request.GetCaller(),
 		Undo: a.request.GetCommand().GetApplyObjects().GetUndo(), Secrets: a.earlierSecrets(present, pool.GetSpec()),
-		Network: a.earlierSettings(present, pool),
+		Network: a.earlierSettings(present, pool), SlotProviders: pool.GetSlotProviders(),
 	}
 	r := &provisionrv1.Rollout{Settled: generation, Members: pool.GetSpec().GetSize(), Since: a.now}
 	pool.Rollout = r

@@ -34,6 +34,7 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 	}
 	pool := &provisionrv1.Pool{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()}
 	pool.Fleet = a.fleetStatus(present, pool.Spec)
+	pool.SlotProviders = a.slotProviders(present, pool)
 	if err := a.replacePool(present, pool, 0); err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ func (a *applier) editRollout(name string, generation uint64) (*provisionrv1.Poo
 	return &provisionrv1.Pool{
 		ApiVersion: present.GetApiVersion(), Kind: present.GetKind(), Metadata: m, Spec: present.GetSpec(), Rollout: r,
 		Initializations: present.GetInitializations(), Fleet: present.GetFleet(), Images: present.GetImages(), Origin: present.GetOrigin(),
+		SlotProviders: present.GetSlotProviders(),
 	}, nil
 }
 

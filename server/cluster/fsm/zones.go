@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -13,8 +15,11 @@ import (
 func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.Zone(name)
+	// Only setRecord names an added record. That is a change even if the record has these values already.
+	newlyAdded := slices.ContainsFunc(wanted.GetAddedRecords(), func(record string) bool { return !state.IsAddedRecord(present, record) })
+	wanted = a.WithAddedRecords(wanted)
 	same := proto.Equal(state.WithoutRecords(wanted).GetSpec(), present.GetSpec()) && a.Records(name).Same(wanted.GetSpec().GetRecords())
-	what, m, err := a.merge("zone", wanted.GetMetadata(), present.GetMetadata(), uid, same)
+	what, m, err := a.merge("zone", wanted.GetMetadata(), present.GetMetadata(), uid, same && !newlyAdded)
 	if err != nil || what == unchanged {
 		return err
 	}
@@ -34,6 +39,7 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 		}
 	}
 	zone := &provisionrv1.Zone{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()}
+	zone.AddedRecords = wanted.GetAddedRecords()
 	if err := a.claimRecords(present, zone); err != nil {
 		return err
 	}
@@ -100,6 +106,9 @@ func (a *applier) setRecord(c *raftlogv1.SetRecord) *errs.Error {
 		return rules.NotFound("static record", c.GetName())
 	case len(zone.GetSpec().GetRecords()) > maxObjects:
 		return full("records in the zone", maxObjects)
+	}
+	if c.GetRecord() != nil && a.FeatureLevel() >= state.LevelLosses {
+		zone.AddedRecords = []string{c.GetName()}
 	}
 	return a.applyObjects([]*provisionrv1.Object{state.ObjectOf(zone)}, nil)
 }

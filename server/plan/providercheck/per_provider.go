@@ -1,8 +1,6 @@
 package providercheck
 
 import (
-	"slices"
-
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -10,6 +8,9 @@ import (
 
 // perProvider returns a copy of q for each of a pool's providers. They can run at the same time, and [inquiry.report] to q's change.
 func (q *inquiry) perProvider(pool *provisionrv1.Pool) (parts []*inquiry) {
+	pool = state.ShallowCopy(pool)
+	stored := q.after.Pool(q.change.Name)
+	pool.SlotProviders, pool.Rollout = stored.GetSlotProviders(), stored.GetRollout() // They decide each provider's share.
 	for _, name := range spec.Providers(pool.GetSpec()) {
 		part := *q
 		part.whole, part.pool, part.planned = pool, state.At(pool, name), q.change
@@ -48,10 +49,14 @@ func shareOf(pool *provisionrv1.Pool, provider string) (n uint32) {
 
 // firstSlots returns the numbers of the first two slots that a provider may get.
 func firstSlots(pool *provisionrv1.Pool, provider string) (first, second int) {
-	if state.FallsBack(pool) {
+	if !state.SpreadsOverProviders(pool) || !state.Names(pool, provider) {
 		return 1, 2
 	}
-	all := spec.Providers(pool.GetSpec())
-	first = slices.Index(all, provider) + 1
-	return first, first + len(all)
+	var found []int
+	for number := 1; len(found) < 2; number++ {
+		if state.ProviderFor(pool, uint32(number)) == provider {
+			found = append(found, number)
+		}
+	}
+	return found[0], found[1]
 }

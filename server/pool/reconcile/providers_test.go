@@ -106,6 +106,22 @@ func TestAddedProviderGetsItsSlots(t *testing.T) {
 	})
 }
 
+// Safeguard: A change of a pool's providers replaces only the machines that have to move.
+func TestChangedProvidersReplaceOnlyTheSurplus(t *testing.T) {
+	inMarket(t, func(ctx context.Context, w *market) {
+		w.Start(ctx, nil)
+		w.Pool("db", 6, among("spread", "a", "b"))
+		w.rests("db", "db-1@a db-2@b db-3@a db-4@b db-5@a db-6@b")
+		w.Pool("db", 6, among("spread", "a", "b", "c"))
+		w.rests("db", "db-1@a db-2@b db-3@c db-4@b db-5@a db-6@c")
+		w.Pool("db", 6, among("spread", "b", "c"))
+		w.rests("db", "db-1@c db-2@b db-3@c db-4@b db-5@b db-6@c")
+		if n := w.records("db"); n != 10 {
+			t.Errorf("there were %d machines, want the first six and two for each change:\n%s", n, w.Describe())
+		}
+	})
+}
+
 func TestSpreadSlotWaitsForItsProvider(t *testing.T) {
 	inMarket(t, func(ctx context.Context, w *market) {
 		w.clouds["b"].SetCapacity("", "", 0)

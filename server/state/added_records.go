@@ -1,0 +1,45 @@
+package state
+
+import (
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// WithAddedRecords returns a zone as applying it would store it. The records that PutRecord added stay if the zone omits them, and
+// belong to the manifest from then on if it lists them.
+//
+// A zone with a version is an edit of the stored one. Its author has seen every record, so the omitted ones are deleted, and the others
+// keep their owner.
+func (s *Snapshot) WithAddedRecords(wanted *provisionrv1.Zone) *provisionrv1.Zone {
+	name := wanted.GetMetadata().GetName()
+	added := slices.Concat(s.Zone(name).GetAddedRecords(), wanted.GetAddedRecords())
+	if len(added) == 0 || wanted.GetSpec() == nil {
+		return wanted
+	}
+	slices.Sort(added)
+	added = slices.Compact(added)
+	listed := map[string]bool{}
+	for _, r := range wanted.GetSpec().GetRecords() {
+		listed[r.GetName()] = true
+	}
+	zone := WithoutRecords(wanted)
+	zone.Spec.Records = slices.Clone(wanted.GetSpec().GetRecords())
+	if wanted.GetMetadata().GetVersion() != nil {
+		zone.AddedRecords = slices.DeleteFunc(added, func(name string) bool { return !listed[name] })
+		return zone
+	}
+	zone.AddedRecords = slices.DeleteFunc(added, func(name string) bool { return listed[name] })
+	for r := range s.Records(name).All() {
+		if IsAddedRecord(zone, r.GetName()) {
+			zone.Spec.Records = append(zone.Spec.Records, r)
+		}
+	}
+	return zone
+}
+
+// IsAddedRecord reports whether a zone's record was written by PutRecord, rather than by a manifest.
+func IsAddedRecord(zone *provisionrv1.Zone, name string) bool {
+	_, found := slices.BinarySearch(zone.GetAddedRecords(), name)
+	return found
+}
