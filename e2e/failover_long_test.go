@@ -17,7 +17,8 @@ func TestClientOutlivesItsServer(t *testing.T) {
 	c := &servers{dev: startServers(t, "", 3)}
 	c.conns = append(c.conns, c.dial(c.api(1), c.admin()))
 	c.allVote()
-	api, err := apiclient.Connect(apiclient.Config{Servers: []string{c.api(1), c.api(2), c.api(3)}, CA: read(t, c.context().CAFile), Certificate: c.admin()})
+	addresses := []string{c.api(1), c.api(2), c.api(3)}
+	api, err := apiclient.Connect(apiclient.Config{Servers: addresses, CA: read(t, c.context().CAFile), Certificate: c.admin()})
 	if err != nil {
 		t.Fatal(err)
 	}
