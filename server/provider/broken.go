@@ -32,6 +32,7 @@ func (b broken) Launch(context.Context, LaunchRequest) (Instance, error) {
 
 func (b broken) Terminate(context.Context, string, string) error { return b.unknown() }
 func (b broken) Restart(context.Context, string, string) error   { return b.unknown() }
+func (b broken) Start(context.Context, string, string) error     { return b.unknown() }
 func (b broken) Prune(context.Context, string, string) error     { return b.unknown() }
 
 func (b broken) EnsureNetwork(context.Context, *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {

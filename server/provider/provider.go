@@ -318,6 +318,8 @@ type Capabilities struct {
 	Adopted bool
 	// Grouped tells other members that a host-bound provider implements FirewallGroups.
 	Grouped bool
+	// Start says that the provider can start a stopped machine, as a [Starter].
+	Start bool
 	// ListPage is the page size of the provider's list API. Zero means that listing is free.
 	ListPage int
 	// CallsPerHour is how many API calls the cluster may make, if the provider has such a budget. Zero means no bound. The control

@@ -1,0 +1,22 @@
+package provider
+
+import "context"
+
+// Starter is implemented by providers that can start a stopped machine. Clients of other processes have the method whether or not
+// their provider does, so [Capabilities.Start] says whether to call it.
+type Starter interface {
+	// Start switches a stopped machine on, or resumes a suspended one, with the disks and private addresses that it had. It may return
+	// before the machine runs. It is safe to repeat: for a machine that is running or starting, it does nothing and succeeds.
+	//
+	// It returns NotFound for an absent machine, and for one of which only leftovers exist. Any other error leaves the machine and its
+	// disks as they were, and a later call may succeed: the machine may still be shutting down, or the cloud may have no room for it.
+	Start(ctx context.Context, machineID, providerID string) error
+}
+
+// Start starts a stopped machine. It returns Invalid if p is not a Starter.
+func Start(ctx context.Context, p Provider, machineID, providerID string) error {
+	if starter, ok := p.(Starter); ok {
+		return starter.Start(ctx, machineID, providerID)
+	}
+	return Errorf(Invalid, "cannot start machine %s: its provider has no call for that; switch it on with the provider's own tools", machineID)
+}
