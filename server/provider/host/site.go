@@ -61,7 +61,7 @@ func (s *Site) Scope() string { return Scope(s.ClusterID, s.Name) }
 // Capabilities returns those of a provider on this host. The settle window is short, because a launch cannot continue after
 // Launch has returned or the server has died.
 func Capabilities() provider.Capabilities {
-	return provider.Capabilities{SettleWindow: 2 * time.Second, HostBound: true, UserDataLimit: 1 << 20, ManagedAddresses: true}
+	return provider.Capabilities{SettleWindow: 2 * time.Second, HostBound: true, UserDataLimit: 1 << 20, ManagedAddresses: true, Start: true}
 }
 
 // Kind returns a kind of provider that has [Capabilities].

@@ -58,6 +58,10 @@ type startedBefore struct {
 	provider.Imager
 }
 
+func (s startedBefore) Start(ctx context.Context, machineID, providerID string) error {
+	return provider.Start(ctx, s.Provider, machineID, providerID)
+}
+
 // Open returns a member's provider, with its network and the default root file system in place.
 func Open(ctx context.Context, env provider.Env, network *provisionrv1.Network) (*Provider, error) {
 	p, err := New(host.NewSite(env, "", Dir(env.DataDir)))

@@ -261,8 +261,11 @@ func testReboot(t *testing.T, s *stage) {
 	}
 }
 
-// testStop: a machine whose init is killed, and one that is powered off, is stopped, and stays so until it is terminated.
+// testStop: a machine whose init is killed, and one that is powered off, is stopped, and stays so until it is started.
 func testStop(t *testing.T, s *stage) {
+	for n := 2; n <= 3; n++ {
+		s.sh(n, "echo rows > /root/data")
+	}
 	init, err := container.Record(s.p.machineDir(machineID(2)))
 	if err != nil {
 		t.Fatal(err)
@@ -281,6 +284,17 @@ func testStop(t *testing.T, s *stage) {
 	_, _ = s.p.Enter(t.Context(), machineID(3), "systemctl", "poweroff") // it may be killed on the way
 	s.waitFor(3, provider.Stopped)
 	for n := 2; n <= 3; n++ {
+		if err := s.p.Start(t.Context(), machineID(n), ""); err != nil {
+			t.Fatal(err)
+		}
+		s.boot(n)
+		s.sh(n, "touch /run/this-boot; ping -c1 -W2 -I "+s.request(n).Request.GetAddress()+" "+s.network.GetGateway())
+		if err := s.p.Start(t.Context(), machineID(n), ""); err != nil {
+			t.Errorf("start of a running machine: %v", err)
+		}
+		if got := s.sh(n, "cat /root/data /run/this-boot"); got != "rows" {
+			t.Errorf("the started machine has %q", got)
+		}
 		if err := s.p.Terminate(t.Context(), machineID(n), ""); err != nil {
 			t.Error(err)
 		}

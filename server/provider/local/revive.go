@@ -8,6 +8,7 @@ import (
 	"os"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host/network"
 	"github.com/provisionr/provisionr/server/provider/host/process"
 )
@@ -22,11 +23,14 @@ func (p *Provider) abandoned(id string) bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && now != recorded.Keeper
 }
 
-// revive starts an abandoned machine. Its network must be there.
+// revive boots a machine that has run before. Its network must be there.
 func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchRequest) error {
 	recorded, _, err := p.recorded(request.GetMachineId())
 	if err != nil {
 		return err
+	}
+	if recorded.Lower == "" {
+		return provider.Errorf(provider.Invalid, "machine %s has no record of a first boot, so it can only be replaced", request.GetMachineId())
 	}
 	spec, err := p.spec(request, recorded.Lower)
 	if err != nil {
@@ -44,14 +48,29 @@ func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchReque
 // Restart implements provider.Provider: it kills the machine and boots it again. If this server dies in between, the machine is abandoned
 // and Run starts it.
 func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
-	return p.Machines.Restart(ctx, machineID, func(ctx context.Context, request *provisionrv1.LaunchRequest) error {
-		group, err := p.machineCgroup(machineID)
-		if err != nil {
+	return p.Machines.Restart(ctx, machineID, p.reset)
+}
+
+// Start implements provider.Starter.
+func (p *Provider) Start(ctx context.Context, machineID, _ string) error {
+	return p.Machines.Start(ctx, machineID, func(ctx context.Context, request *provisionrv1.LaunchRequest) error {
+		instance, err := p.instance(machineID)
+		if err != nil || instance.State != provider.Stopped && !p.abandoned(machineID) {
 			return err
 		}
-		if err := errors.Join(group.Destroy(ctx), network.RemoveLink(p.linkName(machineID))); err != nil {
-			return err
-		}
-		return p.revive(ctx, request)
+		return p.reset(ctx, request)
 	})
+}
+
+// reset kills whatever still runs of a machine, and boots it with the files that it has.
+func (p *Provider) reset(ctx context.Context, request *provisionrv1.LaunchRequest) error {
+	id := request.GetMachineId()
+	group, err := p.machineCgroup(id)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(group.Destroy(ctx), network.RemoveLink(p.linkName(id))); err != nil {
+		return err
+	}
+	return p.revive(ctx, request)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host/network"
 )
 
@@ -14,7 +15,7 @@ func (p *Provider) abandoned(id string) bool {
 	return err == nil && (at == paused || at == hostRebooted)
 }
 
-// revive starts an abandoned machine. Its network must be there.
+// revive starts an abandoned or stopped machine. Its network must be there.
 func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchRequest) error {
 	// Ignore cancellation, which would leave a half-started machine.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
@@ -25,6 +26,11 @@ func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchReque
 	}
 	if at == paused {
 		return p.unpause(ctx, request.GetMachineId())
+	}
+	// Without an ID, the cgroup below would be that of all machines.
+	if r.Machine.ID == "" {
+		return provider.Errorf(provider.Invalid, "the release that launched machine %s did not record its hardware, so it can only be replaced",
+			request.GetMachineId())
 	}
 	n, _, err := p.Networks.Place(request)
 	if err != nil {
@@ -45,5 +51,16 @@ func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchReque
 func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
 	return p.Machines.Restart(ctx, machineID, func(ctx context.Context, _ *provisionrv1.LaunchRequest) error {
 		return p.tell(ctx, machineID, "system_reset", nil)
+	})
+}
+
+// Start implements provider.Starter. A guest that has crashed gets a new QEMU.
+func (p *Provider) Start(ctx context.Context, machineID, _ string) error {
+	return p.Machines.Start(ctx, machineID, func(ctx context.Context, request *provisionrv1.LaunchRequest) error {
+		instance, err := p.instance(ctx, machineID)
+		if err != nil || instance.State != provider.Stopped && !p.abandoned(machineID) {
+			return err
+		}
+		return p.revive(ctx, request)
 	})
 }

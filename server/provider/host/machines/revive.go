@@ -47,16 +47,25 @@ func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id 
 
 // Restart calls reset under the lock of a machine that exists and is not terminated. It returns provider errors.
 func (s *Store) Restart(ctx context.Context, id string, reset func(context.Context, *provisionrv1.LaunchRequest) error) error {
+	return host.Unknown("cannot restart machine "+id+": %w", s.withMachine(ctx, id, reset))
+}
+
+// Start is like Restart, for a function that boots the machine unless it runs.
+func (s *Store) Start(ctx context.Context, id string, boot func(context.Context, *provisionrv1.LaunchRequest) error) error {
+	return host.Unknown("cannot start machine "+id+": %w", s.withMachine(ctx, id, boot))
+}
+
+// withMachine calls f under a machine's lock. It returns NotFound if the machine is absent or partly removed.
+func (s *Store) withMachine(ctx context.Context, id string, f func(context.Context, *provisionrv1.LaunchRequest) error) error {
 	absent := provider.Errorf(provider.NotFound, "there is no machine %q", id)
 	if !host.ValidID(id) {
 		return absent
 	}
 	// Taking the lock of an absent machine would leave its file behind.
-	if _, err := s.Request(id); errors.Is(err, fs.ErrNotExist) {
+	if request, err := s.Request(id); errors.Is(err, fs.ErrNotExist) || err == nil && request == nil {
 		return absent
 	}
-	err := s.start(ctx, id, func(string) bool { return true }, reset)
-	return host.Unknown("cannot restart machine "+id+": %w", err)
+	return s.start(ctx, id, func(string) bool { return true }, f)
 }
 
 // start calls start under a machine's lock, if it is still due then.

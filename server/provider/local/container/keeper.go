@@ -137,8 +137,10 @@ func (k *keeper) boot() (*innerProcess, error) {
 		return nil, errors.Join(fmt.Errorf("cannot record init: %w", err), child.kill())
 	}
 	if err := child.release(k.spec); err != nil {
-		// A machine whose init cannot be executed stays off.
-		return nil, errors.Join(err, writeRecord(k.dir, State{Process: init}))
+		// A machine whose init cannot be executed stays off. If it has booted before, its record allows another try.
+		off := k.state(init)
+		off.On = false
+		return nil, errors.Join(err, writeRecord(k.dir, off))
 	}
 	// Now the machine has its seed, and can be started again.
 	k.spec.Seed = nil
