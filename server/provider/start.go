@@ -8,8 +8,8 @@ type Starter interface {
 	// Start switches a stopped machine on, or resumes a suspended one, with the disks and private addresses that it had. It may return
 	// before the machine runs. It is safe to repeat: for a machine that is running or starting, it does nothing and succeeds.
 	//
-	// It returns NotFound for an absent machine, and for one of which only leftovers exist. Any other error leaves the machine and its
-	// disks as they were, and a later call may succeed: the machine may still be shutting down, or the cloud may have no room for it.
+	// It returns NotFound for an absent machine, even if leftovers such as a disk are listed. After any other error the machine and its
+	// disks still exist, and a later call may succeed: the machine may still be shutting down, or the cloud may have no room for it.
 	Start(ctx context.Context, machineID, providerID string) error
 }
 

@@ -31,6 +31,7 @@ func main() {
 
 type lab struct {
 	provider.Provider
+	provider.Starter
 	provider.Balancer
 }
 
@@ -47,5 +48,5 @@ func open(c plugin.Config) (provider.Provider, error) {
 	go func() { // It ends with the process.
 		c.Logger.Error("cannot serve the networks", "err", machines.Run(context.Background()))
 	}()
-	return lab{machines, haproxy{socket}}, nil
+	return lab{machines, machines, haproxy{socket}}, nil
 }

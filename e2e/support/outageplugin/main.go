@@ -30,12 +30,13 @@ func open(c plugin.Config) (provider.Provider, error) {
 	go func() { // It ends with the process.
 		c.Logger.Error("cannot serve the networks", "err", machines.Run(context.Background()))
 	}()
-	return cloud{machines, c.Settings["downWhile"]}, nil
+	return cloud{machines, machines, c.Settings["downWhile"]}, nil
 }
 
 // cloud fails only the calls that a resting pool needs. A restart or termination would succeed, so that a test notices it.
 type cloud struct {
 	provider.Provider
+	provider.Starter
 	downWhile string
 }
 

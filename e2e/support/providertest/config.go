@@ -152,6 +152,7 @@ const (
 	TwinDisks        Case = "TwinDisks"
 	CleanShutdown    Case = "CleanShutdown"
 
+	Start              Case = "Start"
 	KeptDiskFaults     Case = "KeptDiskFaults"
 	LostLaunch         Case = "LostLaunch"
 	LostTerminate      Case = "LostTerminate"

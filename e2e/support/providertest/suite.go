@@ -54,6 +54,7 @@ func (r *run) tests() []test {
 		{QuotaCountsOnce, c.Quota != nil, r.quotaCountsOnce},
 		{Life, true, r.life},
 		{Restart, true, r.restart},
+		{Start, c.PowerOff != nil, r.start},
 		{ConcurrentLaunch, true, r.concurrent},
 		{CutOffLaunch, true, r.cutOff},
 		{TagIsolation, true, r.isolation},
@@ -139,6 +140,9 @@ func (r *run) forEachCase(t *testing.T, f func(t *testing.T, i int)) {
 	}
 	if r.Cloud.PowerCuts == nil {
 		without[CleanShutdown] = "the cloud counts no power cuts"
+	}
+	if r.Cloud.PowerOff == nil {
+		without[Start] = "the test cannot switch a machine off"
 	}
 	if r.Cloud.Quota == nil {
 		without[QuotaCountsOnce] = "the cloud has no quota"

@@ -33,7 +33,13 @@ type InstanceAPI[V any] interface {
 	ReadConsole(ctx context.Context, instance V) (string, error)
 }
 
-// Instances implements Terminate, Prune, Restart and Console of [provider.Provider].
+// StartAPI is the further call of an [InstanceAPI] whose provider sets Capabilities.Start.
+type StartAPI[V any] interface {
+	// StartInstance does nothing to an instance that is running or starting.
+	StartInstance(ctx context.Context, instance V) error
+}
+
+// Instances implements Terminate, Prune, Restart and Console of [provider.Provider], and [provider.Starter].
 type Instances[V any] struct {
 	// Cascades says that the cloud deletes an instance's resources with it, so that only a call that finds no instance looks for leftovers.
 	Cascades bool
@@ -82,14 +88,24 @@ func (s Instances[V]) Prune(ctx context.Context, machineID, keep string) error {
 
 // Restart implements provider.Provider.
 func (s Instances[V]) Restart(ctx context.Context, machineID, providerID string) error {
-	api, i, err := s.one(ctx, machineID, providerID)
+	api, i, err := s.existing(ctx, machineID, providerID)
 	if err != nil {
 		return err
 	}
-	if i.Ending {
-		return provider.Errorf(provider.NotFound, "instance %s of machine %s was terminated", i.ID, machineID)
-	}
 	return api.RestartInstance(ctx, i.Raw)
+}
+
+// Start implements provider.Starter.
+func (s Instances[V]) Start(ctx context.Context, machineID, providerID string) error {
+	api, i, err := s.existing(ctx, machineID, providerID)
+	if err != nil {
+		return err
+	}
+	starter, ok := api.(StartAPI[V])
+	if !ok {
+		return provider.Errorf(provider.Invalid, "cannot start machine %s: its provider has no call for that", machineID)
+	}
+	return notAbsent(starter.StartInstance(ctx, i.Raw))
 }
 
 // Console implements provider.Provider.
@@ -106,6 +122,15 @@ func (s Instances[V]) Console(ctx context.Context, machineID, providerID string)
 func (s Instances[V]) InstanceOf(ctx context.Context, machineID, providerID string) (V, error) {
 	_, i, err := s.one(ctx, machineID, providerID)
 	return i.Raw, err
+}
+
+// existing returns the instance that InstanceOf would, or NotFound if that is being deleted.
+func (s Instances[V]) existing(ctx context.Context, machineID, providerID string) (InstanceAPI[V], Instance[V], error) {
+	api, i, err := s.one(ctx, machineID, providerID)
+	if err == nil && i.Ending {
+		err = provider.Errorf(provider.NotFound, "instance %s of machine %s was terminated", i.ID, machineID)
+	}
+	return api, i, err
 }
 
 func (s Instances[V]) one(ctx context.Context, machineID, providerID string) (InstanceAPI[V], Instance[V], error) {

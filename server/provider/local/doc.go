@@ -18,7 +18,7 @@
 // Invariants:
 //   - A machine is a directory in machines/: launched once per id, listed while the directory exists, even after a crash.
 //   - A machine has a keeper, a host process that restarts it with its disk when it reboots. One that is powered off, or whose init
-//     was killed, is Stopped until it is terminated.
+//     was killed, is Stopped until it is started or terminated.
 //   - A machine needs no process of the server, and neither cgroup is below the server's. Another Provider on the same DataDir
 //     adopts it by reading the directory. Run starts machines again that were running when the host, or their keeper, ended.
 //   - Disk writes are not synced: a machine's latest writes may be lost if the host crashes.

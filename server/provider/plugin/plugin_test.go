@@ -62,6 +62,8 @@ func openFake(c Config) (provider.Provider, error) {
 		}{fake: f}, nil
 	}
 	switch c.Settings["open"] {
+	case "starter":
+		return starter{f}, nil
 	case "refuse":
 		return nil, provider.Errorf(provider.Invalid, "no such setting")
 	case "crash":
@@ -358,4 +360,23 @@ func TestEndsWithItsKilledServer(t *testing.T) {
 	_ = server.Process.Kill()
 	_ = server.Wait()
 	ends(t, pid)
+}
+
+// starter is a fake that has the optional call Start.
+type starter struct{ fake }
+
+func (starter) Capabilities() provider.Capabilities { return provider.Capabilities{Start: true} }
+
+func (starter) Start(_ context.Context, machineID, providerID string) error {
+	return provider.Errorf(provider.NoCapacity, "no room for %s as %s", machineID, providerID)
+}
+
+func TestStartReachesThePlugin(t *testing.T) {
+	p := run(t, self(), quick, map[string]string{"open": "starter"})
+	if !p.Capabilities().Start {
+		t.Error("the capability was lost on the way")
+	}
+	if err := p.Start(t.Context(), "m-1", "i-1"); provider.KindOf(err) != provider.NoCapacity || err.Error() != "no room for m-1 as i-1" {
+		t.Errorf("got %v, want the plugin's answer", err)
+	}
 }

@@ -36,7 +36,7 @@ const stuckAfter = time.Minute
 
 // Serve is the body of a plugin's main function. It calls open once, and serves that provider until the server ends the process. open
 // must not call the cloud, and returns provider.Invalid for wrong settings. The provider may also implement provider.DiskKeeper,
-// provider.FirewallGroups, provider.Imager, provider.Balancer, provider.Identified and provider.Checker.
+// provider.FirewallGroups, provider.Imager, provider.Balancer, provider.Starter, provider.Identified and provider.Checker.
 //
 // If a call has not returned a minute after its context ended, the process exits, and the server starts a new one.
 func Serve(open func(Config) (provider.Provider, error)) { serve(open, stuckAfter) }
@@ -87,10 +87,11 @@ func (o *opener) Open(_ context.Context, r *memberv1.OpenRequest) (*memberv1.Ope
 	_, groups := p.(provider.FirewallGroups)
 	_, disks := p.(provider.DiskKeeper)
 	_, images := p.(provider.Imager)
+	_, starts := p.(provider.Starter)
 	return &memberv1.OpenResponse{
 		SettleWindow: durationpb.New(c.SettleWindow), UserDataLimit: uint32(c.UserDataLimit), ManagedAddresses: c.ManagedAddresses,
 		ListPage: uint32(c.ListPage), CallsPerHour: uint32(c.CallsPerHour), FirewallGroups: groups, KeptDisks: disks,
-		Images: images,
+		Images: images, Start: starts && c.Start,
 	}, nil
 }
 

@@ -26,6 +26,7 @@ func Kind() provider.Kind {
 // Provider is a provider in a plugin. It also implements provider.DiskKeeper and provider.FirewallGroups if the plugin does.
 type Provider interface {
 	provider.Provider
+	provider.Starter
 	provider.Identified
 	provider.Checker
 	provider.Imager
@@ -57,7 +58,7 @@ func start(env provider.Env, object *provisionrv1.Provider, t timing) (Provider,
 	o := s.current.opened
 	client := remote.NewClient(object.GetMetadata().GetName(), remote.ConnFunc(s.conn), provider.Capabilities{
 		SettleWindow: o.GetSettleWindow().AsDuration(), UserDataLimit: int(o.GetUserDataLimit()), ManagedAddresses: o.GetManagedAddresses(),
-		ListPage: int(o.GetListPage()), CallsPerHour: int(o.GetCallsPerHour()),
+		ListPage: int(o.GetListPage()), CallsPerHour: int(o.GetCallsPerHour()), Start: o.GetStart(),
 	})
 	if !o.GetImages() {
 		client = imageless{client, object.GetMetadata().GetName()}

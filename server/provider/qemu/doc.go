@@ -19,7 +19,7 @@
 // Invariants:
 //   - A machine is a directory in machines/: launched once per id, listed while the directory exists, even after a crash.
 //   - A machine's first instruction runs after vm.json is on disk. Before that it can be recreated; after that never: it runs, or it is
-//     Stopped until it is terminated. So the provider never reuses a token.
+//     Stopped until it is started with the same disks, or terminated. So the provider never reuses a token.
 //   - Run restarts, with their disks, the machines that existed when the host went down. Synced data is preserved.
 //   - A machine is alive if the process recorded in vm.json runs in the machine's cgroup; a reused pid does not count. Terminate
 //     kills the cgroup, never a pid.

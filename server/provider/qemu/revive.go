@@ -61,6 +61,9 @@ func (p *Provider) Start(ctx context.Context, machineID, _ string) error {
 		if err != nil || instance.State != provider.Stopped && !p.abandoned(machineID) {
 			return err
 		}
+		if request.GetForImage() {
+			return provider.Errorf(provider.Invalid, "cannot start machine %s again: a baked image may share its disk", machineID)
+		}
 		return p.revive(ctx, request)
 	})
 }

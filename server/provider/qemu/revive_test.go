@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
-// The control loop replaces a silent machine that is listed as stopped, which would delete the disks that Run is about to boot.
+// The control loop may replace a silent machine that is listed as stopped, which would delete the disks that Run is about to boot.
 func TestMachineAwaitingRestartIsNotStopped(t *testing.T) {
 	store, err := machines.Open(t.TempDir())
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 // Client is a provider behind a ProviderService. It has every optional method, whether or not that provider does.
 type Client interface {
 	provider.Provider
+	provider.Starter
 	provider.Identified
 	provider.Checker
 	provider.DiskKeeper
@@ -86,6 +87,11 @@ func (c *client) Terminate(ctx context.Context, machineID, providerID string) er
 
 func (c *client) Restart(ctx context.Context, machineID, providerID string) error {
 	_, err := c.service().Restart(ctx, &memberv1.RestartRequest{Provider: c.name, MachineId: machineID, ProviderId: providerID})
+	return err
+}
+
+func (c *client) Start(ctx context.Context, machineID, providerID string) error {
+	_, err := c.service().Start(ctx, &memberv1.StartRequest{Provider: c.name, MachineId: machineID, ProviderId: providerID})
 	return err
 }
 

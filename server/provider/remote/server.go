@@ -63,6 +63,11 @@ func (s *Server) Restart(ctx context.Context, r *memberv1.RestartRequest) (*memb
 	return &memberv1.RestartResponse{}, kinded(s.provider(r.GetProvider()).Restart(ctx, r.GetMachineId(), r.GetProviderId()))
 }
 
+// Start starts a stopped machine on this host.
+func (s *Server) Start(ctx context.Context, r *memberv1.StartRequest) (*memberv1.StartResponse, error) {
+	return &memberv1.StartResponse{}, kinded(provider.Start(ctx, s.provider(r.GetProvider()), r.GetMachineId(), r.GetProviderId()))
+}
+
 // Resolve resolves a wish on this host.
 func (s *Server) Resolve(ctx context.Context, r *memberv1.ResolveRequest) (*provisionrv1.Offer, error) {
 	offer, err := s.provider(r.GetProvider()).Resolve(ctx, r.GetWish())
