@@ -126,9 +126,13 @@ func (s *Server) descriptor(ctx *simulator.Context, file string) (*vmdk.Descript
 
 // boot has a guest report a bridge of its own, then a link-local address and a lease in 10.88.0.0/16 on its card.
 func (s *Server) boot(vm *simulator.VirtualMachine) {
-	s.note(vm.Self, func(m *Machine) { m.Booted = true })
+	again := false
+	s.note(vm.Self, func(m *Machine) { again, m.Booted = m.Booted, true })
 	if file := s.serialFile(vm); file != "" {
 		touch(file)
+	}
+	if again {
+		return // It keeps its lease.
 	}
 	s.serial++
 	lease := fmt.Sprintf("10.88.%d.%d", 1+s.serial/250, 1+s.serial%250)

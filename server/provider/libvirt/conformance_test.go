@@ -19,6 +19,7 @@ func TestLibvirtd(t *testing.T) {
 	h := newHost(t)
 	t.Run("Images", h.images)
 	t.Run("Strangers", h.strangers)
+	t.Run("Migrated", h.migrated)
 	t.Run("Attempts", h.attempts)
 	t.Run("Shutdown", h.shutdown)
 	t.Run("Remote", h.remote)
@@ -86,6 +87,9 @@ func (h *host) controls(t *testing.T) providertest.Controls {
 		Watch: func(_ *testing.T, f func()) func() {
 			h.set(func(uint32) fate { f(); return pass })
 			return func() { h.set(nil) }
+		},
+		PowerOff: func(t *testing.T, cluster, machine string) {
+			check(t, h.api.DomainDestroy(must(h.api.DomainLookupByUUID(names(cluster).domainUUID(machine)))))
 		},
 		Leftover: func(t *testing.T, cluster, machine string) {
 			h.addVolume(t, names(cluster).volumeName(machine, seedVolume), nil)

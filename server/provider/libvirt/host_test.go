@@ -146,6 +146,8 @@ const (
 	lose
 	// kill forwards the call and kills the plugin.
 	kill
+	// emigrate answers a question for a domain's state as if the domain had been migrated, which would take a second host.
+	emigrate
 )
 
 // proxy forwards libvirt's protocol (libvirt.org/kbase/internals/rpc.html), and breaks single calls.
@@ -213,6 +215,14 @@ func (p *proxy) forward(client *net.UnixConn, target string) {
 		switch what {
 		case drop:
 			return
+		case emigrate:
+			const headerLength, reply = 28, 1
+			answer := must(binary.Append(packet[:headerLength], binary.BigEndian,
+				[]int32{int32(libvirt.DomainShutoff), int32(libvirt.DomainShutoffMigrated)}))
+			binary.BigEndian.PutUint32(answer, uint32(len(answer)))
+			binary.BigEndian.PutUint32(answer[typeAt:], reply)
+			_, _ = client.Write(answer) // The next read fails too.
+			continue
 		case lose:
 			close(losing)
 		}

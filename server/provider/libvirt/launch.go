@@ -142,14 +142,7 @@ func (s *session) start(ctx context.Context, r *provisionrv1.LaunchRequest, hand
 	if err := s.api.DomainSetAutostart(handle, 1); err != nil {
 		return err
 	}
-	err := s.api.DomainCreate(handle)
-	if is(err, libvirt.ErrOperationInvalid) {
-		// Another server may have started it.
-		if active, _ := s.api.DomainIsActive(handle); active == 1 {
-			return nil
-		}
-	}
-	return err
+	return s.boot(handle)
 }
 
 // dataDisk is an entry of hardware.disks.

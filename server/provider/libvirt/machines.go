@@ -35,13 +35,18 @@ func (s *session) list() (all []provider.Instance, err error) {
 		return nil, err
 	}
 	for _, d := range domains {
+		if d.machine == "" {
+			continue
+		}
+		migrated, err := s.migrated(d.handle)
+		if err != nil {
+			return nil, err
+		}
 		state := provider.Stopped
-		if d.active() {
+		if d.active() || migrated {
 			state = provider.Running
 		}
-		if d.machine != "" {
-			all = append(all, s.instance(d.machine, state, d.Metadata.Address))
-		}
+		all = append(all, s.instance(d.machine, state, d.Metadata.Address))
 	}
 	var left []provider.Instance
 	for _, name := range volumes {
@@ -76,6 +81,9 @@ func (s *session) remove(ctx context.Context, machine string) error {
 func (s *session) removeDomain(ctx context.Context, machine string) error {
 	d, err := s.domainOf(machine)
 	if d == nil {
+		return err
+	}
+	if err := s.checkNotMigrated(d.handle); err != nil {
 		return err
 	}
 	if err := s.shutDown(ctx, d); err != nil {

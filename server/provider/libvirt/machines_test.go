@@ -97,6 +97,23 @@ func (h *host) strangers(t *testing.T) {
 	wantKind(t, p.(provider.DiskKeeper).DeleteKeptDisk(t.Context(), blankImage), provider.Invalid, "not a kept disk")
 }
 
+// migrated shows that a domain which runs on another host is neither started a second time nor deleted.
+func (h *host) migrated(t *testing.T) {
+	const domainGetState = 212
+	p := h.start(t, "migrated")
+	ids, _ := h.fill(t, "migrated", 1)
+	if all := listed(t, p); len(all) != 1 || all[0].State != provider.Stopped {
+		t.Errorf("before the migration, got %v, want a stopped machine", all)
+	}
+	h.set(func(procedure uint32) fate { return map[uint32]fate{domainGetState: emigrate, domainCreate: drop}[procedure] })
+	defer h.set(nil)
+	wantKind(t, provider.Start(t.Context(), p, ids[0], ""), provider.Held, "migrate it back")
+	wantKind(t, p.Terminate(t.Context(), ids[0], ""), provider.Held, "migrate it back")
+	if all := listed(t, p); len(all) != 1 || all[0].State != provider.Running {
+		t.Errorf("got %v, want a running machine", all)
+	}
+}
+
 // attempts launches on a bridge. A later attempt has another token, and so needs a new domain.
 func (h *host) attempts(t *testing.T) {
 	p, w := h.start(t, "attempts"), smallWish()

@@ -65,7 +65,7 @@ func open(c plugin.Config) (provider.Provider, error) {
 
 func (p *hypervisor) Capabilities() provider.Capabilities {
 	// libvirtd finishes a call whose connection was closed.
-	return provider.Capabilities{SettleWindow: time.Minute, UserDataLimit: userDataLimit, ManagedAddresses: true}
+	return provider.Capabilities{SettleWindow: time.Minute, UserDataLimit: userDataLimit, ManagedAddresses: true, Start: true}
 }
 
 // Account is the UUID of the storage pool. Unlike the URI, it differs between hosts and stays when a host is renamed.

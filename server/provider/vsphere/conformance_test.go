@@ -67,6 +67,14 @@ func (l *lab) controls() providertest.Controls {
 	}
 	c.Duplicate = c.Leftover
 	c.Restarts = func(id string) int { return l.machine(id).Resets }
+	c.PowerOff = func(t *testing.T, cluster, id string) {
+		m, err := l.provider(cluster, vspheretest.Getenv).InstanceOf(t.Context(), id, "")
+		l.ok(err)
+		l.Admin(t, func(c *vim25.Client, _ *simulator.Registry) error {
+			_, err := vim.NewVirtualMachine(c, m.ref).PowerOff(t.Context())
+			return err
+		})
+	}
 	c.NoCredentials = func(_ *testing.T, cluster string) provider.Provider {
 		return l.provider(cluster, func(string) string { return "" })
 	}

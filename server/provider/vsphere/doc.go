@@ -1,7 +1,7 @@
 // Package vsphere launches machines as full clones of templates in one folder of a vCenter, through govmomi's SOAP client.
 //
 //	virtual machine   named SLOT_MACHINE_HASH, with an instance UUID derived from cluster and machine; the clone request itself puts
-//	                  provisionr-cluster, -machine, -slot, -attempt, -kept and -stage into its extraConfig
+//	                  provisionr-cluster, -machine, -slot, -attempt, -kept, -folder and -stage into its extraConfig
 //	kept disk         the file provisionr-CLUSTER/SLOT-disk-N.vmdk on the datastore
 //
 // Invariants:
@@ -10,7 +10,7 @@
 //   - Launch and Terminate remember no task. Each step follows from what vCenter shows: clone, add disks, write guestinfo, power on;
 //     power off, detach, destroy. Any server can take over after any of them.
 //   - A clone that is still running has a name but no configuration. It is listed, and waited for.
-//   - Only a launch gives user-data and power, so a clone request that arrives late leaves an inert orphan, which is listed.
+//   - Only a launch gives user-data, and nothing is powered on without it. A clone request that arrives late leaves an inert, listed orphan.
 //   - A virtual machine is changed only if it has this cluster's ID and the derived name or UUID. A person's copy has neither of those.
 //   - Destroying a virtual machine deletes its disks. Every reconfiguration names the version that it was planned for, and the one
 //     that detaches the kept disks sets the stage "ending", so that no launch can attach them again.

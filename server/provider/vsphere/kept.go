@@ -92,7 +92,7 @@ func (p *Provider) shelf(ctx context.Context, s *site, slot string) (shelf, erro
 	return found, p.findHolders(ctx, s, found.disks)
 }
 
-// findHolders looks at the machines of the disks' slots. It compares the names of files only, because vSAN shows a directory by its UUID.
+// findHolders looks at the machines of the disks' slots.
 func (p *Provider) findHolders(ctx context.Context, s *site, disks []keptDisk) error {
 	if len(disks) == 0 {
 		return nil
@@ -112,13 +112,20 @@ func (p *Provider) findHolders(ctx context.Context, s *site, disks []keptDisk) e
 			continue
 		}
 		for _, attached := range devicesOf(m.object).disks() {
-			if n := slices.IndexFunc(disks, func(d keptDisk) bool { return d.ID+diskSuffix == path.Base(fileOf(attached)) }); n >= 0 {
+			if n := slices.IndexFunc(disks, func(d keptDisk) bool { return sameFile(d.Raw.path, fileOf(attached)) }); n >= 0 {
 				disks[n].Holder, disks[n].Machine = m.ref.Value, m.id
 				disks[n].Raw.holder, disks[n].Raw.device = m, attached
 			}
 		}
 	}
 	return nil
+}
+
+// sameFile compares only the datastores and the names of two files, because vSAN shows a directory by its UUID.
+func sameFile(a, b string) bool {
+	storeA, _, _ := strings.Cut(a, "]")
+	storeB, _, _ := strings.Cut(b, "]")
+	return storeA == storeB && path.Base(a) == path.Base(b)
 }
 
 // attachKept returns the changes that attach kept disks of the slot, and create those that are missing. Creating a file that exists fails.

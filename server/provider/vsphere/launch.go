@@ -168,7 +168,7 @@ func (l *launch) cloneConfig(template object) (*types.VirtualMachineConfigSpec, 
 		InstanceUuid: l.p.uuidOf(l.id), NumCPUs: int32(choice.GetCpus()), MemoryMB: int64(choice.GetMemoryMib()),
 		ExtraConfig: options(map[string]string{
 			provider.TagCluster: l.p.cluster, provider.TagMachine: l.id, provider.TagSlot: r.GetSlot(), stageKey: cloned,
-			attemptKey: fmt.Sprint(r.GetAttempt()), keptKey: strings.Join(keptNames(r), " "),
+			attemptKey: fmt.Sprint(r.GetAttempt()), keptKey: strings.Join(keptNames(r), " "), folderKey: l.site.folder.Value,
 		}),
 	}
 	// Labels become notes. In extraConfig, their keys could change how the host treats the machine.

@@ -25,6 +25,9 @@ const (
 	keptKey = "provisionr-kept"
 	// stageKey has one of the stages.
 	stageKey = "provisionr-stage"
+	// folderKey has the ID of the folder that the machine was launched in, which tells the providers of one cluster apart. Machines from
+	// 0.4.0 and earlier lack it.
+	folderKey = "provisionr-folder"
 )
 
 // The stages of a virtual machine.
@@ -134,15 +137,19 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 	})
 }
 
-// machines returns those in the provider's folder and below it, with the properties of listedPaths.
+// machines returns those in the provider's folder and below it, and those that were moved out of it, with the properties of listedPaths.
 func (p *Provider) machines(ctx context.Context, s *site) (all []*machine, err error) {
 	objects, err := p.below(ctx, "list the virtual machines", s.folder, types.PropertySpec{Type: "VirtualMachine", PathSet: listedPaths()})
+	if err != nil {
+		return nil, err
+	}
 	for _, o := range objects {
 		if m := p.recognise(o); m != nil {
 			all = append(all, m)
 		}
 	}
-	return all, err
+	moved, err := p.moved(ctx, s, all)
+	return append(all, moved...), err
 }
 
 // inspect returns a machine with all that a step needs, or nil if the virtual machine is gone or not that machine.
@@ -165,7 +172,7 @@ func (p *Provider) inspect(ctx context.Context, vm ref, machineID string) (*mach
 // vmAPI implements driver.InstanceAPI.
 type vmAPI struct{ *Provider }
 
-// FindInstances also finds a virtual machine that somebody has moved out of the folder.
+// FindInstances also asks for the instance UUID, which finds a virtual machine that is in no folder, such as one in a vApp.
 func (p vmAPI) FindInstances(ctx context.Context, machineID, _ string) (all []driver.Instance[*machine], err error) {
 	s, err := p.site(ctx)
 	if err != nil {
@@ -211,4 +218,25 @@ func options(entries map[string]string) (all []types.BaseOptionValue) {
 func (p vmAPI) RestartInstance(ctx context.Context, m *machine) error {
 	_, err := run(ctx, p.Provider, "reset "+m.name(), methods.ResetVM_Task, &types.ResetVM_Task{This: m.ref})
 	return err
+}
+
+// StartInstance also resumes a suspended virtual machine (the API's PowerOnVM_Task).
+func (p vmAPI) StartInstance(ctx context.Context, listed *machine) error {
+	return repeat(ctx, func() (bool, error) {
+		m, err := p.inspect(ctx, listed.ref, listed.id)
+		switch {
+		case err != nil:
+			return false, err
+		case m == nil:
+			return false, unknown("%s has disappeared", listed.name())
+		case m.unreachable() != "":
+			return false, unknown("%s is %s: check its host and datastore", m.name(), m.unreachable())
+		case m.poweredOn():
+			return true, nil
+		case m.text(extra(stageKey)) != configured:
+			return false, invalid("cannot start %s: its launch or deletion was interrupted, so it may lack its disks", m.name())
+		}
+		_, err = run(ctx, p.Provider, "power on "+m.name(), methods.PowerOnVM_Task, &types.PowerOnVM_Task{This: m.ref})
+		return err == nil, err
+	})
 }

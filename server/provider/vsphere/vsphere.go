@@ -110,7 +110,7 @@ func (p *Provider) Run(ctx context.Context) error {
 
 // Capabilities are constant.
 func (p *Provider) Capabilities() provider.Capabilities {
-	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ManagedAddresses: true, ListPage: listPage}
+	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ManagedAddresses: true, ListPage: listPage, Start: true}
 }
 
 // Account implements provider.Identified: the vCenter's instance UUID and the folder's ID.
