@@ -294,17 +294,18 @@ func relink(h *host.Host, to string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
+// readRecord returns nil for a missing or corrupt record, which names no program to go back to.
 func readRecord(h *host.Host, at string) (*record, error) {
 	data, err := h.ReadFile(at)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	r := &record{}
-	if err == nil {
-		err = json.Unmarshal(data, r)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", at, err)
+	}
+	r := &record{}
+	if json.Unmarshal(data, r) != nil {
+		return nil, nil
 	}
 	return r, nil
 }

@@ -58,18 +58,10 @@ type records struct{ host *host.Host }
 func (r records) lock() (release func(), err error) { return r.host.Lock(lockPath) }
 
 // pending returns the unconfirmed change, or nil.
-func (r records) pending() (*Pending, error) {
-	p := &Pending{}
-	found, err := r.read(undoPath, p)
-	if !found || err != nil {
-		return nil, err
-	}
-	return p, nil
-}
+func (r records) pending() (*Pending, error) { return readRecord[*Pending](r.host, undoPath) }
 
 func (r records) verdicts() (verdicts, error) {
-	var v verdicts
-	_, err := r.read(confirmedPath, &v)
+	v, err := readRecord[verdicts](r.host, confirmedPath)
 	if v.Confirmed == nil {
 		v.Confirmed = make(map[string]string)
 	}
@@ -79,18 +71,18 @@ func (r records) verdicts() (verdicts, error) {
 	return v, err
 }
 
-func (r records) read(name string, into any) (found bool, err error) {
-	data, err := r.host.ReadFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+// readRecord returns the zero value for a missing or corrupt file. Without the verdicts, each change is confirmed again. A corrupt undo
+// record can undo nothing, and must not block the change that would mend the machine.
+func readRecord[T any](h *host.Host, name string) (T, error) {
+	var record, none T
+	data, err := h.ReadFile(name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return none, fmt.Errorf("cannot read %s: %w", name, err)
 	}
-	if err == nil {
-		err = json.Unmarshal(data, into)
+	if json.Unmarshal(data, &record) != nil {
+		return none, nil
 	}
-	if err != nil {
-		return true, fmt.Errorf("cannot read %s: %w", name, err)
-	}
-	return true, nil
+	return record, nil
 }
 
 func (r records) write(name string, what any) error {

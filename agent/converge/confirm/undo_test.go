@@ -92,3 +92,14 @@ func TestRestoredFilesAreLabelledBeforeTheyAreUsed(t *testing.T) {
 		t.Errorf("ran %q", got)
 	}
 }
+
+func TestCorruptRecordBlocksNoChange(t *testing.T) {
+	for _, path := range []string{confirmedPath, undoPath} {
+		w := newWorld(t)
+		hosttest.Write(t, w.host, path, `{"conf`)
+		must(t, w.confirmer().Apply(t.Context(), change{w, "changed"}))
+		if status := ReadStatus(&w.host); w.content() != "changed" || len(status.Confirmed) != 1 {
+			t.Errorf("with a corrupt %s, the rules are %q and the status is %+v", path, w.content(), status)
+		}
+	}
+}

@@ -99,11 +99,10 @@ func (i *Identity) loadState() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return errs.New(errs.Internal, "cannot read identity: %w", err)
 	}
-	if err == nil {
-		if err := json.Unmarshal(data, &i.state); err != nil {
-			return errs.New(errs.Internal, "cannot read identity: %s is damaged", stateFile).
-				WithHint("remove %s and re-admit the machine", i.config.Dir)
-		}
+	if err == nil && json.Unmarshal(data, &i.state) != nil {
+		// The key and certificate are in other files, and the servers send the rest again.
+		i.config.Logger.Warn("the identity's state is damaged: using the bootstrap file instead", "file", stateFile)
+		i.state = state{}
 	}
 	b := i.bootstrap
 	if i.state.MachineID != "" && b.Token != "" && (i.state.MachineID != b.MachineID || i.state.ClusterID != b.ClusterID) {

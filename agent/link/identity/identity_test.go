@@ -94,6 +94,20 @@ func TestScrubAfterCrash(t *testing.T) {
 	}
 }
 
+func TestCorruptStateKeepsTheIdentity(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	s := agenttest.New(t, nil)
+	s.Bootstrap(t, h, agenttest.Token)
+	i := open(t, h)
+	if err := i.Accept(issue(t, s, i), time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	hosttest.Write(t, h, "var/lib/provisionr-agent/identity/state.json", `{"machine_id`)
+	if again := open(t, h); !again.Joined() || again.MachineID() != agenttest.MachineID || again.Endpoints()[0] != s.Addr {
+		t.Error("the machine can no longer connect as itself")
+	}
+}
+
 func TestReusedDiskStartsAnew(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	s := agenttest.New(t, nil)

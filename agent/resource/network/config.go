@@ -1,10 +1,7 @@
 package network
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"net/netip"
 	"slices"
 	"strings"
@@ -82,19 +79,10 @@ const (
 	maxNote  = 256 << 10
 )
 
-func readNote(h *host.Host) (note, error) {
-	var n note
-	content, err := conffile.Read(h, notePath, maxNote)
-	if errors.Is(err, fs.ErrNotExist) {
-		return n, nil
-	}
-	if err != nil {
-		return n, err
-	}
-	if err := json.Unmarshal(content, &n); err != nil {
-		return note{}, errs.New(errs.Internal, "cannot read %s: %w", notePath, err).WithHint("remove the file; earlier additions to the interface then stay in place")
-	}
-	return n, nil
+// readNote treats a corrupt note as empty, so earlier additions to the interface stay until the next boot.
+func readNote(h *host.Host) (n note, err error) {
+	err = conffile.LoadJSON(h, notePath, maxNote, &n)
+	return n, err
 }
 
 func writeNote(h *host.Host, n note) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"maps"
@@ -124,16 +123,9 @@ func digest(s string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func (m *mirrors) saved() (map[string]saved, error) {
-	content, err := conffile.Read(m.host, savedPath, maxSaved)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	var was map[string]saved
-	err = json.Unmarshal(content, &was)
+// saved treats a corrupt record as empty, so the sources count as original as they are now.
+func (m *mirrors) saved() (was map[string]saved, err error) {
+	err = conffile.LoadJSON(m.host, savedPath, maxSaved, &was)
 	return was, err
 }
 
