@@ -35,6 +35,8 @@ type Detail struct {
 	Exited bool
 	// Queued means that systemd has a job for the unit, and Skipped that a condition kept it from starting.
 	Queued, Skipped bool
+	// AssertionFailed means that an assertion refused the last start.
+	AssertionFailed bool
 	// Detached is the command of a service that stays active whatever becomes of the processes that the command leaves behind, as a
 	// SysV script does. It is empty for other units. Populated means that it has processes, and Latecomers that all of them began
 	// after its start, as those of a reload do.
@@ -82,6 +84,7 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	if micros := p.number("StateChangeTimestampMonotonic"); micros > 0 {
 		d.Changed = fromMonotonic(micros)
 	}
+	d.AssertionFailed = p["AssertResult"] == false && p.number("AssertTimestampMonotonic") > 0
 	d.Origins = p.origins()
 	d.After, d.Before = p.list("After"), p.list("Before")
 	d.CanReload, d.ReloadsToo = p["CanReload"] == true, p.list("PropagatesReloadTo")

@@ -89,7 +89,7 @@ func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]mem
 		if owner.role != wanted || d.Changing() || d.Queued {
 			continue
 		}
-		for _, part := range partsOf(owner.name, d) {
+		for _, part := range PartsOf(owner.name, d) {
 			if _, seen := owners[part]; !seen && part != name && part != family[0].ID && len(family) < maxFamily {
 				owners[part], family = owner, append(family, member{name: part})
 			}
@@ -98,8 +98,8 @@ func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]mem
 	return family, nil
 }
 
-// partsOf returns the units that count as the given one. Of what a target wants, other targets and mounts are its environment.
-func partsOf(name string, d host.Detail) []string {
+// PartsOf returns the units that count as the given one. Of what a target wants, other targets and mounts are its environment.
+func PartsOf(name string, d host.Detail) []string {
 	parts := slices.Concat(d.Parts, d.Triggers)
 	for _, want := range d.Wants {
 		if path.Ext(name) == ".target" && slices.Contains([]string{".service", ".socket", ".timer", ".path"}, path.Ext(want)) {

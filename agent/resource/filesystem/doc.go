@@ -8,6 +8,9 @@
 // A file system that leaves the manifest is unmounted, after the services that leave with it have stopped. Its data stays
 // on the disk and is mounted again if the entry returns.
 //
+// A boot continues without a missing disk, so that the machine stays reachable. A drop-in then keeps the services from starting
+// (required.go); dependents.go says which services get it.
+//
 // When the provider has enlarged a disk, the package has the kernel notice that, and grows the partition and an ext4 or XFS file
 // system while it stays mounted.
 //

@@ -78,7 +78,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	for _, d := range grownDisks(s, h, made) {
 		list = append(list, d)
 	}
-	return append(list, mounts)
+	return append(append(list, newRequirements(s, h)...), mounts)
 }
 
 type filesystem struct {

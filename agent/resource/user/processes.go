@@ -2,16 +2,11 @@ package user
 
 import (
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
-	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/proc"
 )
-
-// maxStatus bounds what is read of a file in /proc.
-const maxStatus = 64 << 10
 
 // process is a process of an account.
 type process struct {
@@ -29,38 +24,14 @@ func processes(h *host.Host, u accounts.User) (list []process, err error) {
 	if u.UID == 0 {
 		return nil, nil
 	}
-	pids, err := conffile.Dirs(h, "/proc", "[0-9]*")
+	pids, err := proc.All(h)
 	for _, pid := range pids {
-		status, _ := conffile.Read(h, "/proc/"+pid+"/status", maxStatus) // The process may have exited.
-		if gids := ids(status, "Gid"); len(gids) > 0 && slices.Contains(ids(status, "Uid"), u.UID) {
-			list = append(list, process{pid, unitOf(h, pid), gids[0], ids(status, "Groups")})
+		status := proc.StatusOf(h, pid)
+		if gids := status.IDs("Gid"); len(gids) > 0 && slices.Contains(status.IDs("Uid"), u.UID) {
+			list = append(list, process{pid, proc.Unit(h, pid), gids[0], status.IDs("Groups")})
 		}
 	}
 	return list, err
-}
-
-func ids(status []byte, field string) (list []int) {
-	_, line, _ := strings.Cut(string(status), "\n"+field+":")
-	line, _, _ = strings.Cut(line, "\n")
-	for word := range strings.FieldsSeq(line) {
-		id, _ := strconv.Atoi(word)
-		list = append(list, id)
-	}
-	return list
-}
-
-// unitOf returns the service that a process belongs to (cgroups(7)), or "".
-func unitOf(h *host.Host, pid string) string {
-	groups, _ := conffile.Read(h, "/proc/"+pid+"/cgroup", maxStatus)
-	if strings.Contains(string(groups), "/user.slice/") {
-		return ""
-	}
-	for element := range strings.FieldsFuncSeq(string(groups), func(r rune) bool { return r == '/' || r == '\n' }) {
-		if name, ok := strings.CutSuffix(element, ".service"); ok && !slices.Contains([]string{"ssh", "sshd", "cron", "crond"}, name) {
-			return element
-		}
-	}
-	return ""
 }
 
 // unitsOf returns, sorted, the services that have a process of the account which passes a filter.
