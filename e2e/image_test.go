@@ -19,6 +19,8 @@ spec:
   size: 0
   os: {distribution: debian, release: "12"}
   packages: [memcached, ssl-cert]
+  users: [{name: memcache, system: true, uid: 997}] # systemd-resolved runs with this UID in the image.
+  groups: [{name: ssl-cert, gid: 900}]
   files:
     - {path: /etc/memcached.conf, content: "-p 11333\n-u memcache\n-l 127.0.0.1\n"}
     - {path: /etc/password, secret: password}
@@ -77,6 +79,9 @@ func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 	// The pool does not list the service, so nothing would restart one that had started at boot with its own port.
 	if got := on("baked-1", "systemctl is-enabled memcached; ss -Hltn"); !strings.Contains(got, ":11333") {
 		t.Errorf("memcached did not wait for its file:\n%s", got)
+	}
+	if got := on("baked-1", "echo $(id -u memcache) $(stat -c %g /etc/ssl/private)"); strings.TrimSpace(got) != "997 900" {
+		t.Errorf("the packages' account and group have the IDs %q, want those of the manifest", got)
 	}
 
 	d.pv("delete", "pool", "baked", "--yes", "--wait")

@@ -39,9 +39,6 @@ spec:
         echo "$errors"; test -z "$errors"
 
   commands:
-    - name: owner # on a replacement, the package may give postgres another number than the kept disk has
-      test: "! find /var/backups/shop -maxdepth 1 ! -user postgres | grep ."
-      run: chown -R postgres:postgres /var/backups/shop
     - name: role
       after: [postgresql]
       user: postgres

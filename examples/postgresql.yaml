@@ -57,9 +57,6 @@ spec:
         KillSignal=SIGINT
         TimeoutSec=1h
   commands:
-    - name: owner # on a replacement, the package may give postgres another number than the kept disk has
-      test: "! find /srv/postgres -maxdepth 1 ! -name '.provisionr-*' ! -user postgres | grep ."
-      run: chown -R postgres:postgres /srv/postgres
     - name: replicator
       after: [postgres]
       user: postgres

@@ -21,6 +21,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -44,6 +45,8 @@ const (
 // Times are compared to the nanosecond. The remote shell only connects rsync to descriptor 3, and ends when the old machine does.
 var options = []string{
 	"--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--inplace", "--one-file-system", "--delete", "--modify-window=-1",
+	// Owners are copied by name, so each side keeps its own record of their numbers. Any such filter replaces rsync's own for system.*.
+	"--filter=-x " + host.OwnersAttribute, "--filter=-x system.*",
 	"--blocking-io", "--rsh=sh -c 'exec 2>/dev/null 4<&0; cat <&4 >&3 & exec cat <&3'",
 }
 

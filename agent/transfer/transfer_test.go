@@ -138,6 +138,16 @@ func stat(t *testing.T, path string) (is syscall.Stat_t) {
 	return is
 }
 
+func TestEachSideKeepsItsRecordOfOwners(t *testing.T) {
+	p := newPair(t)
+	need.Available(t, "attributes that only root can set", unix.Setxattr(p.from, host.OwnersAttribute, []byte("old"), 0))
+	check(t, unix.Setxattr(p.to, host.OwnersAttribute, []byte("new"), 0), p.attempt(0), p.attempt(1))
+	got := make([]byte, 3)
+	if _, err := unix.Getxattr(p.to, host.OwnersAttribute, got); string(got) != "new" {
+		t.Errorf("the replacement has the record %q (%v), want its own", got, err)
+	}
+}
+
 func TestKeepsAttributes(t *testing.T) {
 	p := newPair(t)
 	p.write("table", "rows")

@@ -67,9 +67,6 @@ spec:
         KillSignal=SIGINT
         TimeoutSec=1h
   commands:
-    - name: owner # on a replacement, the package may give postgres another number than the kept disk has
-      test: "! find /srv/db -maxdepth 1 ! -user postgres | grep ."
-      run: chown -R postgres:postgres /srv/db
     - name: replicator
       after: [db]
       test: sql -c "SELECT 'yes' FROM pg_roles WHERE rolname = 'replicator'" | grep -qx yes

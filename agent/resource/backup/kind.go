@@ -66,8 +66,13 @@ func newSurvey(s *desired.State, h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (survey) Name() string { return "data/survey" }
 
-// After implements converge.Ordered.
-func (survey) After() []string { return []string{"filesystem"} }
+// After implements converge.Ordered. Without file systems it waits for nothing, because all resources of their kind follow the packages.
+func (s survey) After() []string {
+	if len(s.State.Pool.GetFilesystems()) == 0 {
+		return nil
+	}
+	return []string{"filesystem"}
+}
 
 // New implements converge.Newcomer: a path may look empty only because its file system is waiting to be mounted.
 func (survey) New(context.Context) (bool, error) { return true, nil }

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/owners"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -53,7 +54,7 @@ func before(dir string, pool *agentv1.PoolComponent) []string {
 	names := []string{"package", "group", "user"}
 	for _, f := range pool.GetFilesystems() {
 		if strings.HasPrefix(dir+"/", f.Path+"/") {
-			names = append(names, "filesystem/"+f.Path)
+			names = append(names, "filesystem/"+f.Path, owners.Resource)
 		}
 	}
 	for _, d := range pool.GetDownloads() {

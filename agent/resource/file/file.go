@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/file/internal/parts"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/owners"
 	"github.com/provisionr/provisionr/agent/resource/internal/render"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
@@ -87,7 +88,7 @@ func before(f *agentv1.File, pool *agentv1.PoolComponent) []string {
 	var names []string
 	for _, fs := range pool.GetFilesystems() {
 		if fs.Path == f.Path || below(f.Path, fs.Path) {
-			names = append(names, "filesystem/"+fs.Path)
+			names = append(names, "filesystem/"+fs.Path, owners.Resource)
 		}
 	}
 	for _, d := range pool.GetDownloads() {

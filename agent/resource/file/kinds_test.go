@@ -122,7 +122,7 @@ func TestAFileComesAfterTheFileSystemThatItIsOn(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	s := state(&agentv1.File{Path: "/data/f", Source: &agentv1.File_Content{}})
 	s.Pool.Filesystems = []*agentv1.Filesystem{{Path: "/data"}, {Path: "/other"}}
-	want := []string{"package", "group", "user", "certificate", "filesystem//data"}
+	want := []string{"package", "group", "user", "certificate", "filesystem//data", "filesystem/owners"}
 	if diff := cmp.Diff(want, file.New(s, &h)[0].(converge.Ordered).After()); diff != "" {
 		t.Error(diff)
 	}

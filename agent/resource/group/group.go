@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
+	"github.com/provisionr/provisionr/agent/resource/internal/owners"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -34,7 +36,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	db := accounts.NewReader(h)
 	for _, g := range s.Pool.GetGroups() {
-		r := &group{host: h, accounts: db, want: g, after: []string{"package"}}
+		r := &group{host: h, accounts: db, want: g, after: []string{"package", owners.Resource}}
 		if g.Absent {
 			// Remove accounts first, since this may be their primary group.
 			for _, u := range s.Pool.GetUsers() {
@@ -60,6 +62,9 @@ func (g *group) Name() string { return "group/" + g.want.Name }
 
 // After implements converge.Ordered.
 func (g *group) After() []string { return g.after }
+
+// Regardless implements converge.Protecting. Accounts wait for their groups, and people must be able to log in without the disks.
+func (g *group) Regardless() []string { return []string{owners.Resource} }
 
 // Triggers implements converge.Triggered.
 func (g *group) Triggers() []converge.Trigger { return resource.OnFiles("/etc/group") }
@@ -92,9 +97,13 @@ func (g *group) Apply(ctx context.Context) error {
 	if g.want.Absent {
 		return g.remove(ctx, g.want.Name)
 	}
+	gid, err := owners.NewGID(g.host, g.want.Name, g.want.System, 0)
+	if err != nil {
+		return err
+	}
 	var args []string
-	if g.want.Gid != 0 {
-		args = append(args, "--gid", strconv.FormatUint(uint64(g.want.Gid), 10))
+	if gid = cmp.Or(int(g.want.Gid), gid); gid != 0 {
+		args = append(args, "--gid", strconv.Itoa(gid))
 	}
 	if g.want.System {
 		args = append(args, "--system")

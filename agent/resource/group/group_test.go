@@ -84,7 +84,7 @@ func TestAnAbsentGroupComesAfterItsAccounts(t *testing.T) {
 	r := group.New(&desired.State{Pool: &agentv1.PoolComponent{
 		Groups: []*agentv1.Group{{Name: "hdfs", Absent: true}}, Users: []*agentv1.User{{Name: "ada", Absent: true}, {Name: "bob"}},
 	}}, &h)[0]
-	if ordered, ok := r.(converge.Ordered); !ok || !slices.Equal(ordered.After(), []string{"package", "user/ada"}) {
+	if ordered, ok := r.(converge.Ordered); !ok || !slices.Equal(ordered.After(), []string{"package", "filesystem/owners", "user/ada"}) {
 		t.Error("order")
 	}
 	if triggered, ok := r.(converge.Triggered); !ok || len(triggered.Triggers()) != 1 {

@@ -4,8 +4,8 @@
 // are exclusive. An account that the agent creates gets defaults for everything else and only the listed keys. The agent
 // records on disk what it created and changed.
 //
-// Group memberships added by packages or people are preserved. The UID of an existing account is never changed, because
-// files refer to it; a mismatch is an error. Changing the home directory creates the new one and leaves the old one intact.
+// Group memberships added by packages or people are preserved. Only a new machine changes the UID of an existing account (package
+// owners); later, a mismatch is an error. Changing the home directory creates the new one and leaves the old one intact.
 //
 // An account that leaves the manifest immediately loses the keys, groups and sudo rules it was given. If the agent created
 // it and no service runs as it, it is then removed, with its home directory if that holds only the initial files. A

@@ -137,7 +137,7 @@ func TestOrderAndTriggers(t *testing.T) {
 		Users:  []*agentv1.User{{Name: "ada", SshKeys: []string{"ssh-ed25519 AAAA"}}},
 		Groups: []*agentv1.Group{{Name: "hdfs"}, {Name: "old", Absent: true}},
 	}}, &m.host)[0]
-	if ordered, ok := r.(converge.Ordered); !ok || !slices.Equal(ordered.After(), []string{"package", "group/hdfs"}) {
+	if ordered, ok := r.(converge.Ordered); !ok || !slices.Equal(ordered.After(), []string{"package", "filesystem/owners", "group/hdfs"}) {
 		t.Error("order")
 	}
 	triggered, ok := r.(converge.Triggered)

@@ -17,11 +17,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-const (
-	originsPath = conffile.StateDir + "/accounts.json"
-	// firstPerson is the lowest UID that useradd(8) gives to regular accounts.
-	firstPerson = 1000
-)
+const originsPath = conffile.StateDir + "/accounts.json"
 
 // origin records where an account and its keys came from.
 type origin struct {
@@ -85,6 +81,20 @@ func (o *origins) note(name string, known origin) error {
 	if was, ok := noted[name]; ok && was.UID == known.UID && was.Made == known.Made && was.Before == known.Before && slices.Equal(was.Keys, known.Keys) {
 		return nil
 	}
+	noted[name] = known
+	return o.notes.save(noted)
+}
+
+// noteUID keeps the origin of an account that was renumbered.
+func (o *origins) noteUID(name string, uid int) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	noted, err := o.notes.load()
+	known, ok := noted[name]
+	if err != nil || !ok {
+		return err
+	}
+	known.UID = uid
 	noted[name] = known
 	return o.notes.save(noted)
 }
@@ -182,7 +192,7 @@ func Adopt(s *desired.State, h *host.Host) error {
 			}
 			f := wholeKeys(u, want.SshKeys)
 			if d, err := conffile.Check(h, f); err == nil && d == "" {
-				noted[u.Name] = origin{UID: u.UID, Made: u.UID >= firstPerson, Keys: lines(want.SshKeys)}
+				noted[u.Name] = origin{UID: u.UID, Made: u.UID >= accounts.FirstRegularID, Keys: lines(want.SshKeys)}
 			}
 		}
 	}

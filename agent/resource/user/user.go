@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/owners"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -60,7 +61,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	given, origins := newMemberships(h, db, s.Pool.GetUsers()), newOrigins(h, db, s.Pool.GetUsers())
 	running := services{host: h, pool: starts.Of(s, h)}
 	given.services = running
-	after := []string{"package"}
+	after := []string{"package", owners.Resource}
 	for _, g := range s.Pool.GetGroups() {
 		if !g.Absent {
 			after = append(after, "group/"+g.Name)
@@ -73,7 +74,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		for _, f := range s.Pool.GetFilesystems() {
 			// A later mount would hide the home directory and its keys.
 			if strings.HasPrefix(a.home()+"/", f.Path+"/") {
-				a.after = append(a.after, "filesystem/"+f.Path)
+				a.after, a.homeOnDisk = append(a.after, "filesystem/"+f.Path), true
 			}
 		}
 		list = append(list, a)
@@ -83,7 +84,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		Host: h, Kind: "user", What: "sudo rules of accounts", Dirs: []string{sudoersDir}, Pattern: sudoersPrefix + "*", Listed: listed,
 	}
 	list = append(list, origins, strays, given)
-	return append(list, origins.unlisted(h, running)...)
+	return slices.Concat(list, origins.unlisted(h, running), owners.New(s, h, db, origins.noteUID))
 }
 
 type account struct {
@@ -97,6 +98,8 @@ type account struct {
 	// broken is set if the sudo rules are invalid.
 	broken error
 	after  []string
+	// homeOnDisk means that the home directory is on one of the pool's file systems.
+	homeOnDisk bool
 }
 
 // Name implements converge.Resource.
@@ -106,12 +109,15 @@ func (a *account) Name() string { return "user/" + a.want.Name }
 func (a *account) After() []string { return a.after }
 
 // Regardless implements converge.Protecting. Accounts and keys are revoked even if a package fails. An account with groups waits,
-// because the package may have to create them.
-func (a *account) Regardless() []string {
-	if a.want.Absent || a.want.Group == "" && len(a.want.Groups) == 0 {
-		return []string{"package"}
+// because the package may have to create them. People can log in without the disks, unless their home is on one.
+func (a *account) Regardless() (names []string) {
+	if !a.homeOnDisk {
+		names = append(names, owners.Resource)
 	}
-	return nil
+	if a.want.Absent || a.want.Group == "" && len(a.want.Groups) == 0 {
+		names = append(names, "package")
+	}
+	return names
 }
 
 // Triggers implements converge.Triggered.
@@ -290,12 +296,28 @@ func (a *account) makeGroups(ctx context.Context, db *accounts.DB) error {
 		if _, ok := db.Group(g); ok {
 			continue
 		}
-		if err := run(ctx, a.host, "groupadd", g); err != nil {
-			return fmt.Errorf("cannot add group %s: %w", g, err)
+		gid, err := owners.NewGID(a.host, g, false, 0)
+		if err != nil {
+			return err
+		}
+		if err := a.addGroup(ctx, g, gid); err != nil {
+			return err
 		}
 		if err := a.accounts.NoteGroup(g, true); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// addGroup creates a group. If gid is 0, the system chooses the number.
+func (a *account) addGroup(ctx context.Context, name string, gid int) error {
+	args := []string{name}
+	if gid != 0 {
+		args = []string{"--gid", strconv.Itoa(gid), name}
+	}
+	if err := run(ctx, a.host, "groupadd", args...); err != nil {
+		return fmt.Errorf("cannot add group %s: %w", name, err)
 	}
 	return nil
 }
@@ -313,6 +335,15 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 		}
 		args = append(args, "--groups", strings.Join(a.want.Groups, ","))
 	}
+	uid, err := owners.NewUID(a.host, a.want.Name, a.want.System, a.formerUID(db))
+	if err != nil {
+		return err
+	}
+	uid = cmp.Or(int(a.want.Uid), uid, a.formerUID(db))
+	gid, err := owners.NewGID(a.host, a.want.Name, a.want.System, uid)
+	if err != nil {
+		return err
+	}
 	// An existing group with the account's name becomes its primary group.
 	_, own := db.Group(a.want.Name)
 	switch {
@@ -320,10 +351,15 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 		args = append(args, "--gid", a.want.Group)
 	case own:
 		args = append(args, "--gid", a.want.Name)
+	case gid != 0:
+		if err := a.addGroup(ctx, a.want.Name, gid); err != nil {
+			return err
+		}
+		args = append(args, "--gid", a.want.Name)
 	default:
 		args = append(args, "--user-group")
 	}
-	if uid := cmp.Or(int(a.want.Uid), a.formerUID(db)); uid != 0 {
+	if uid != 0 {
 		args = append(args, "--uid", strconv.Itoa(uid))
 	}
 	if a.want.System {

@@ -223,7 +223,7 @@ func TestHomeComesAfterItsFileSystem(t *testing.T) {
 		Filesystems: []*agentv1.Filesystem{{Path: "/home"}, {Path: "/data"}},
 	}}, &h)
 	for i, want := range []string{"filesystem//home", "filesystem//data"} {
-		if after := r[i].(converge.Ordered).After(); !slices.Contains(after, want) || len(after) != 2 {
+		if after := r[i].(converge.Ordered).After(); !slices.Contains(after, want) || len(after) != 3 {
 			t.Errorf("%s after %v", r[i].Name(), after)
 		}
 	}

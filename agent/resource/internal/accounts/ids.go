@@ -1,0 +1,67 @@
+package accounts
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// The usual limits of login.defs(5).
+const (
+	firstSystemID = 100
+	// FirstRegularID is the lowest ID of accounts and groups that do not belong to the system.
+	FirstRegularID = 1000
+)
+
+// Numbers holds either UIDs or GIDs, by name.
+type Numbers map[string]int
+
+// IDs holds the numbers of accounts and groups.
+type IDs struct {
+	Users  Numbers `json:"users,omitempty"`
+	Groups Numbers `json:"groups,omitempty"`
+}
+
+// NewIDs returns an empty table.
+func NewIDs() IDs { return IDs{Users: Numbers{}, Groups: Numbers{}} }
+
+// IDs returns the numbers of all accounts and groups.
+func (db *DB) IDs() IDs {
+	ids := NewIDs()
+	for name, u := range db.users {
+		ids.Users[name] = u.UID
+	}
+	for name, g := range db.groups {
+		ids.Groups[name] = g.GID
+	}
+	return ids
+}
+
+// Names returns the names in the order of their numbers.
+func (n Numbers) Names() []string {
+	return slices.SortedFunc(maps.Keys(n), func(a, b string) int { return cmp.Or(cmp.Compare(n[a], n[b]), cmp.Compare(a, b)) })
+}
+
+// Has reports whether any name has the number.
+func (n Numbers) Has(id int) bool {
+	for _, other := range n {
+		if other == id {
+			return true
+		}
+	}
+	return false
+}
+
+// FreeID returns a number that is not taken. A system account gets a regular number only if its own range is full.
+func FreeID(system bool, taken func(id int) bool) int {
+	for id := FirstRegularID - 1; system && id >= firstSystemID; id-- {
+		if !taken(id) {
+			return id
+		}
+	}
+	id := FirstRegularID
+	for taken(id) {
+		id++
+	}
+	return id
+}

@@ -1,0 +1,105 @@
+package owners
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// idKind tells UIDs from GIDs. Its values are the manifest's field names.
+type idKind string
+
+const (
+	uids idKind = "uid"
+	gids idKind = "gid"
+)
+
+func (k idKind) of(ids accounts.IDs) accounts.Numbers {
+	if k == uids {
+		return ids.Users
+	}
+	return ids.Groups
+}
+
+// disk is a file system with a record.
+type disk struct {
+	mount    string
+	recorded accounts.IDs
+	// hasFiles reports whether a number owns anything there. The first call reads the whole file system.
+	hasFiles func(kind idKind, id int) bool
+}
+
+// claim is the demand of a disk, or else of the manifest, that a name has a number.
+type claim struct {
+	name string
+	id   int
+	disk *disk
+}
+
+func (c claim) contradicts(other claim) bool { return (c.name == other.name) != (c.id == other.id) }
+
+func (c claim) source() string {
+	if c.disk == nil {
+		return "in the manifest"
+	}
+	return "on " + c.disk.mount
+}
+
+// wantedNumbers returns the numbers that names must have. Listed has the manifest's names, with 0 where it leaves the number open.
+// A disk is only searched if following its record would change or contradict something.
+func wantedNumbers(kind idKind, present, listed accounts.Numbers, disks []*disk) (accounts.Numbers, error) {
+	var claims []claim
+	for _, name := range listed.Names() {
+		if listed[name] != 0 {
+			claims = append(claims, claim{name: name, id: listed[name]})
+		}
+	}
+	for _, d := range disks {
+		recorded := kind.of(d.recorded)
+		for _, name := range recorded.Names() {
+			if _, isListed := listed[name]; isListed || present[name] != 0 {
+				claims = append(claims, claim{name, recorded[name], d})
+			}
+		}
+	}
+	binding := slices.DeleteFunc(slices.Clone(claims), func(c claim) bool {
+		fits := present[c.name] == c.id || present[c.name] == 0 && !present.Has(c.id)
+		harmless := fits && !slices.ContainsFunc(claims, c.contradicts)
+		return c.disk != nil && !harmless && !c.disk.hasFiles(kind, c.id)
+	})
+	wanted := accounts.Numbers{}
+	for _, c := range binding {
+		if i := slices.IndexFunc(binding, c.contradicts); i >= 0 {
+			other := binding[i]
+			return nil, errs.New(errs.Conflict, "cannot keep the owners of files: %s has %s %d %s, but %s has %d %s",
+				c.name, kind, c.id, c.source(), other.name, other.id, other.source()).
+				WithHint("correct the %s in the manifest, or give the files another number with chown(1)", kind)
+		}
+		wanted[c.name] = c.id
+	}
+	return wanted, nil
+}
+
+// changedNumbers maps present numbers to new ones, so that each wanted number belongs to its name or is free. Root stays as it is.
+func changedNumbers(kind idKind, present, wanted accounts.Numbers, disks []*disk) map[int]int {
+	targets := map[int]int{}
+	for name, id := range wanted {
+		if present[name] != 0 {
+			targets[present[name]] = id
+		}
+	}
+	given := map[int]bool{}
+	taken := func(id int) bool {
+		return present.Has(id) || wanted.Has(id) || given[id] || slices.ContainsFunc(disks, func(d *disk) bool { return d.hasFiles(kind, id) })
+	}
+	for _, name := range present.Names() {
+		if id := present[name]; targets[id] == 0 && wanted.Has(id) {
+			free := accounts.FreeID(id < accounts.FirstRegularID, taken)
+			targets[id], given[free] = free, true
+		}
+	}
+	maps.DeleteFunc(targets, func(from, to int) bool { return from == to })
+	return targets
+}

@@ -1,0 +1,201 @@
+package owners
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"syscall"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// Resource names the resource that renumbers accounts. Because of its kind, all that waits for the file systems waits for it too.
+const Resource = "filesystem/owners"
+
+// machine is what the two resources share.
+type machine struct {
+	host     *host.Host
+	accounts *accounts.Reader
+	pool     *agentv1.PoolComponent
+	// mounts are the pool's file systems that store owners.
+	mounts []string
+}
+
+// New returns the resources for a pool that has file systems or explicit IDs. They call noteUID, perhaps more than once, for each account
+// that gets another UID.
+func New(s *desired.State, h *host.Host, db *accounts.Reader, noteUID func(name string, uid int) error) []converge.Resource {
+	m := &machine{host: h, accounts: db, pool: s.Pool}
+	for _, f := range s.Pool.GetFilesystems() {
+		if f.Type != "vfat" && !s.Machine.GetSharedKernel() {
+			m.mounts = append(m.mounts, f.Path)
+		}
+	}
+	hasUID := slices.ContainsFunc(s.Pool.GetUsers(), func(u *agentv1.User) bool { return u.Uid != 0 })
+	hasGID := slices.ContainsFunc(s.Pool.GetGroups(), func(g *agentv1.Group) bool { return g.Gid != 0 })
+	switch {
+	case len(m.mounts) > 0:
+		return []converge.Resource{matcher{m, noteUID}, recorder{m}}
+	case hasUID, hasGID, conffile.Exists(h, statePath):
+		return []converge.Resource{matcher{m, noteUID}}
+	}
+	return nil
+}
+
+// filesystems returns the names of the resources that mount the disks.
+func (m *machine) filesystems() (names []string) {
+	for _, mount := range m.mounts {
+		names = append(names, "filesystem/"+mount)
+	}
+	return names
+}
+
+// listed returns the accounts and groups that the manifest creates, with 0 where it leaves the number open.
+func (m *machine) listed() accounts.IDs {
+	ids := accounts.NewIDs()
+	for _, u := range m.pool.GetUsers() {
+		if u.Absent {
+			continue
+		}
+		ids.Users[u.Name] = int(u.Uid)
+		for _, group := range append([]string{u.Name, u.Group}, u.Groups...) {
+			ids.Groups[group] = 0
+		}
+	}
+	for _, g := range m.pool.GetGroups() {
+		if !g.Absent {
+			ids.Groups[g.Name] = int(g.Gid)
+		}
+	}
+	return ids
+}
+
+// matcher makes the machine's accounts match the manifest and the disks.
+type matcher struct {
+	*machine
+	noteUID func(name string, uid int) error
+}
+
+// Name implements converge.Resource.
+func (matcher) Name() string { return Resource }
+
+// After implements converge.Ordered.
+func (m matcher) After() []string { return append(m.filesystems(), "package") }
+
+// Baseline implements converge.Baselined.
+func (m matcher) Baseline() error {
+	if !conffile.Exists(m.host, cloudinit.FirstBootPath) {
+		return nil
+	}
+	return updateState(m.host, func(s *state) { s.New = true })
+}
+
+// Check implements converge.Resource.
+func (m matcher) Check(context.Context) (converge.Diff, error) {
+	due := converge.Diff{Text: "the accounts have yet to get the IDs that the manifest and the disks expect", Routine: true}
+	s, err := loadState(m.host)
+	if err != nil || s.New || s.Unfinished != nil {
+		return due, err
+	}
+	for _, mount := range m.mounts {
+		if slices.Contains(s.Adopted, mount) {
+			continue
+		}
+		if record, err := readRecord(m.host, mount); err != nil || record != "" {
+			return due, err
+		}
+	}
+	return converge.Diff{}, nil
+}
+
+// Apply implements converge.Resource.
+func (m matcher) Apply(ctx context.Context) error {
+	s, err := loadState(m.host)
+	if err != nil {
+		return err
+	}
+	if s.Unfinished == nil {
+		if err := m.plan(ctx, &s); err != nil {
+			return err
+		}
+	}
+	if s.Unfinished != nil {
+		if err := conffile.SaveJSON(m.host, statePath, s); err != nil {
+			return err
+		}
+		if err := m.renumber(ctx, s.Unfinished); err != nil {
+			return err
+		}
+	}
+	s.New, s.Unfinished = false, nil
+	return conffile.SaveJSON(m.host, statePath, s)
+}
+
+// plan adds to s what has to be done. It changes nothing on the machine.
+func (m matcher) plan(ctx context.Context, s *state) error {
+	db, err := m.accounts.Load()
+	if err != nil {
+		return err
+	}
+	// A search that fails cancels the context.
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	disks, err := m.disks(ctx, fail)
+	if err != nil {
+		return err
+	}
+	s.adopt(m.mounts)
+	s.Reserved = accounts.NewIDs()
+	changes := changes{}
+	for _, kind := range []idKind{uids, gids} {
+		present := kind.of(db.IDs())
+		wanted, err := wantedNumbers(kind, present, kind.of(m.listed()), disks)
+		if err != nil {
+			return err
+		}
+		maps.Copy(kind.of(s.Reserved), wanted)
+		changes[kind] = changedNumbers(kind, present, wanted, disks)
+		for _, name := range present.Names() {
+			if id := changes[kind][present[name]]; id != 0 && !s.New {
+				return errs.New(errs.Conflict, "cannot keep the owners of files: %s needs %s %d, but has %d on a machine that is already in use",
+					name, kind, id, present[name]).
+					WithHint("run `provisionr machine replace`, or change the number with usermod(8) or groupmod(8)")
+			}
+		}
+	}
+	if len(changes[uids])+len(changes[gids]) > 0 {
+		s.Unfinished, err = m.prepare(ctx, db, changes)
+	}
+	return errors.Join(err, context.Cause(ctx))
+}
+
+// disks returns the file systems that have a record. If one cannot be searched later on, it calls fail.
+func (m matcher) disks(ctx context.Context, fail func(error)) (disks []*disk, err error) {
+	for _, mount := range m.mounts {
+		record, err := readRecord(m.host, mount)
+		if err != nil {
+			return nil, err
+		}
+		if record == "" {
+			continue
+		}
+		search := sync.OnceValue(func() map[idKind]map[int]bool {
+			used := map[idKind]map[int]bool{uids: {}, gids: {}}
+			err := m.walk(ctx, mount, func(_ string, st *syscall.Stat_t) { used[uids][int(st.Uid)], used[gids][int(st.Gid)] = true, true })
+			if err != nil {
+				fail(err)
+			}
+			return used
+		})
+		disks = append(disks, &disk{mount, decode(record), func(kind idKind, id int) bool { return search()[kind][id] }})
+	}
+	return disks, nil
+}

@@ -1,0 +1,166 @@
+package owners
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
+	"github.com/provisionr/provisionr/agent/resource/internal/command"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/proc"
+	"github.com/provisionr/provisionr/cloudinit"
+)
+
+const (
+	passwdPath = "/etc/passwd"
+	groupPath  = "/etc/group"
+	// lockPath is the lock of lckpwdf(3).
+	lockPath = "/etc/.pwd.lock"
+	// commandTimeout covers writing out all that is cached, and the restart of daemons.
+	commandTimeout = 5 * time.Minute
+)
+
+// changes maps old numbers to new ones.
+type changes map[idKind]map[int]int
+
+func (c changes) apply(o host.Owner) host.Owner {
+	return host.Owner{UID: cmp.Or(c[uids][o.UID], o.UID), GID: cmp.Or(c[gids][o.GID], o.GID)}
+}
+
+// renumbering lists results instead of changes, so it can be repeated even if two accounts swap their numbers.
+type renumbering struct {
+	// Users has the UID and primary GID of each account that changes, and Groups the GID of each group.
+	Users  map[string][]int `json:"users"`
+	Groups map[string][]int `json:"groups"`
+	Files  []file           `json:"files"`
+	// Units run with an old number. On a new machine, those are daemons of the operating system.
+	Units []string `json:"units"`
+}
+
+// prepare finds everything that has one of the old numbers.
+func (m matcher) prepare(ctx context.Context, db *accounts.DB, c changes) (*renumbering, error) {
+	r, ids := &renumbering{Users: map[string][]int{}, Groups: map[string][]int{}}, db.IDs()
+	for name := range ids.Users {
+		u, _ := db.User(name)
+		from := host.Owner{UID: u.UID, GID: u.GID}
+		if to := c.apply(from); to != from {
+			r.Users[name] = []int{to.UID, to.GID}
+		}
+	}
+	for name, gid := range ids.Groups {
+		if to := c[gids][gid]; to != 0 {
+			r.Groups[name] = []int{to}
+		}
+	}
+	pids, err := proc.All(m.host)
+	if err != nil {
+		return nil, err
+	}
+	for _, pid := range pids {
+		status := proc.StatusOf(m.host, pid)
+		oldUID := slices.ContainsFunc(status.IDs("Uid"), func(id int) bool { return c[uids][id] != 0 })
+		oldGID := slices.ContainsFunc(append(status.IDs("Gid"), status.IDs("Groups")...), func(id int) bool { return c[gids][id] != 0 })
+		if !oldUID && !oldGID {
+			continue
+		}
+		if unit := proc.Unit(m.host, pid); unit != "" && unit != cloudinit.AgentUnit && !slices.Contains(r.Units, unit) {
+			r.Units = append(r.Units, unit)
+		}
+	}
+	r.Files, err = m.affectedFiles(ctx, c)
+	return r, err
+}
+
+// renumber carries out a renumbering, or the rest of one.
+func (m matcher) renumber(ctx context.Context, r *renumbering) error {
+	if err := errors.Join(setNumbers(m.host, groupPath, r.Groups), setNumbers(m.host, passwdPath, r.Users)); err != nil {
+		return fmt.Errorf("cannot renumber accounts: %w", err)
+	}
+	if err := m.updateNotes(r); err != nil {
+		return err
+	}
+	for _, f := range r.Files {
+		if err := f.chown(m.host); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("cannot give %s the new number of its owner: %w", f.Path, err)
+		}
+	}
+	// The new owners must be on disk before the list is deleted.
+	present := slices.DeleteFunc(slices.Clone(systemMounts), func(dir string) bool { return !conffile.Exists(m.host, dir) })
+	sync := host.Command{Path: "sync", Args: append([]string{"--file-system", "/"}, present...), Timeout: commandTimeout}
+	if _, err := command.Run(ctx, m.host, sync); err != nil {
+		return err
+	}
+	return m.restart(ctx, r.Units)
+}
+
+// restart brings the new numbers to running daemons. It uses systemctl, which does not depend on the system bus, since that may be one
+// of them. Otherwise the bus is reloaded, because its policy would refuse a daemon under a new number.
+func (m matcher) restart(ctx context.Context, units []string) error {
+	systemctl := func(args ...string) error {
+		_, err := command.Run(ctx, m.host, host.Command{Path: "systemctl", Args: args, Timeout: commandTimeout})
+		return err
+	}
+	_ = systemctl("reload", "dbus.service") // Not every machine runs a bus.
+	units = slices.DeleteFunc(slices.Clone(units), func(unit string) bool {
+		u, err := m.host.Units.Unit(ctx, unit)
+		return err == nil && u.Active == "inactive"
+	})
+	if len(units) == 0 {
+		return nil
+	}
+	return systemctl(append([]string{"restart"}, units...)...)
+}
+
+// updateNotes keeps the agent from taking the accounts and groups that it created for somebody else's.
+func (m matcher) updateNotes(r *renumbering) error {
+	made, err := accounts.MadeGroups(m.host)
+	for name := range r.Groups {
+		if _, ours := made[name]; ours {
+			err = errors.Join(err, m.accounts.NoteGroup(name, true))
+		}
+	}
+	for name, ids := range r.Users {
+		err = errors.Join(err, m.noteUID(name, ids[0]))
+	}
+	return err
+}
+
+// setNumbers replaces the fields after the password in lines of passwd(5) or group(5). usermod(8) cannot do this: it refuses an account
+// with processes, and changes the files in the home directory, which may be on a kept disk.
+func setNumbers(h *host.Host, path string, numbers map[string][]int) error {
+	lock, err := os.OpenFile(filepath.Join(h.Root, lockPath), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if err := unix.FcntlFlock(lock.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
+		return fmt.Errorf("another program is changing %s: %w", path, err)
+	}
+	content, err := h.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	var edited []byte
+	for line := range strings.Lines(string(content)) {
+		fields := strings.Split(line, ":")
+		if ids := numbers[fields[0]]; len(fields) > 2+len(ids) {
+			for i, id := range ids {
+				fields[2+i] = strconv.Itoa(id)
+			}
+		}
+		edited = append(edited, strings.Join(fields, ":")...)
+	}
+	return conffile.Rewrite(h, path, edited)
+}

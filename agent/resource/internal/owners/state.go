@@ -1,0 +1,79 @@
+package owners
+
+import (
+	"slices"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+)
+
+const (
+	statePath = conffile.StateDir + "/owners.json"
+	// maxState has room for the renumbering of about a million files.
+	maxState = 256 << 20
+)
+
+// state is what the machine remembers. If the file is corrupt, the disks are compared with the accounts again.
+type state struct {
+	// New means that the accounts may be renumbered. Unlike the mark of the first boot, it survives a reboot.
+	New bool `json:"new,omitempty"`
+	// Adopted lists the mount points whose records follow this machine's accounts.
+	Adopted []string `json:"adopted,omitempty"`
+	// Reserved has the IDs that the manifest and the disks expect.
+	Reserved accounts.IDs `json:"reserved"`
+	// Unfinished is set while accounts are renumbered.
+	Unfinished *renumbering `json:"unfinished,omitempty"`
+}
+
+func (s *state) adopt(mounts []string) {
+	s.Adopted = slices.Compact(slices.Sorted(slices.Values(append(s.Adopted, mounts...))))
+}
+
+func loadState(h *host.Host) (s state, err error) {
+	err = conffile.LoadJSON(h, statePath, maxState, &s)
+	return s, err
+}
+
+func updateState(h *host.Host, change func(*state)) error {
+	s, err := loadState(h)
+	if err != nil {
+		return err
+	}
+	change(&s)
+	return conffile.SaveJSON(h, statePath, s)
+}
+
+// NewUID returns the UID for an account that is about to be created: the one reserved for it, or else one that is not reserved, if
+// possible the preferred one. It returns 0 if any free UID will do.
+func NewUID(h *host.Host, name string, system bool, preferred int) (int, error) {
+	return newID(h, uids, name, system, preferred)
+}
+
+// NewGID is NewUID for a group.
+func NewGID(h *host.Host, name string, system bool, preferred int) (int, error) {
+	return newID(h, gids, name, system, preferred)
+}
+
+func newID(h *host.Host, kind idKind, name string, system bool, preferred int) (int, error) {
+	s, err := loadState(h)
+	if err != nil {
+		return 0, err
+	}
+	db, err := accounts.NewReader(h).Load()
+	if err != nil {
+		return 0, err
+	}
+	reserved, present := kind.of(s.Reserved), kind.of(db.IDs())
+	if id := reserved[name]; id != 0 && !present.Has(id) {
+		return id, nil
+	}
+	if !slices.ContainsFunc(reserved.Names(), func(name string) bool { return !present.Has(reserved[name]) }) {
+		return 0, nil
+	}
+	taken := func(id int) bool { return present.Has(id) || reserved.Has(id) }
+	if preferred != 0 && !taken(preferred) {
+		return preferred, nil
+	}
+	return accounts.FreeID(system, taken), nil
+}
