@@ -180,7 +180,7 @@ func (g *google) leftovers() []string {
 	return all
 }
 
-// kill has the guest shut down, which stops the instance for good.
+// kill has the guest shut down, which stops the instance.
 func (g *google) kill(t failer, i instance) {
 	t.Helper()
 	if !g.Change(last(i.id), func(i *compute.Instance) { i.Status = "TERMINATED" }) {
@@ -200,6 +200,7 @@ func TestKeptDiskAfterAFallback(t *testing.T) {
 					Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Provider: "cloud",
 					Placement: &provisionrv1.Placement{Zones: []string{gcetest.Region + "-a"}},
 					Hardware:  &provisionrv1.Hardware{Types: types, Disks: []*provisionrv1.Disk{{SizeGib: 10, Keep: true}}},
+					Safety:    &provisionrv1.Safety{WhenStopped: "replace"},
 				},
 			}}})
 		}

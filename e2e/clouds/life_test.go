@@ -63,6 +63,8 @@ type life struct {
 	vendors map[string]vendor
 	vendor  vendor
 	census  *census
+	// whenStopped is the pool's setting of that name.
+	whenStopped string
 
 	mu     sync.Mutex
 	leader *reconciletest.Server
@@ -296,7 +298,7 @@ func (l *life) acted(q question) {
 func (l *life) size(n uint32, changes ...func(*provisionrv1.PoolSpec)) {
 	spec := &provisionrv1.PoolSpec{
 		Size: n, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Provider: home,
-		Safety: &provisionrv1.Safety{SilentAfter: durationpb.New(20 * time.Second)},
+		Safety: &provisionrv1.Safety{SilentAfter: durationpb.New(20 * time.Second), WhenStopped: l.whenStopped},
 	}
 	for _, change := range changes {
 		change(spec)

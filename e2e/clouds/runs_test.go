@@ -131,7 +131,7 @@ func troubleOf(fate *fate) trouble {
 	}
 }
 
-// run is the life of a pool: made, grown, one machine replaced, shrunk, deleted. One seed in two changes the wish before
+// run is the life of a pool: made, grown, one machine started again or replaced, shrunk, deleted. One seed in two changes the wish before
 // the one before has come true.
 func run(t *testing.T, seed uint64, start starter, total *census) {
 	fate := newFate(seed)
@@ -139,6 +139,7 @@ func run(t *testing.T, seed uint64, start starter, total *census) {
 	hurried := dice.IntN(2) == 0
 	live(t, seed, start, troubleOf(fate), total, func(l *life) {
 		defer total.count(fate, l)
+		l.whenStopped = []string{"start", "replace"}[seed%2]
 		next := func(n int) {
 			switch {
 			case !hurried:

@@ -112,6 +112,11 @@ func (c *call) vmServer() transport {
 		) (azfake.PollerResponder[compute.VirtualMachinesClientRestartResponse], failure) {
 			return accept(http.StatusAccepted, compute.VirtualMachinesClientRestartResponse{}, c.restartVM(name))
 		},
+		BeginStart: func(
+			_ context.Context, _, name string, _ *compute.VirtualMachinesClientBeginStartOptions,
+		) (azfake.PollerResponder[compute.VirtualMachinesClientStartResponse], failure) {
+			return accept(http.StatusAccepted, compute.VirtualMachinesClientStartResponse{}, c.startVM(name))
+		},
 		BeginAttachDetachDataDisks: func(
 			_ context.Context, _, name string, v compute.AttachDetachDataDisksRequest,
 			_ *compute.VirtualMachinesClientBeginAttachDetachDataDisksOptions,

@@ -258,7 +258,7 @@ func (c *call) dispatch(client string, server transport) error {
 	switch {
 	case c.r.Method == http.MethodPost:
 		method = map[string]string{
-			"restart": "BeginRestart", "attachDetachDataDisks": "BeginAttachDetachDataDisks",
+			"restart": "BeginRestart", "start": "BeginStart", "attachDetachDataDisks": "BeginAttachDetachDataDisks",
 			"retrieveBootDiagnosticsData": "RetrieveBootDiagnosticsData", "deallocate": "BeginDeallocate", "generalize": "Generalize",
 		}[c.rest]
 	case c.name != "" && c.rest != "usages":

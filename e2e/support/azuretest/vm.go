@@ -318,6 +318,27 @@ func (c *call) restartVM(name string) error {
 	return err
 }
 
+// startVM powers a VM on. One that is deallocated needs spare capacity, and its operation fails if there is none.
+func (c *call) startVM(name string) error {
+	if _, err := c.vms.get(name); err != nil {
+		return err
+	}
+	vm := c.vms.find(name)
+	if vm.generalized || vm.State == "Deleting" {
+		return refuse(http.StatusConflict, "OperationNotAllowed", "Operation 'start' is not allowed on this VM.")
+	}
+	if vm.Power == "deallocated" && c.capacity >= 0 && len(c.vms.rows) >= c.capacity {
+		c.begin(func() *refusal {
+			vm.State, vm.failure = "Failed", refuse(http.StatusOK, "ZonalAllocationFailed", "There is not enough capacity in this zone.")
+			return vm.failure
+		})
+		return nil
+	}
+	vm.Power = "starting"
+	c.then(func() { vm.State, vm.Power, vm.failure = "Succeeded", "running", nil })
+	return nil
+}
+
 // serialLog answers as blob storage, which pads to whole pages.
 func (c *call) serialLog(name string) error {
 	vm, err := c.vms.get(name)

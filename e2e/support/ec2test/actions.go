@@ -8,6 +8,7 @@ func ec2Actions() map[string]handler {
 		"DescribeInstanceStatus":          typed(describeStatus),
 		"TerminateInstances":              typed(terminateInstances),
 		"RebootInstances":                 typed(rebootInstances),
+		"StartInstances":                  typed(startInstances),
 		"GetConsoleOutput":                typed(consoleOutput),
 		"DescribeSpotInstanceRequests":    typed(describeSpot),
 		"DescribeImages":                  typed(describeImages),

@@ -13,7 +13,7 @@ type bucket struct {
 // Token buckets of "Request throttling for the Amazon EC2 API" (Amazon EC2 Developer Guide), of this server's actions.
 func requestBucket(action string, filtered bool) bucket {
 	switch action {
-	case "RunInstances":
+	case "RunInstances", "StartInstances":
 		return bucket{5, 2}
 	case "TerminateInstances", "DeleteNetworkInterface", "DeleteVolume":
 		return bucket{100, 5}

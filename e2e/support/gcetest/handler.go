@@ -227,6 +227,7 @@ func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 	handler := map[string]func(*call) (any, *apiError){
 		"compute.instances.insert": s.insertInstance, "compute.instances.get": s.getInstance, "compute.instances.delete": s.deleteInstance,
 		"compute.instances.getSerialPortOutput": s.serialPort, "compute.instances.reset": s.resetInstance,
+		"compute.instances.start": s.startFrom("TERMINATED", "start"), "compute.instances.resume": s.startFrom("SUSPENDED", "resume"),
 		"compute.instances.list": s.listInstances, "compute.instances.aggregatedList": s.aggregateInstances,
 		"compute.disks.get": s.getDisk, "compute.disks.list": s.listDisks, "compute.disks.aggregatedList": s.aggregateDisks, "compute.disks.delete": s.deleteDisk, "compute.disks.resize": s.resizeDisk,
 		"compute.zoneOperations.get": s.operation, "compute.globalOperations.get": s.operation,

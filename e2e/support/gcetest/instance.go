@@ -290,6 +290,28 @@ func (s *Server) resetInstance(c *call) (any, *apiError) {
 	return s.start(c.now, "reset", "zones/"+i.zone, i.SelfLink, i.Id, "").Operation, nil
 }
 
+// startFrom returns the handler of a method that makes an instance run again, and that takes only instances with one status.
+func (s *Server) startFrom(status, method string) func(*call) (any, *apiError) {
+	return func(c *call) (any, *apiError) {
+		i, failed := s.lookUp(c)
+		if failed != nil {
+			return nil, failed
+		}
+		if i.Status != status {
+			return nil, errorf(400, "resourceNotReady", "The resource '%s' is not ready", i.SelfLink[len(linkBase):])
+		}
+		i.set(func(i *compute.Instance) { i.Status = "STAGING" })
+		o := s.start(c.now, method, "zones/"+i.zone, i.SelfLink, i.Id, "")
+		o.finish = func(time.Time) *opError {
+			if i.Status == "STAGING" {
+				i.set(func(i *compute.Instance) { i.Status = "RUNNING" })
+			}
+			return nil
+		}
+		return o.Operation, nil
+	}
+}
+
 // Resets returns how often the instances of a name were reset.
 func (s *Server) Resets(name string) (n int) {
 	s.locked(func() {

@@ -9,7 +9,7 @@ import (
 
 // AWS has IAM's actions. A scope is a statement's resource.
 var AWS = Table{
-	{always, "*", "ec2:", "RunInstances RebootInstances TerminateInstances CreateTags GetConsoleOutput DeleteNetworkInterface"},
+	{always, "*", "ec2:", "RunInstances StartInstances RebootInstances TerminateInstances CreateTags GetConsoleOutput DeleteNetworkInterface"},
 	{always, "*", "ec2:", "CreateSecurityGroup DeleteSecurityGroup"},
 	{always, "*", "ec2:", "AuthorizeSecurityGroupIngress AuthorizeSecurityGroupEgress RevokeSecurityGroupIngress"},
 	{always, "*", "ec2:", "CreateVolume AttachVolume ModifyVolume DeleteVolume"},
@@ -52,7 +52,7 @@ const (
 
 // GCE has the permissions of Google Cloud's IAM.
 var GCE = Table{
-	{always, Own, "compute.instances.", "create delete get list reset setLabels setMetadata setTags getSerialPortOutput"},
+	{always, Own, "compute.instances.", "create delete get list reset resume start setLabels setMetadata setTags getSerialPortOutput"},
 	{always, Own, "compute.disks.", "create delete list setLabels"},
 	{always, Own, "compute.", "machineTypes.list regions.get regions.list zones.list projects.get zoneOperations.get"},
 	{always, Network, "compute.firewalls.", "create delete get list update"},
@@ -85,7 +85,7 @@ const compute, network = "Microsoft.Compute/", "Microsoft.Network/"
 // Azure has the actions of Azure's roles.
 var Azure = Table{
 	{always, Own, compute + "virtualMachines/", "read write delete"},
-	{always, Own, compute + "virtualMachines/", "restart/action attachDetachDataDisks/action retrieveBootDiagnosticsData/action"},
+	{always, Own, compute + "virtualMachines/", "start/action restart/action attachDetachDataDisks/action retrieveBootDiagnosticsData/action"},
 	{always, Own, compute + "disks/", "read write delete"},
 	{always, Own, network + "networkInterfaces/", "read write delete join/action"},
 	{always, Own, network + "networkSecurityGroups/", "read write delete join/action"},

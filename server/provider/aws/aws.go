@@ -110,5 +110,5 @@ func New(config Config) (*Provider, error) {
 
 // Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
-	return provider.Capabilities{SettleWindow: p.config.SettleWindow, UserDataLimit: userDataLimit, ListPage: pageSize}
+	return provider.Capabilities{SettleWindow: p.config.SettleWindow, UserDataLimit: userDataLimit, ListPage: pageSize, Start: true}
 }

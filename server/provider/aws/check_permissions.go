@@ -195,6 +195,8 @@ func (c *checkup) changes(ctx context.Context) []probe {
 	return append(slices.Concat(c.launches(), c.bakes(s.instance)), tagging,
 		probeOf("ec2:RebootInstances", e.RebootInstances,
 			&ec2.RebootInstancesInput{DryRun: dry, InstanceIds: []string{s.instance}}).on(s.instance),
+		probeOf("ec2:StartInstances", e.StartInstances,
+			&ec2.StartInstancesInput{DryRun: dry, InstanceIds: []string{s.instance}}).on(s.instance),
 		probeOf("ec2:TerminateInstances", e.TerminateInstances,
 			&ec2.TerminateInstancesInput{DryRun: dry, InstanceIds: []string{s.instance}}).on(s.instance),
 		probeOf("ec2:GetConsoleOutput", e.GetConsoleOutput, &ec2.GetConsoleOutputInput{DryRun: dry, InstanceId: &s.instance}).on(s.instance),

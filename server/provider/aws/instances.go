@@ -65,6 +65,14 @@ func (p *connected) RestartInstance(ctx context.Context, i types.Instance) error
 	return p.classify(ctx, "restart instance "+id, err)
 }
 
+// StartInstance always asks EC2, because the state that was read may be stale. EC2 leaves a pending or running instance alone, and
+// refuses one that is still stopping.
+func (p *connected) StartInstance(ctx context.Context, i types.Instance) error {
+	id := awssdk.ToString(i.InstanceId)
+	_, err := p.ec2.StartInstances(ctx, &ec2.StartInstancesInput{InstanceIds: []string{id}})
+	return p.classify(ctx, "start instance "+id, err)
+}
+
 // unattached returns the unattached volumes and interfaces of a machine, or of all machines for "".
 func (p *connected) unattached(ctx context.Context, machineID string) ([]provider.Instance, error) {
 	filters := p.ownFilters(provider.TagMachine, machineID, filter("status", "available"))

@@ -25,7 +25,7 @@ const callTimeout = time.Minute
 var (
 	reading   = published(100, 20)                  // non-mutating actions
 	mutating  = published(50, 5)                    // mutating and resource-intensive actions
-	running   = published(5, 2)                     // RunInstances
+	running   = published(5, 2)                     // RunInstances and StartInstances
 	ending    = published(100, 5)                   // TerminateInstances
 	parameter = provider.Bucket{Size: 10, Rate: 10} // below Parameter Store's 40 a second, which the account shares
 	assuming  = provider.Bucket{Size: 5, Rate: 5}   // far below the 600 a second of STS; once in an hour suffices
@@ -42,7 +42,7 @@ func published(size int, rate float64) provider.Bucket {
 func newLimiter(callsPerSecond float64) *provider.Limiter {
 	classes := map[string]provider.Bucket{
 		"RunInstances": running, "TerminateInstances": ending, "ssm:GetParameter": parameter, "sts:AssumeRole": assuming,
-		string(serviceELB): balancing,
+		"StartInstances": running, string(serviceELB): balancing,
 	}
 	for _, action := range []string{
 		"DescribeAddresses", "DescribeImages", "DescribeInstances", "DescribeInstanceStatus", "DescribeInstanceTypeOfferings",

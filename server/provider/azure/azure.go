@@ -160,7 +160,7 @@ func (p *Provider) connect(credential azcore.TokenCredential) error {
 
 // Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
-	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: listPage}
+	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: listPage, Start: true}
 }
 
 // Account implements provider.Identified: SUBSCRIPTION/GROUP/REGION, and @HOST outside the public cloud. Credentials play no part,

@@ -431,3 +431,15 @@ func FuzzRefusal(f *testing.F) {
 		}
 	})
 }
+
+func TestDeallocatedVMStartsOnceThereIsRoom(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.must(l.launch(machine, 1))
+		l.ChangeVM(nameOf(machine), func(vm *azuretest.VM) { vm.Power = "deallocated" })
+		l.SetCapacity(0)
+		l.refused(l.p.Start(l.t.Context(), machine, ""), provider.NoCapacity, "start VM")
+		l.SetCapacity(1)
+		l.must(l.p.Start(l.t.Context(), machine, ""))
+		l.same("power", l.VMs()[nameOf(machine)].Power, "running")
+	})
+}

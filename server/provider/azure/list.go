@@ -132,7 +132,7 @@ func status(vm armcompute.VirtualMachineProperties, prefix string) (code, messag
 func powered(power string) bool { return power == "running" || power == "starting" }
 
 // stateOf returns a VM's state ("States and billing status of Azure Virtual Machines"). One whose power is unknown counts as running,
-// because a stopped machine is replaced.
+// because a stopped machine may be replaced.
 func stateOf(vm armcompute.VirtualMachineProperties) provider.State {
 	power, _ := status(vm, "PowerState/")
 	failed, _ := status(vm, "ProvisioningState/failed/")

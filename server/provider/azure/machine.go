@@ -105,6 +105,16 @@ func (p vmAPI) RestartInstance(ctx context.Context, vm *armcompute.VirtualMachin
 	return classify("restart VM "+val(vm.Name), err)
 }
 
+// StartInstance waits for the operation, because only that tells whether Azure has room for a deallocated VM.
+func (p vmAPI) StartInstance(ctx context.Context, vm *armcompute.VirtualMachine) error {
+	if power, _ := status(val(vm.Properties), "PowerState/"); powered(power) {
+		return nil
+	}
+	poller, err := p.vms.BeginStart(ctx, p.group, val(vm.Name), nil)
+	_, err = finish(ctx, "start VM "+val(vm.Name), poller, err)
+	return err
+}
+
 // ReadConsole downloads the serial log of boot diagnostics. Its URL carries a signature, and needs no token.
 func (p vmAPI) ReadConsole(ctx context.Context, vm *armcompute.VirtualMachine) (string, error) {
 	what := "read the console of VM " + val(vm.Name)

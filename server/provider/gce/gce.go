@@ -119,7 +119,7 @@ func New(c Config) (*Provider, error) {
 
 // Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
-	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: listPage}
+	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: listPage, Start: true}
 }
 
 // Account implements provider.Identified: PROJECT/REGION, and @HOST for an endpoint that is not Google's. Credentials play no part,

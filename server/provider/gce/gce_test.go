@@ -387,3 +387,19 @@ func TestConsoleIsTheTail(t *testing.T) {
 		}
 	})
 }
+
+func TestSuspendedInstanceIsResumed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := start(t, gcetest.Config{})
+		if _, err := p.Launch(t.Context(), request(t, p, "m-1", wish())); err != nil {
+			t.Fatal(err)
+		}
+		for status, resumes := range map[string]bool{"SUSPENDING": false, "SUSPENDED": true} {
+			s.Change("pv-1", func(i *compute.Instance) { i.Status = status })
+			err := p.Start(t.Context(), "m-1", "")
+			if state := list(t, p)[0].State; (err == nil) != resumes || (state == provider.Running) != resumes {
+				t.Errorf("from %s: the instance is %s, with error %v", status, state, err)
+			}
+		}
+	})
+}

@@ -107,6 +107,22 @@ func (p connected) RestartInstance(ctx context.Context, i *compute.Instance) err
 	return p.finish(ctx, verb, zone, o, err)
 }
 
+// StartInstance waits for the operation, because only that tells whether the zone has room. TERMINATED is Google's word for stopped.
+func (p connected) StartInstance(ctx context.Context, i *compute.Instance) error {
+	zone := base(i.Zone)
+	switch {
+	case stateOf(i) != provider.Stopped:
+		return nil
+	case i.Status == "SUSPENDED":
+		o, err := p.api.Instances.Resume(p.project, zone, i.Name).Context(ctx).Do()
+		return p.finish(ctx, "resume instance "+i.Name, zone, o, err)
+	case i.Status == "TERMINATED", i.Status == "STOPPED":
+		o, err := p.api.Instances.Start(p.project, zone, i.Name).Context(ctx).Do()
+		return p.finish(ctx, "start instance "+i.Name, zone, o, err)
+	}
+	return provider.Errorf(provider.Unknown, "gce: cannot start instance %s yet: it is still %s", i.Name, strings.ToLower(i.Status))
+}
+
 // ReadConsole reads the first serial port (instances.getSerialPortOutput: a negative start counts from the end).
 func (p connected) ReadConsole(ctx context.Context, i *compute.Instance) (string, error) {
 	var text strings.Builder

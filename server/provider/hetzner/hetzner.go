@@ -112,7 +112,7 @@ func New(c Config) (*Provider, error) {
 // Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{
-		SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: pageSize, CallsPerHour: p.budget.perHour,
+		SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: pageSize, CallsPerHour: p.budget.perHour, Start: true,
 	}
 }
 

@@ -48,7 +48,7 @@ func (p *Provider) serversOf(ctx context.Context, machineID string) ([]schema.Se
 }
 
 func instanceOf(s schema.Server) provider.Instance {
-	// A stopped machine gets replaced, so the status unknown, and any new one, must not count as that.
+	// A stopped machine may be replaced, so the status unknown, and any new one, must not count as that.
 	i := provider.Instance{MachineID: s.Labels[provider.TagMachine], ProviderID: idText(s.ID), State: provider.Running}
 	switch hcloud.ServerStatus(s.Status) {
 	case hcloud.ServerStatusInitializing, hcloud.ServerStatusStarting, hcloud.ServerStatusRebuilding:
@@ -122,6 +122,16 @@ func (p serverAPI) shutDown(ctx context.Context, s schema.Server) error {
 // RestartInstance cuts the power.
 func (p serverAPI) RestartInstance(ctx context.Context, s schema.Server) error {
 	return p.act(ctx, pathOf("servers", s.ID)+"/actions/reset", nil)
+}
+
+func (p serverAPI) StartInstance(ctx context.Context, s schema.Server) error {
+	switch hcloud.ServerStatus(s.Status) {
+	case hcloud.ServerStatusOff:
+		return p.act(ctx, pathOf("servers", s.ID)+"/actions/poweron", nil)
+	case hcloud.ServerStatusStopping:
+		return unknown("cannot start server %s yet: it is still stopping", s.Name)
+	}
+	return nil
 }
 
 // ReadConsole says where to look, because Hetzner keeps no text of a console.

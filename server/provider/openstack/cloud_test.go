@@ -173,10 +173,16 @@ func newCloud() *cloud {
 		if _, ok := body["os-stop"]; ok {
 			return c.servers[r.PathValue("id")].stop()
 		}
+		for action, from := range map[string]string{"os-start": "SHUTOFF", "unpause": "PAUSED", "resume": "SUSPENDED", "unshelve": "SHELVED"} {
+			if _, ok := body[action]; ok {
+				return c.servers[r.PathValue("id")].start(from)
+			}
+		}
 		if reboot, _ := body["reboot"].(object); reboot["type"] != "HARD" {
 			return refused{status: 400, why: "There is no such action."}
 		}
 		c.servers[r.PathValue("id")].reboots++
+		c.servers[r.PathValue("id")].Status = "ACTIVE"
 		return nil
 	})
 	c.on("POST "+compute+"servers/{id}/os-volume_attachments", 200, c.attach)
@@ -214,6 +220,27 @@ func (s *cloudServer) stop() any {
 	s.Task = "powering-off"
 	return nil
 }
+
+// start is an action that Nova takes only in one status. The answer comes before the status changes.
+func (s *cloudServer) start(from string) any {
+	if !strings.HasPrefix(s.Status, from) || s.Task != "" {
+		return refused{status: 409, why: "Cannot 'start' instance while it is in this state"}
+	}
+	s.Task = "powering-on"
+	return nil
+}
+
+func (c *cloud) setStatus(machineID, status string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.servers {
+		if s.Metadata[keyMachine] == machineID {
+			s.Status = status
+		}
+	}
+}
+
+func (c *cloud) powerOff(_ *testing.T, _, machineID string) { c.setStatus(machineID, "SHUTOFF") }
 
 func (c *cloud) powerCuts() int {
 	c.mu.Lock()
@@ -378,8 +405,8 @@ func (c *cloud) server(s *cloudServer) object {
 		s.Status, s.Task = "SHUTOFF", ""
 	}
 	if s.Task != "deleting" {
-		if s.Status != "SHUTOFF" {
-			s.Status = "ACTIVE"
+		if s.Status == "BUILD" || s.Task == "powering-on" {
+			s.Status, s.Task = "ACTIVE", ""
 		}
 		return told
 	}

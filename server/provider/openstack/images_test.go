@@ -92,15 +92,7 @@ func TestImages(t *testing.T) {
 					c.lose = map[providertest.Op]string{providertest.CaptureOp: http.MethodPost, providertest.DeleteImageOp: http.MethodDelete}[op]
 				})
 			},
-			PowerOff: func(_ *testing.T, _, machineID string) {
-				locked(func() {
-					for _, s := range c.servers {
-						if s.Metadata[keyMachine] == machineID {
-							s.Status = "SHUTOFF"
-						}
-					}
-				})
-			},
+			PowerOff: c.powerOff,
 			Stored: func() (n int) {
 				locked(func() { n = len(c.snapshots) })
 				return n

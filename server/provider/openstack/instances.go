@@ -108,6 +108,28 @@ func (s *session) RestartInstance(ctx context.Context, server *servers.Server) e
 	return fail(err, "rebooting server "+server.ID)
 }
 
+// StartInstance sends the action that leads out of the server's status (compute API reference, "Servers - run an action"). The status
+// stays the same while Nova is at work, and only the task state shows that.
+func (s *session) StartInstance(ctx context.Context, server *servers.Server) error {
+	if slices.Contains([]string{"powering-on", "unpausing", "resuming", "unshelving", "spawning"}, server.TaskState) {
+		return nil
+	}
+	var err error
+	switch server.Status {
+	case "SHUTOFF":
+		err = servers.Start(ctx, s.compute, server.ID).ExtractErr()
+	case "PAUSED":
+		err = servers.Unpause(ctx, s.compute, server.ID).ExtractErr()
+	case "SUSPENDED":
+		err = servers.Resume(ctx, s.compute, server.ID).ExtractErr()
+	case "SHELVED", "SHELVED_OFFLOADED":
+		err = servers.Unshelve(ctx, s.compute, server.ID, servers.UnshelveOpts{}).ExtractErr()
+	case "ERROR":
+		return s.RestartInstance(ctx, server)
+	}
+	return fail(err, "starting server "+server.ID)
+}
+
 // remove terminates a machine that failed to launch, and waits until its servers are gone. The caller holds its lock.
 func (s *session) remove(ctx context.Context, machineID string) error {
 	if err := s.Instances.Terminate(ctx, machineID, ""); err != nil {

@@ -20,7 +20,7 @@ func TestKeptDisks(t *testing.T) {
 	c := newCloud()
 	without := map[providertest.Case]string{providertest.DiskZone: "the imitation offers no choice in another zone"}
 	for _, other := range providertest.Cases() {
-		if !slices.Contains(providertest.KeptDisks(), other) && other != providertest.Restart {
+		if !slices.Contains(providertest.KeptDisks(), other) && other != providertest.Restart && other != providertest.Start {
 			without[other] = "it has a real control plane"
 		}
 	}
@@ -29,11 +29,14 @@ func TestKeptDisks(t *testing.T) {
 		Network: &provisionrv1.Network{
 			Metadata: &provisionrv1.Metadata{Name: "lab", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.88.0.0/24", Managed: true},
 		},
-		Cloud: providertest.Controls{Restarts: c.restarts, Twin: c.twin, PowerCuts: c.powerCuts, Fail: func(_ *testing.T, skip, calls int) {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.skip, c.fail = skip, calls
-		}},
+		Cloud: providertest.Controls{
+			Restarts: c.restarts, Twin: c.twin, PowerCuts: c.powerCuts, PowerOff: c.powerOff,
+			Fail: func(_ *testing.T, skip, calls int) {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				c.skip, c.fail = skip, calls
+			},
+		},
 	})
 }
 

@@ -105,7 +105,7 @@ func New(config Config) (*Provider, error) {
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{
 		// Nova lists an accepted request at once; the window covers requests delayed by a proxy.
-		SettleWindow: claimWindow + lingerTime, UserDataLimit: userDataLimit, ManagedAddresses: true, ListPage: listPage,
+		SettleWindow: claimWindow + lingerTime, UserDataLimit: userDataLimit, ManagedAddresses: true, ListPage: listPage, Start: true,
 	}
 }
 

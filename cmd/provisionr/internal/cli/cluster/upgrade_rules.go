@@ -57,8 +57,8 @@ func (s *stored) differences() []difference {
 			s.checkPool(o.GetPool(), add)
 		case o.GetWorkflow() != nil:
 			s.checkWorkflow(o.GetWorkflow(), add)
-		case o.GetProvider() != nil && s.level < level030:
-			checkProvider(o.GetProvider().GetSpec(), add)
+		case o.GetProvider() != nil:
+			s.checkProvider(o.GetProvider().GetSpec(), add)
 		case o.GetZone() != nil && s.level < level020:
 			checkZone(o.GetZone().GetSpec(), add)
 		}
@@ -66,7 +66,26 @@ func (s *stored) differences() []difference {
 	return found
 }
 
-func checkProvider(p *provisionrv1.ProviderSpec, add note) {
+// startPermissions returns the permissions that a provider needs only to start stopped machines, or "".
+func startPermissions(p *provisionrv1.ProviderSpec) string {
+	switch {
+	case p.GetAws() != nil:
+		return "ec2:StartInstances"
+	case p.GetGce() != nil:
+		return "compute.instances.start and compute.instances.resume"
+	case p.GetAzure() != nil:
+		return "Microsoft.Compute/virtualMachines/start/action"
+	}
+	return ""
+}
+
+func (s *stored) checkProvider(p *provisionrv1.ProviderSpec, add note) {
+	if needed := startPermissions(p); needed != "" && s.level <= level040 {
+		add("start-permission", "new pools start their stopped machines, and `provider check` fails if that is not allowed", "allow "+needed)
+	}
+	if s.level >= level030 {
+		return
+	}
 	const restarts = "a silent machine that runs is restarted instead of replaced, and only reported if that is not allowed"
 	switch {
 	case p.GetAws() != nil:

@@ -1,0 +1,35 @@
+package ec2test
+
+import "time"
+
+type startIn struct {
+	DryRun      bool
+	InstanceIds []string
+}
+
+type startOut struct {
+	Changes []xmlChange `xml:"instancesSet>item"`
+}
+
+// startInstances boots stopped instances, and leaves pending and running ones alone. It refuses all if one is in another state.
+func startInstances(c *call, in *startIn) (any, *apiError) {
+	found, refused := c.listed(in.InstanceIds)
+	if refused != nil {
+		return nil, refused
+	}
+	for _, i := range found {
+		if state := c.server.state(i, c.now); state != "stopped" && !alive(state) {
+			return nil, refuse("IncorrectInstanceState", "The instance '%s' is not in a state from which it can be started.", i.id)
+		}
+	}
+	var out startOut
+	for _, i := range found {
+		before := c.server.state(i, c.now)
+		if before == "stopped" {
+			i.off, i.running = time.Time{}, c.now.Add(c.server.config.BootTime)
+		}
+		after := c.server.state(i, c.now)
+		out.Changes = append(out.Changes, xmlChange{i.id, xmlState{stateCodes[after], after}, xmlState{stateCodes[before], before}})
+	}
+	return out, nil
+}
