@@ -194,7 +194,8 @@ func (w *walk) check() {
 }
 
 func (w *walk) checkDisk(s *walkSlot, d walkDisk, size, files string) {
-	if mib, _ := strconv.Atoi(size); mib>>10+1 != d.gib {
+	// A slot that had no machine when a move lowered the size keeps its larger disk.
+	if mib, _ := strconv.Atoi(size); mib>>10+1 < d.gib {
 		w.t.Errorf("%s: %s has %s MiB, want nearly %d GiB", s.name, d.path, size, d.gib)
 	}
 	got := slices.Sorted(strings.FieldsFuncSeq(files, func(r rune) bool { return r == '\n' }))

@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/provider"
 )
 
 // disk is a data disk. A file system's label is the last part of each path that it ever has.
@@ -143,30 +140,4 @@ func (w *walk) needed(d *disk) bool {
 		}
 	}
 	return d.kept && d.stamp > 0 && v.stamp == d.stamp && !v.mayBeLost
-}
-
-// tidy deletes the disks that a provider's audit calls superseded.
-func (w *walk) tidy(at string) error {
-	audit, err := w.AuditProvider(w.ctx, &provisionrv1.AuditProviderRequest{Name: at})
-	if err != nil {
-		return err
-	}
-	kept, err := provider.KeptDisks(w.ctx, w.Providers[at], "")
-	for _, k := range kept {
-		superseded := func(e *provisionrv1.AuditEntry) bool {
-			return e.ProviderId == k.Id && strings.Contains(e.State, "superseded")
-		}
-		if !slices.ContainsFunc(audit.Entries, superseded) {
-			continue
-		}
-		if _, err := w.DeleteInfra(w.ctx, &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: at + "/" + k.Id}); err != nil {
-			return err
-		}
-		key := diskKey(at, k.Slot, k.Set, k.Number)
-		if d := w.disks[key]; d != nil && w.needed(d) {
-			w.fail("the only copy is called superseded", "%s: %v", k.Slot, d)
-		}
-		delete(w.disks, key)
-	}
-	return err
 }

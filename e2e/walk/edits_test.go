@@ -45,7 +45,7 @@ var replacing = []string{
 	`spot: <{fallback: true, returnAfter: 600s, maxPrice: "1"}|{}|null>`,
 	"placement: <{zones: [sim-a, sim-b, sim-c], spread: false}|{publicAddress: true}|null>",
 	"placement: {group: near, ipv6: true, keyPair: mine, identity: app, publicNetwork: out, firewallGroups: [base], metadataHops: 2}",
-	"placement: {publicAddresses: [RESERVED]}",
+	"placement: {publicAddresses: [198.51.100.<1|2>]}",
 	"perProvider.east: <{network: inner, types: [s1.large], diskType: fast}|{image: {name: debian-*}, placement: {ipv6: true}, spot: {}}>",
 }
 

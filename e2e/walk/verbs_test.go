@@ -2,9 +2,6 @@ package walk
 
 import (
 	"cmp"
-	"fmt"
-	"path"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -38,7 +35,8 @@ func verbs() []verb {
 		{"machine hold", "SLOT", 3, func(w *walk, name string) error { return w.hold(name, false) }},
 		{"machine release", "SLOT", 1, func(w *walk, name string) error { return w.hold(name, true) }},
 		{"delete machine", "SLOT", 3, (*walk).deleteMachine},
-		{"delete disk", "PROVIDER/SLOT", 1, (*walk).releaseDisks},
+		{"delete disk", "PROVIDER/SLOT<| --abandon>", 1, two((*walk).releaseDisks)},
+		{"wipe", "PROVIDER", 6, (*walk).wipe},
 		{"tidy", "PROVIDER", 3, (*walk).tidy},
 		{"secret set", "<one|two>", 2, (*walk).setSecret},
 		{"exec", "POOL", 5, (*walk).exec},
@@ -104,7 +102,6 @@ func (w *walk) planned(r *provisionrv1.PlanRequest, carryOut func(fingerprint st
 func (w *walk) apply(name, edits string) error {
 	objects := w.objects(name)
 	s := objects[0].GetPool().Spec
-	edits = strings.ReplaceAll(edits, "RESERVED", fmt.Sprint("198.51.100.", 1+slices.Index(pools, name)))
 	for e := range strings.SplitSeq(edits, "; ") {
 		edit(s, e)
 	}
@@ -192,14 +189,6 @@ func (w *walk) deleteMachine(name string) error {
 		w.doom(m)
 	}
 	return failure(w.DeleteMachine(w.ctx, &provisionrv1.DeleteMachineRequest{Name: name}))
-}
-
-func (w *walk) releaseDisks(name string) error {
-	_, err := w.DeleteInfra(w.ctx, &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: name})
-	if err == nil {
-		w.slot(path.Base(name)).giveUp()
-	}
-	return err
 }
 
 func (w *walk) setSecret(value string) error {

@@ -68,7 +68,10 @@ func TestKeptDisksAreListedAndDeleted(t *testing.T) {
 		}
 		return all
 	}
-	want := []string{" db-1 amazon/vol-1 disk 1, 100 GiB kept", "m-2 db-2 amazon/vol-2 disk 1, 100 GiB kept", " db-3 amazon/vol-3 root disk, 8 GiB kept"}
+	want := []string{
+		" db-1 amazon/vol-1 disk 1, 100 GiB, not copied kept", "m-2 db-2 amazon/vol-2 disk 1, 100 GiB, current kept",
+		" db-3 amazon/vol-3 root disk, 8 GiB, not copied kept",
+	}
 	if diff := cmp.Diff(want, list()); diff != "" {
 		t.Error(diff)
 	}

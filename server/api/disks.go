@@ -5,74 +5,142 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/api/call"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-// diskTimeout bounds the search for a kept disk and its deletion.
+// diskTimeout bounds the search for a kept disk, and then its deletion.
 const diskTimeout = time.Minute
 
-// deleteDisk deletes a kept disk and records an event. Given a slot instead of a disk, it only gives up the slot's data at the provider.
+// diskSizeTimeout bounds how long a plan waits for the real sizes of disks.
+const diskSizeTimeout = 5 * time.Second
+
+// diskLister returns a function for [plan.Request.KeptDisks] that asks each provider at most once.
+func (b *base) diskLister(ctx context.Context, s *state.Snapshot, timeout time.Duration) plan.DiskLister {
+	answers := map[string]func() ([]*provisionrv1.KeptDisk, error){}
+	return func(name string) ([]*provisionrv1.KeptDisk, error) {
+		if answers[name] == nil {
+			answers[name] = sync.OnceValues(func() (disks []*provisionrv1.KeptDisk, err error) {
+				ctx, cancel := context.WithTimeout(ctx, timeout)
+				defer cancel()
+				p, err := b.desk.Provider(ctx, s, name)
+				if err == nil {
+					disks, err = provider.KeptDisks(ctx, p, "")
+				}
+				return disks, diskError("list the kept disks at "+name, err)
+			})
+		}
+		return answers[name]()
+	}
+}
+
+// deleteDisk commits the deletion of a kept disk, has the provider carry it out, and records an event.
 func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteInfraRequest) (*provisionrv1.WriteResponse, error) {
-	providerName, id, _ := strings.Cut(req.Name, "/")
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
 	}
-	if snapshot.DiskHome(id).GetProvider() == providerName && providerName != "" {
-		return s.written(ctx, req.RequestId, releaseDisks(id, providerName))
+	if version, err := call.FirstResult(ctx, snapshot, req.RequestId); version != nil || err != nil {
+		return &provisionrv1.WriteResponse{Version: version}, err
 	}
-	if snapshot.Provider(providerName) == nil {
-		return nil, notFound("provider", providerName)
+	if req.Abandon && req.Fingerprint != "" {
+		return nil, errs.New(errs.Invalid, "cannot use a fingerprint: abandoning a slot's disks has no plan").WithHint("leave it out")
 	}
-	p, err := s.desk.Provider(ctx, snapshot, providerName)
+	if req.Abandon {
+		return s.abandonDisks(ctx, snapshot, req)
+	}
+	list := s.diskLister(ctx, snapshot, diskTimeout)
+	p, err := s.feasible(ctx, snapshot, plan.Request{Delete: &provisionrv1.Deletion{Kind: plan.DiskKind, Name: req.Name}, KeptDisks: list})
+	if err == nil && req.Fingerprint != "" {
+		err = p.Bind(req.Fingerprint)
+	}
 	if err != nil {
-		return nil, diskError(req.Name, err)
+		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
-	defer cancel()
-	disks, err := provider.KeptDisks(ctx, p, "")
-	if err != nil {
-		return nil, diskError(req.Name, err)
+	if p.Command.GetReleaseDisks() != nil {
+		return s.abandonDisks(ctx, snapshot, req)
 	}
-	n := slices.IndexFunc(disks, func(d *provisionrv1.KeptDisk) bool { return d.GetId() == id })
-	keeper, ok := p.(provider.DiskKeeper)
-	if n < 0 || !ok {
-		return nil, errs.New(errs.NotFound, "provider %s has no kept disk %q", providerName, id).WithHint("`provisionr audit cloud %s` lists its kept disks", providerName)
-	}
-	if err := keeper.DeleteKeptDisk(ctx, id); err != nil {
-		return nil, diskError(req.Name, err)
-	}
-	slot, home := disks[n].GetSlot(), snapshot.DiskHome(disks[n].GetSlot())
-	remains := func(d *provisionrv1.KeptDisk) bool {
-		return d != disks[n] && d.GetSlot() == slot && d.GetSet() == home.GetSet() && d.GetNumber() > 0
-	}
-	if home.GetProvider() == providerName && !slices.ContainsFunc(disks, remains) {
-		if _, err := s.write(ctx, "", releaseDisks(slot, providerName)); err != nil {
+	at, disk := p.Command.GetDeleteDisk().GetProvider(), p.Command.GetDeleteDisk().GetDisk()
+	listed, _ := list(at) // The plan has had this answer.
+	last := isLastDisk(snapshot, at, disk, listed)
+
+	// This write does not get the request's ID, so that a retry after the provider's failure is judged again.
+	if snapshot.FeatureLevel() >= state.LevelLosses {
+		if _, err := s.write(ctx, "", p.Command); err != nil {
 			return nil, err
 		}
 	}
-	message := fmt.Sprintf("disk %s of %s was deleted, with all its data", req.Name, slot)
-	return s.written(ctx, req.RequestId, recordEvent(&provisionrv1.Event{Reason: "DiskDeleted", Slot: slot, Message: message}))
+	if err := s.deleteAtProvider(ctx, snapshot, at, disk.GetId()); err != nil {
+		return nil, diskError("delete disk "+req.Name, err)
+	}
+	if last {
+		if _, err := s.write(ctx, "", plan.ReleaseDisks(disk.GetSlot(), at)); err != nil {
+			return nil, err
+		}
+	}
+	message := fmt.Sprintf("disk %s of %s was deleted, with all its data", req.Name, disk.GetSlot())
+	return s.written(ctx, req.RequestId, recordEvent(&provisionrv1.Event{Reason: "DiskDeleted", Slot: disk.GetSlot(), Message: message}))
 }
 
-func releaseDisks(slot, provider string) *raftlogv1.Command {
-	return &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseDisks{ReleaseDisks: &raftlogv1.ReleaseDisks{Slot: slot, Provider: provider}}}
+// isLastDisk reports whether a slot's data is on record at a provider, and no other disk of that set is listed there.
+func isLastDisk(s *state.Snapshot, at string, disk *provisionrv1.KeptDisk, listed []*provisionrv1.KeptDisk) bool {
+	home := s.DiskHome(disk.GetSlot())
+	return home.GetProvider() == at && !slices.ContainsFunc(listed, func(d *provisionrv1.KeptDisk) bool {
+		return d.GetId() != disk.GetId() && d.GetSlot() == disk.GetSlot() && d.GetSet() == home.GetSet() && d.GetNumber() > 0
+	})
 }
 
-func diskError(name string, err error) error {
-	if errs.Is(err, errs.Conflict) {
-		return err // It names the wrong account and the remedy.
+func (s *infraService) deleteAtProvider(ctx context.Context, snapshot *state.Snapshot, name, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
+	defer cancel()
+	p, err := s.desk.Provider(ctx, snapshot, name)
+	if err != nil {
+		return err
+	}
+	keeper, ok := p.(provider.DiskKeeper)
+	if !ok {
+		return provider.Errorf(provider.Invalid, "provider %s keeps no disks", name)
+	}
+	return keeper.DeleteKeptDisk(ctx, id)
+}
+
+// abandonDisks gives up the data of PROVIDER/SLOT. It deletes nothing, so the provider need not answer or even exist.
+func (s *infraService) abandonDisks(
+	ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.DeleteInfraRequest,
+) (*provisionrv1.WriteResponse, error) {
+	at, slot, _ := strings.Cut(req.Name, "/")
+	if holder := snapshot.Machine(snapshot.Slot(slot).GetHolder()); state.Served(holder) && state.DisksOf(holder).GetProvider() == at {
+		return nil, errs.New(errs.Conflict, "cannot abandon the disks of %s: machine %s has them", slot, holder.GetMetadata().GetName()).
+			WithHint("first take the slot out of its pool with `provisionr machine remove %s`", slot)
+	}
+	if home := snapshot.DiskHome(slot); home == nil || home.GetProvider() != at {
+		return nil, errs.New(errs.NotFound, "no slot %q has its data at provider %q", slot, at).
+			WithHint("--abandon takes PROVIDER/SLOT, such as east/db-1; `provisionr get disks` shows both")
+	}
+	version, err := s.write(ctx, req.RequestId, plan.ReleaseDisks(slot, at))
+	if err != nil {
+		return nil, err
+	}
+	return &provisionrv1.WriteResponse{Version: version, Note: plan.DisksGivenUp(slot, at)}, nil
+}
+
+// diskError turns a provider's error, which may be nil, into one for the caller.
+func diskError(action string, err error) error {
+	if err == nil || errs.Is(err, errs.Conflict) {
+		return err // A conflict names the wrong account and the remedy.
 	}
 	switch provider.KindOf(err) {
 	case provider.Held:
-		return errs.New(errs.Conflict, "cannot delete disk %s: %w", name, err).WithHint("the disk is in use: scale the pool down first")
+		return errs.New(errs.Conflict, "cannot %s: %w", action, err).WithHint("the disk is in use: scale the pool down first")
 	case provider.Unauthorized, provider.Invalid:
-		return errs.New(errs.Conflict, "cannot delete disk %s: %w", name, err)
+		return errs.New(errs.Conflict, "cannot %s: %w", action, err)
 	}
-	return errs.New(errs.Unavailable, "cannot delete disk %s: %w", name, err)
+	return errs.New(errs.Unavailable, "cannot %s: %w", action, err)
 }

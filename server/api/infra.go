@@ -48,9 +48,6 @@ func (s *infraService) DeleteInfra(ctx context.Context, req *provisionrv1.Delete
 	case "providers":
 		return s.deleteProvider(ctx, req)
 	case "disks":
-		if req.Fingerprint != "" {
-			return nil, errs.New(errs.Invalid, "cannot use a fingerprint: the deletion of a disk has no plan").WithHint("leave it out")
-		}
 		return s.deleteDisk(ctx, req)
 	}
 	return nil, errs.New(errs.Invalid, "cannot delete %q: kind must be zones, networks, providers or disks", req.Kind)

@@ -54,7 +54,7 @@ func (s *manifestService) describe(ctx context.Context, snapshot *state.Snapshot
 	if err := mayPlan(ctx, snapshot, r.Apply); err != nil {
 		return nil, err
 	}
-	r.Ask = s.askProvidersAndMachines
+	r.Ask, r.KeptDisks = s.askProvidersAndMachines, s.diskLister(ctx, snapshot, diskSizeTimeout)
 	p, err := s.feasible(ctx, snapshot, r)
 	if err != nil {
 		return nil, err
@@ -139,12 +139,12 @@ func mayApply(caller *provisionrv1.Caller, objects []*provisionrv1.Object) error
 // planDeletions describes each deletion as if it were the only one. Their fingerprints hold if they are made in this order.
 func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Snapshot, deletions []*provisionrv1.Deletion) (*provisionrv1.PlanResponse, error) {
 	resp := planAt(snapshot)
-	gone := map[string]bool{}
+	gone, disks := map[string]bool{}, s.diskLister(ctx, snapshot, diskTimeout)
 	for _, d := range deletions {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		p, err := plan.Make(ctx, s.request(ctx, snapshot, plan.Request{Delete: d, Ask: s.planProviderDeletion}))
+		p, err := plan.Make(ctx, s.request(ctx, snapshot, plan.Request{Delete: d, Ask: s.planProviderDeletion, KeptDisks: disks}))
 		if err != nil {
 			return nil, err
 		}

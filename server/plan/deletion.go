@@ -29,6 +29,9 @@ func DeletionOf(table, name string) *provisionrv1.Deletion {
 // delete plans the deletion of an object: what goes with it, and what other pools lose.
 func (r *Plan) delete(ctx context.Context) error {
 	c := &provisionrv1.Change{Action: Delete, Kind: r.Delete.GetKind(), Name: r.Delete.GetName()}
+	if c.Kind == DiskKind {
+		return r.deleteDisk(c)
+	}
 	if tableOf[c.Kind] == "" {
 		return errs.New(errs.Invalid, "cannot plan the deletion of a %q", text.Head(c.Kind, 63)).
 			WithHint("spell the kind as in a manifest, such as Pool")

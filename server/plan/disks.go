@@ -47,7 +47,7 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 		case d.Fate == replace.Reattached && losesLabel(pool, d):
 			say(&c.Warnings, "kept %s of SLOTS is known by its label: write `label: %s` for its file system", d, d.Label)
 		}
-		o.describeSize(d, say, c)
+		r.describeSize(o, d, say, c)
 	}
 	if o.stays && state.FallsBack(pool) {
 		r.describeFallback(pool, o, soon, say, c)
@@ -87,16 +87,25 @@ func losesLabel(pool *provisionrv1.Pool, d replace.Disk) bool {
 }
 
 // describeSize says what comes of a size that differs from that of a kept disk.
-func (o outcome) describeSize(d replace.Disk, say sayer, c *provisionrv1.Change) {
-	has, wanted := state.DiskGib(o.machine, d.Number), state.SizeOf(o.To, cmp.Or(d.Onto, d.Number))
-	switch resized := wanted != state.SizeOf(o.was.To, d.Number); {
-	case !o.stays:
-	case d.Fate == replace.Copied && has > wanted:
+func (r *Plan) describeSize(o outcome, d replace.Disk, say sayer, c *provisionrv1.Change) {
+	wanted := state.SizeOf(o.To, cmp.Or(d.Onto, d.Number))
+	copied, resized := d.Fate == replace.Copied, wanted != state.SizeOf(o.was.To, d.Number)
+	if !o.stays || d.Fate == replace.Deleted || !copied && !resized {
+		return
+	}
+	var listed []*provisionrv1.KeptDisk
+	if r.KeptDisks != nil {
+		listed, _ = r.KeptDisks(o.From) // If the provider does not answer, the recorded size is used.
+	}
+	switch has := o.RealGib(r.Before, o.machine, d.Number, listed); {
+	case copied && o.CopyGib(r.After, o.machine, d, has) > wanted:
+		say(&c.Warnings, "disk %d of SLOTS has %d GiB, so its copy gets %[2]d GiB too, although sizeGib is %d", d.Number, has, wanted)
+	case copied && has > wanted:
 		say(&c.Warnings, "disk %d of SLOTS is copied from %d GiB onto %d GiB: if the data does not fit, the copy fails and the old machine "+
 			"stays; set sizeGib to %[2]d to be sure", d.Number, has, wanted)
+	case d.Fate == replace.Reattached && has > wanted:
+		say(&c.Warnings, "disk %d stays larger than %d GiB on SLOTS: a kept disk never shrinks", d.Number, wanted)
 	case resized && slices.Contains(o.Growths, replace.Growth{Disk: d.Number, Gib: wanted}):
 		say(&c.Outlook, "disk %d grows in place to %d GiB on SLOTS, and cannot shrink again", d.Number, wanted)
-	case resized && d.Fate == replace.Reattached && has > wanted:
-		say(&c.Warnings, "disk %d stays larger than %d GiB on SLOTS: a kept disk never shrinks", d.Number, wanted)
 	}
 }

@@ -30,7 +30,12 @@ type Request struct {
 	Future func(*raftlogv1.Command) (*state.Snapshot, error)
 	// Ask adds what only providers know to the changes, and returns their objection. If it is nil, nobody is asked.
 	Ask func(context.Context, *Plan) error
+	// KeptDisks is required for the deletion of a disk. Without it, other plans go by the recorded sizes of disks.
+	KeptDisks DiskLister
 }
+
+// DiskLister returns the kept disks that a provider lists.
+type DiskLister func(provider string) ([]*provisionrv1.KeptDisk, error)
 
 // Plan is a request with its command and effects.
 type Plan struct {

@@ -43,9 +43,11 @@ func SizeOf(m *provisionrv1.MachineSpec, number uint32) uint32 {
 	return 0
 }
 
-// DiskGib returns the size on record of a machine's disk, by its position from 1. A kept disk that it has inherited may be larger.
+// DiskGib returns the size on record of a machine's disk, by its position from 1. A kept disk may be larger if it was enlarged by hand,
+// or inherited below [LevelLosses].
 func DiskGib(m *provisionrv1.Machine, number uint32) uint32 {
-	gib := SizeOf(m.GetSpec(), number)
+	launched := &provisionrv1.MachineSpec{Hardware: m.GetStatus().GetLaunch().GetHardware()}
+	gib := max(SizeOf(m.GetSpec(), number), SizeOf(launched, number))
 	if grown := m.GetStatus().GetGrownDisks(); number > 0 && int(number) <= len(grown) {
 		return max(gib, grown[number-1])
 	}

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 	"strconv"
+	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -101,3 +102,13 @@ func Leave(p *provisionrv1.Pool, leaving []uint32, atOnce bool) (away []uint32, 
 
 // SlotNamed returns the name of a pool's slot.
 func SlotNamed(pool string, index uint32) string { return pool + "-" + strconv.Itoa(int(index)) }
+
+// SplitSlot is the inverse of [SlotNamed]. It returns zero values for any other name.
+func SplitSlot(slot string) (pool string, index uint32) {
+	dash := strings.LastIndexByte(slot, '-')
+	n, err := strconv.ParseUint(slot[dash+1:], 10, 32)
+	if dash < 0 || err != nil {
+		return "", 0
+	}
+	return slot[:dash], uint32(n)
+}

@@ -84,6 +84,13 @@ func WrongAccount(p *provisionrv1.Provider, reached string) error {
 	return findings.WrongAccount(p, reached)
 }
 
+// SameAccount reports whether two providers are known to see the same firewall groups, disks and addresses.
+func (s *Snapshot) SameAccount(a, b string) bool {
+	one, other := s.Provider(a), s.Provider(b)
+	account := one.GetStatus().GetAccount()
+	return a == b || account != "" && account == other.GetStatus().GetAccount() && spec.ProviderKind(one) == spec.ProviderKind(other)
+}
+
 // AccountFault says that the leader reaches another account than the provider's, and what mends that. Otherwise it returns "".
 func AccountFault(p *provisionrv1.Provider) string {
 	if other := p.GetStatus().GetOtherAccount(); other != "" {

@@ -108,7 +108,7 @@ func readConditions(ctx context.Context, fullMethod string, req any) (*condition
 	}
 	c := &conditions{}
 	if len(match)+len(none) > 0 {
-		// A disk is deleted at its provider before anything is written.
+		// A disk has no version.
 		infra, _ := req.(*provisionrv1.DeleteInfraRequest)
 		if method.Input().Fields().ByName("request_id") == nil || infra.GetKind() == "disks" {
 			return nil, unconditional()

@@ -172,8 +172,9 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 	case *raftlogv1.Command_AbortCopy:
 		return a.abortCopy(kind.AbortCopy)
 	case *raftlogv1.Command_ReleaseDisks:
-		a.releaseDisks(kind.ReleaseDisks.GetSlot(), kind.ReleaseDisks.GetProvider())
-		return nil
+		return a.giveUpDisks(kind.ReleaseDisks)
+	case *raftlogv1.Command_DeleteDisk:
+		return a.deleteDisk(kind.DeleteDisk)
 	case *raftlogv1.Command_RecordRestart:
 		return a.recordRestart(kind.RecordRestart)
 	case *raftlogv1.Command_RecordNotice:

@@ -11,6 +11,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
@@ -86,6 +87,9 @@ func (a *applier) recordDisks(m *provisionrv1.Machine) {
 	was, home := a.DiskHome(m.GetSpec().GetSlot()), replace.DataWith(&a.Snapshot, m)
 	if home == was || a.FeatureLevel() < state.LevelMoves {
 		return
+	}
+	if a.FeatureLevel() >= state.LevelLosses {
+		home.LastBackup = poolview.LastSafeBackup(&a.Snapshot, home.GetSlot())
 	}
 	if home.Released = home.Released || m.GetStatus().GetLost(); !proto.Equal(home, was) {
 		a.Put(home)

@@ -39,7 +39,7 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 		return err
 	}
 	a.changed(what, "Pool", name, name)
-	return nil
+	return a.checkLast(func() *errs.Error { return rules.ReservedAddresses(&a.Snapshot, present, pool) })
 }
 
 // replacePool stores a pool with its slots and names. If the pool shrinks, leaver is the number of the machine to remove first, or 0.

@@ -77,9 +77,11 @@ func (a *applier) promoteReplacement(slot *provisionrv1.Slot, replacement *provi
 	if holder := a.Machine(slot.GetHolder()); state.Served(holder) && a.FeatureLevel() >= state.LevelMounts {
 		a.recordDisks(holder) // The replacement may keep none.
 	}
+	copies := a.verifiedCopies(a.Machine(slot.GetHolder()), replacement)
 	a.assignSlot(slot, id, "")
 	replacement.Status.Standby = nil
 	a.recordDisks(replacement)
+	a.recordCopies(name, copies)
 	if replacement.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING {
 		// Only the name remains to be proven; the next plan sets the deadline for that.
 		replacement.Status.Reason, replacement.Status.Deadline = "has taken over "+name, nil

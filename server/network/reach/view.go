@@ -40,17 +40,10 @@ func finally(s *state.Snapshot, pool *provisionrv1.Pool, here state.Place) view 
 	return view{s, pool, here, s.Network(here.Network), s.NamedPlaces(pool), s.NamedPlaces, roles}
 }
 
-// SameAccount reports whether two providers are known to see the same firewall groups.
-func SameAccount(s *state.Snapshot, a, b string) bool {
-	one, other := s.Provider(a), s.Provider(b)
-	account := one.GetStatus().GetAccount()
-	return a == b || account != "" && account == other.GetStatus().GetAccount() && spec.ProviderKind(one) == spec.ProviderKind(other)
-}
-
 // sharers returns the pool's other places in the same account. Some clouds have one group for them all.
 func (v view) sharers() []state.Place {
 	return slices.DeleteFunc(slices.Clone(v.places), func(at state.Place) bool {
-		return at == v.here || !SameAccount(v.s, at.Provider, v.here.Provider)
+		return at == v.here || !v.s.SameAccount(at.Provider, v.here.Provider)
 	})
 }
 

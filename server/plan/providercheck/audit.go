@@ -9,10 +9,9 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/keptdisk"
 )
 
 // auditTimeout bounds the list of a provider.
@@ -154,32 +153,13 @@ func verdictOf(m *provisionrv1.Machine, i provider.Instance, again bool) string 
 	return verdictMatched
 }
 
-// diskName returns a kept disk's name: PROVIDER/ID.
-func diskName(providerName string, d *provisionrv1.KeptDisk) string {
-	return providerName + "/" + d.GetId()
-}
-
 // keptDisks returns the audit entries for kept disks.
 func keptDisks(s *state.Snapshot, providerName string, disks []*provisionrv1.KeptDisk) []*provisionrv1.AuditEntry {
 	var entries []*provisionrv1.AuditEntry
-	for _, d := range disks {
-		what := "root disk"
-		if d.GetNumber() > 0 {
-			what = fmt.Sprintf("disk %d", d.GetNumber())
-		}
-		what = fmt.Sprintf("%s, %d GiB", what, d.GetSizeGib())
-		left := func(m *raftlogv1.Mount) bool { return m.GetLeft() && m.GetNumber() == d.GetNumber() }
-		switch current := replace.Data(s, d.GetSlot()); {
-		case current == nil, d.GetNumber() == 0:
-		case current.GetProvider() == providerName && current.GetSet() == d.GetSet() && !slices.ContainsFunc(current.GetDisks(), left):
-			what += ", current"
-		case d.GetSet() > current.GetSet():
-			what += ", of an unfinished move"
-		default:
-			what += ", superseded"
-		}
+	for _, d := range keptdisk.At(providerName, disks) {
+		what := fmt.Sprintf("%s, %s", d.Describe(), d.Content(s))
 		entries = append(entries, &provisionrv1.AuditEntry{
-			Machine: d.GetMachine(), Slot: d.GetSlot(), ProviderId: diskName(providerName, d), State: what, Verdict: verdictKept,
+			Machine: d.GetMachine(), Slot: d.GetSlot(), ProviderId: d.Name(), State: what, Verdict: verdictKept,
 		})
 	}
 	return entries

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/server/network/reach"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/keptdisk"
 )
 
 // Remains are the cluster's resources at a provider that has no machines.
@@ -62,9 +62,9 @@ func (d *Desk) RemainsAt(ctx context.Context, snapshot *state.Snapshot, name str
 	if err != nil {
 		return r, err
 	}
-	for _, d := range disks {
+	for _, d := range keptdisk.At(name, disks) {
 		if at := snapshot.Machine(d.GetMachine()).GetSpec().GetProvider(); cmp.Or(at, name) == name {
-			r.disks = append(r.disks, diskName(name, d)+" of "+d.GetSlot())
+			r.disks = append(r.disks, d.Name()+" of "+d.GetSlot())
 		}
 	}
 	if groups, ok := p.(provider.FirewallGroups); ok {
@@ -73,7 +73,7 @@ func (d *Desk) RemainsAt(ctx context.Context, snapshot *state.Snapshot, name str
 	r.Groups = slices.DeleteFunc(r.Groups, func(pool string) bool {
 		return snapshot.Pool(pool) != nil && slices.ContainsFunc(snapshot.Places(snapshot.Pool(pool)), func(at state.Place) bool {
 			unknown := snapshot.Provider(at.Provider).GetStatus().GetAccount() == ""
-			return at.Provider != name && (unknown || reach.SameAccount(snapshot, at.Provider, name))
+			return at.Provider != name && (unknown || snapshot.SameAccount(at.Provider, name))
 		})
 	})
 	return r, err

@@ -146,7 +146,7 @@ func (p *planner) groupUnused(providerName, name string) bool {
 // OwnsGroup reports whether the pool exists, and has or may get machines in the provider's account.
 func OwnsGroup(s *state.Snapshot, providerName, name string) bool {
 	pool := s.Pool(name)
-	return pool != nil && slices.ContainsFunc(s.Places(pool), func(at state.Place) bool { return reach.SameAccount(s, at.Provider, providerName) })
+	return pool != nil && slices.ContainsFunc(s.Places(pool), func(at state.Place) bool { return s.SameAccount(at.Provider, providerName) })
 }
 
 // hasGroup reports whether a machine's place has its pool's current group, or needs none.

@@ -37,10 +37,14 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 	}
 	c.Hook("begin.before")
 	offer, err := c.pinnedOffer(ctx, p, s, pool, m)
+	var disks []*provisionrv1.KeptDisk
+	if err == nil && len(state.KeptDisks(m.GetSpec().GetHardware())) > 0 {
+		disks, err = provider.KeptDisks(ctx, p, m.GetSpec().GetSlot())
+	}
 	var bakedFrom string
 	if err == nil {
 		offer, bakedFrom = c.bakedOffer(ctx, p, m, offer)
-		offer, err = forKeptDisks(ctx, p, m, replace.By(s, m).Set, offer)
+		offer, err = forKeptDisks(m, replace.By(s, m).Set, disks, offer)
 	}
 	var choice *provisionrv1.Choice
 	if err == nil {
@@ -69,6 +73,7 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 		return result{err: err}
 	}
 	request.BakedFrom = bakedFrom
+	c.setDiskSizes(ctx, s, request, disks)
 	c.Hook("begin.resolved")
 	err = c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
 		Launch: request, Deadline: timestamppb.New(a.Deadline),
@@ -150,16 +155,10 @@ func (c caller) waitFor(ctx context.Context, m *provisionrv1.Machine, what strin
 }
 
 // forKeptDisks narrows an offer to the choices that can attach the machine's kept disks: those in their zone, and of a suitable type.
-func forKeptDisks(ctx context.Context, p provider.Provider, m *provisionrv1.Machine, set uint32,
-	offer *provisionrv1.Offer,
-) (*provisionrv1.Offer, error) {
+func forKeptDisks(m *provisionrv1.Machine, set uint32, disks []*provisionrv1.KeptDisk, offer *provisionrv1.Offer) (*provisionrv1.Offer, error) {
 	kept, slot := state.KeptDisks(m.GetSpec().GetHardware()), m.GetSpec().GetSlot()
 	if len(kept) == 0 {
 		return offer, nil
-	}
-	disks, err := provider.KeptDisks(ctx, p, slot)
-	if err != nil {
-		return nil, err
 	}
 	choices, seen := offer.GetChoices(), map[uint32]bool{}
 	for _, d := range disks {

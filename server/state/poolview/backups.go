@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
@@ -162,6 +163,15 @@ func BackupAges(s *state.Snapshot, p *provisionrv1.Pool, now time.Time, slots ..
 		lines = append(lines, line)
 	}
 	return lines
+}
+
+// LastSafeBackup returns the time of a slot's last backup. It returns nil if there is none, or if it may be on the slot's own disks.
+func LastSafeBackup(s *state.Snapshot, slot string) *timestamppb.Timestamp {
+	p := s.Pool(s.Slot(slot).GetPool())
+	if OnOwnDisk(s, p) {
+		return nil
+	}
+	return savedBy(s, p, slot).GetBackup().GetTime()
 }
 
 // OnOwnDisk reports whether a pool's repository is a directory that is not known to be outside its machines.

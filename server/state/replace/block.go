@@ -74,7 +74,7 @@ func (d *decision) renumbered(disk Disk, onto uint32) *Block {
 }
 
 func (d *decision) giveUp() string {
-	return fmt.Sprintf("give the data up with `provisionr delete disk %s/%s`", d.From, d.name)
+	return fmt.Sprintf("give the data up with `provisionr delete disk %s/%s --abandon`", d.From, d.name)
 }
 
 // launchBlock returns why a machine with kept disks must not be launched yet, or nil.

@@ -41,6 +41,14 @@ func dataAfter(s *state.Snapshot, was *raftlogv1.DiskHome, m *provisionrv1.Machi
 		is = &raftlogv1.DiskHome{Slot: was.GetSlot(), Provider: was.GetProvider(), Set: was.GetSet(), Released: true}
 	}
 	is.Begun = was.GetBegun()
+	if sameSet(was, is) && !was.GetReleased() {
+		is.Copied = was.GetCopied()
+	}
+	if s.FeatureLevel() >= state.LevelLosses {
+		for _, mount := range is.Disks {
+			mount.SizeGib = state.DiskGib(m, mount.GetNumber())
+		}
+	}
 	for _, mount := range was.GetDisks() {
 		if sameSet(was, is) && numbered(is.Disks, mount.GetNumber()) == nil {
 			is.Disks = append(is.Disks, &raftlogv1.Mount{Number: mount.GetNumber(), Path: mount.GetPath(), Label: mount.GetLabel(), Left: true})

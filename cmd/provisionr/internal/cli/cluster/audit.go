@@ -36,7 +36,7 @@ func newAuditCloud(o *session.Options) *cobra.Command {
   expected   the machine is being launched, bakes an image, or was just deleted
   orphan     the instance has no record; it will be deleted after a grace period
   missing    the record has no instance; the machine will be replaced
-  kept       a disk that outlives its machines; a move leaves a superseded one behind
+  kept       a disk that outlives its machines; an old one is superseded by a verified copy, or not copied
   altered    a firewall group has an extra rule or lacks one; it will be corrected within ten minutes
   cached     a baked image that the named pools need
   garbage    a baked image or snapshot that no pool needs; it will be deleted once no machine depends on it

@@ -33,11 +33,14 @@ type deleter struct {
 // register adds the flags for a kind, or for all kinds.
 func (d *deleter) register(cmd *cobra.Command, kind string) {
 	session.RegisterYes(cmd, &d.yes)
-	if kind == "" || manifestKind(kind) != "" {
+	if kind == "" || plannedKind(kind) != "" {
 		d.text.Register(cmd)
 	}
 	if kind == "provider" {
 		cmd.Flags().BoolVar(&d.abandon, "abandon", false, "delete it even if it does not answer, or instances or kept disks remain")
+	}
+	if kind == "disk" {
+		cmd.Flags().BoolVar(&d.abandon, "abandon", false, "delete no disk, but let the slot, named PROVIDER/SLOT, start without its data")
 	}
 	if kind == "" || kind == "pool" {
 		cmd.Flags().BoolVar(&d.wait, "wait", false, "wait until the last machine is gone")
@@ -102,6 +105,9 @@ func newDeleteKind(o *session.Options, k deletable) *cobra.Command {
 		},
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		if k.kind == "disk" && d.abandon {
+			return d.abandonDisks(ctx, c, args)
+		}
 		lookup := target.NewResolver(c, cmd)
 		all, err := find(ctx, c, lookup, cmd, k.kind, args, false)
 		if err != nil {
@@ -234,6 +240,25 @@ func (d *deleter) one(ctx context.Context, c *session.Client, item doomed) error
 	return d.run(ctx, c, []doomed{item}, nil, approved)
 }
 
+// abandonDisks gives up the data of slots, which are named PROVIDER/SLOT.
+func (d *deleter) abandonDisks(ctx context.Context, c *session.Client, slots []string) error {
+	var all []doomed
+	// Older servers ignore the flag, and would delete a disk that is named by its ID. They cannot plan that deletion either.
+	for _, slot := range slots {
+		_, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Deletions: planOf([]doomed{{"disk", slot}})})
+		if errs.Is(err, errs.Invalid) {
+			return errs.New(errs.Unsupported, "cannot use --abandon: the servers are older than this program").
+				WithHint("with these servers, `provisionr delete disk PROVIDER/SLOT` does the same")
+		}
+		all = append(all, doomed{"disk", slot})
+	}
+	question := "give up the data of " + strings.Join(slots, ", ") + "? The disks stay, but the next machine may start without them."
+	if err := session.Confirm(ctx, d.streams, d.yes, question); err != nil {
+		return err
+	}
+	return d.run(ctx, c, all, nil, nil)
+}
+
 // several shows what has matched and what would be lost, also with --yes, and deletes nothing unless all can go.
 func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) error {
 	users, err := usersOf(ctx, c, all)
@@ -257,7 +282,9 @@ func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) 
 		}
 	}
 	preview.Backups(ctx, c, d.streams.Err, namesOf(all, "machine"))
-	freed := func(kind, name string) bool { return len(users[doomed{deletables[rank(kind)].kind, name}]) > 0 }
+	freed := func(kind, name string) bool {
+		return len(users[doomed{deletables[rank(kind)].kind, name}]) > 0 || kind == "Disk" && namesOf(all, "pool") != nil
+	}
 	question := "delete " + text.Count(len(all), "object") + "?"
 	approved, err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf(all), freed, d.yes, question)
 	if err != nil {
@@ -277,7 +304,7 @@ func namesOf(all []doomed, kind string) (names []string) {
 
 func planOf(all []doomed) (deletions []*provisionrv1.Deletion) {
 	for _, item := range all {
-		if kind := manifestKind(item.kind); kind != "" {
+		if kind := plannedKind(item.kind); kind != "" {
 			deletions = append(deletions, &provisionrv1.Deletion{Kind: kind, Name: item.name})
 		}
 	}
@@ -292,7 +319,7 @@ func (d *deleter) run(ctx context.Context, c *session.Client, all []doomed, user
 	leaving := namesOf(all, "pool")
 	for i, item := range all {
 		var fingerprint string
-		if approved != nil && manifestKind(item.kind) != "" {
+		if approved != nil && plannedKind(item.kind) != "" {
 			fingerprint, approved = approved[0], approved[1:]
 		}
 		if part := partsOf[item.kind]; len(namesOf(all[:i], part)) > 0 {
@@ -302,8 +329,9 @@ func (d *deleter) run(ctx context.Context, c *session.Client, all []doomed, user
 		if leaving != nil && (item.kind == "disk" || len(namesOf(users[item], "pool")) > 0) {
 			err, leaving = d.awaitPools(ctx, c, leaving), nil
 		}
+		var report string
 		if err == nil {
-			err = item.delete(ctx, c, d.abandon, fingerprint)
+			report, err = item.delete(ctx, c, d.abandon, fingerprint)
 		}
 		if err != nil {
 			if len(all) > 1 {
@@ -311,7 +339,7 @@ func (d *deleter) run(ctx context.Context, c *session.Client, all []doomed, user
 			}
 			return err
 		}
-		fmt.Fprintf(d.streams.Out, "%s is being deleted\n", item)
+		fmt.Fprintln(d.streams.Out, render.Clean(report))
 	}
 	if !d.wait || leaving == nil {
 		return nil

@@ -50,9 +50,9 @@ type doomed struct{ kind, name string }
 
 func (d doomed) String() string { return d.kind + "/" + d.name }
 
-// manifestKind returns the kind as manifests spell it, or "" if they cannot declare it. Only those kinds have a plan.
-func manifestKind(kind string) string {
-	for _, spelt := range spec.Kinds() {
+// plannedKind returns the kind as plans spell it, or "" if its deletion has no plan.
+func plannedKind(kind string) string {
+	for _, spelt := range append([]string{"Disk"}, spec.Kinds()...) {
 		if strings.EqualFold(spelt, strings.ReplaceAll(kind, "-", "")) {
 			return spelt
 		}
@@ -60,7 +60,9 @@ func manifestKind(kind string) string {
 	return ""
 }
 
-func (d doomed) delete(ctx context.Context, c *session.Client, abandon bool, fingerprint string) (err error) {
+// delete makes the request, and returns the line that reports its success.
+func (d doomed) delete(ctx context.Context, c *session.Client, abandon bool, fingerprint string) (report string, err error) {
+	var response *provisionrv1.WriteResponse
 	id := session.RequestID()
 	infra := &provisionrv1.DeleteInfraRequest{Kind: d.kind + "s", Name: d.name, RequestId: id, Abandon: abandon, Fingerprint: fingerprint}
 	switch d.kind {
@@ -84,9 +86,9 @@ func (d doomed) delete(ctx context.Context, c *session.Client, abandon bool, fin
 	case "user":
 		_, err = c.Access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: d.name, Fingerprint: fingerprint})
 	default:
-		_, err = c.Infra.DeleteInfra(ctx, infra)
+		response, err = c.Infra.DeleteInfra(ctx, infra)
 	}
-	return err
+	return cmp.Or(response.GetNote(), d.String()+" is being deleted"), err
 }
 
 // staticRecord finds the zone that declares a name, which ends in a dot.

@@ -1,0 +1,76 @@
+package walk
+
+import (
+	"errors"
+	"path"
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// releaseDisks runs `delete disk` with the name of a slot, which deletes no disk.
+func (w *walk) releaseDisks(name, flag string) error {
+	_, err := w.DeleteInfra(w.ctx, &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: name, Abandon: flag == "--abandon"})
+	if err == nil {
+		w.slot(path.Base(name)).giveUp()
+	}
+	return err
+}
+
+// tidy deletes the disks that a provider's audit calls superseded.
+func (w *walk) tidy(at string) error {
+	return w.deleteDisks(at, func(e *provisionrv1.AuditEntry) bool { return strings.Contains(e.State, "superseded") })
+}
+
+// wipe tries to delete every kept disk at a provider, whatever its slot is doing.
+func (w *walk) wipe(at string) error {
+	return w.deleteDisks(at, func(*provisionrv1.AuditEntry) bool { return true })
+}
+
+func (w *walk) deleteDisks(at string, chosen func(*provisionrv1.AuditEntry) bool) error {
+	audit, err := w.AuditProvider(w.ctx, &provisionrv1.AuditProviderRequest{Name: at})
+	if err != nil {
+		return err
+	}
+	kept, err := provider.KeptDisks(w.ctx, w.Providers[at], "")
+	for _, k := range kept {
+		if slices.ContainsFunc(audit.Entries, func(e *provisionrv1.AuditEntry) bool { return e.ProviderId == at+"/"+k.Id && chosen(e) }) {
+			err = errors.Join(err, w.deleteDisk(at, k))
+		}
+	}
+	return err
+}
+
+// deleteDisk deletes a disk as planned. A slot's last write may go with it only if the plan said so and the slot has left its pool.
+func (w *walk) deleteDisk(at string, k *provisionrv1.KeptDisk) error {
+	name := at + "/" + k.Id
+	plan, err := w.Plan(w.ctx, &provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: "Disk", Name: name}}})
+	if err != nil {
+		return err
+	}
+	change := plan.Changes[0]
+	_, err = w.DeleteInfra(w.ctx, &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: name, Fingerprint: change.Fingerprint})
+	key := diskKey(at, k.Slot, k.Set, k.Number)
+	d := w.disks[key]
+	if err != nil || d == nil {
+		return err
+	}
+	w.log("  ! %s", change.Losses[0])
+	w.count("seen", "deleted kept disks")
+	poolName, index := state.SplitSlot(k.Slot)
+	pool := w.Read().Pool(poolName)
+	stays := state.Stays(pool, index) && pool.GetMetadata().GetDeleted() == nil
+	switch superseded := strings.Contains(change.Losses[0], "superseded"); {
+	case superseded && w.needed(d):
+		w.fail("the only copy is called superseded", "%s: %v", k.Slot, d)
+	case stays && w.needed(d):
+		w.fail("a disk that its slot needs is deleted", "%s: %v", k.Slot, d)
+	case !superseded && !stays && d.stamp > 0:
+		w.slot(k.Slot).volumes[d.label].mayBeLost = true
+	}
+	delete(w.disks, key)
+	return nil
+}

@@ -1,0 +1,108 @@
+package api
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+const keptData = "hardware: {disks: [{sizeGib: 16, keep: true}]}, filesystems: [{path: /data, disk: 1}], "
+
+// betweenMachines has a pool db at east whose slot db-2 has lost its machine, and has its data on the detached disk vol-2 of 60 GiB.
+func betweenMachines(t *testing.T) (*cluster, *fakeCloud) {
+	c, east, _ := twoClouds(t)
+	c.withMachines(keptData + "provider: east, backups: {paths: [/data], repository: 's3:backups.example/db', secret: key}")
+	id := c.store.Read().Slot("db-2").GetHolder()
+	facts := &provisionrv1.Facts{Backup: &provisionrv1.BackupReport{Snapshot: "a", Time: timestamppb.New(time.Now().Add(-330 * time.Minute))}}
+	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{Id: id, Facts: facts}}})
+	c.do(deleteObject("machines", id))
+	c.phase(id, c.store.Read().Machine(id).GetStatus().GetPhase(), provisionrv1.Phase_PHASE_TERMINATING)
+	c.phase(id, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_GONE)
+	east.disks = []*provisionrv1.KeptDisk{{Id: "vol-2", Slot: "db-2", Number: 1, SizeGib: 60}}
+	return c, east
+}
+
+func scaledAway(t *testing.T) (*cluster, *fakeCloud) {
+	c, east := betweenMachines(t)
+	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: "db"}}})
+	return c, east
+}
+
+func (c *cluster) deleteDisk(req *provisionrv1.DeleteInfraRequest) error {
+	req.Kind = "disks"
+	_, err := provisionrv1.NewInfraServiceClient(c.as(admin)).DeleteInfra(c.t.Context(), req)
+	return errs.FromRPC(err)
+}
+
+// Safeguard: A slot's current disk cannot be deleted between two machines.
+func TestDiskBetweenMachinesIsNotDeleted(t *testing.T) {
+	c, east := betweenMachines(t)
+	if err := c.deleteDisk(&provisionrv1.DeleteInfraRequest{Name: "east/vol-2"}); !errs.Is(err, errs.Conflict) || len(east.disks) != 1 {
+		t.Errorf("got %v and the disks %v, want a conflict", err, east.disks)
+	}
+}
+
+func TestOneOfTwinDisksCanBeDeleted(t *testing.T) {
+	c, east := betweenMachines(t)
+	east.disks = append(east.disks, &provisionrv1.KeptDisk{Id: "restored", Slot: "db-2", Number: 1})
+	c.ok(c.deleteDisk(&provisionrv1.DeleteInfraRequest{Name: "east/vol-2"}))
+	if err := c.deleteDisk(&provisionrv1.DeleteInfraRequest{Name: "east/restored"}); !errs.Is(err, errs.Conflict) {
+		t.Errorf("got %v for the second, want a conflict", err)
+	}
+}
+
+func TestDiskIsDeletedAsPlanned(t *testing.T) {
+	c, east := scaledAway(t)
+	deletions := []*provisionrv1.Deletion{{Kind: "Disk", Name: "east/vol-2"}}
+	r, err := provisionrv1.NewManifestServiceClient(c.as(admin)).Plan(t.Context(), &provisionrv1.PlanRequest{Deletions: deletions})
+	c.ok(err)
+	sameLines(t, "losses", r.Changes[0].Losses, "disk 1, 60 GiB, of db-2 is deleted: the slot's current data in /data is lost")
+	sameLines(t, "warnings", r.Changes[0].Warnings, "the last backup of db-2 is 5h old")
+	if err := c.deleteDisk(&provisionrv1.DeleteInfraRequest{Name: "east/vol-2", Fingerprint: "another"}); err == nil {
+		t.Fatal("the disk was deleted with the fingerprint of another plan")
+	}
+	for range 2 {
+		c.ok(c.deleteDisk(&provisionrv1.DeleteInfraRequest{Name: "east/vol-2", Fingerprint: r.Changes[0].Fingerprint, RequestId: "once"}))
+	}
+	if len(east.disks) > 0 || !c.store.Read().DiskHome("db-2").GetReleased() {
+		t.Errorf("the disks are %v, and the record is %v", east.disks, c.store.Read().DiskHome("db-2"))
+	}
+}
+
+// Safeguard: The kept disks of a protected pool are neither deleted nor given up.
+func TestProtectedPoolKeepsItsOldDisks(t *testing.T) {
+	c, east := scaledAway(t)
+	protected := c.poolWith("db", keptData+"provider: east, safety: {protect: true}")
+	protected.GetPool().Spec.Size = 1
+	c.commit(protected)
+	for _, req := range []*provisionrv1.DeleteInfraRequest{{Name: "east/vol-2"}, {Name: "east/db-2", Abandon: true}} {
+		if err := c.deleteDisk(req); !strings.Contains(errs.HintOf(err), "unprotect db") || len(east.disks) != 1 {
+			t.Errorf("%s: got %v and the disks %v, want a refusal", req.Name, err, east.disks)
+		}
+	}
+}
+
+func TestNameOfSlotDeletesNoDisk(t *testing.T) {
+	c, east := scaledAway(t)
+	err := c.deleteDisk(&provisionrv1.DeleteInfraRequest{Name: "east/db-2"})
+	if !strings.Contains(errs.HintOf(err), "delete disk east/vol-2") || c.store.Read().DiskHome("db-2").GetReleased() {
+		t.Errorf("got %v, want a refusal that names the disk", err)
+	}
+	c.ok(c.deleteDisk(&provisionrv1.DeleteInfraRequest{Name: "east/db-2", Abandon: true}))
+	if len(east.disks) != 1 || !c.store.Read().DiskHome("db-2").GetReleased() {
+		t.Errorf("the disks are %v, and the record is %v", east.disks, c.store.Read().DiskHome("db-2"))
+	}
+}
+
+func TestPlanOfAMoveGoesByTheRealSize(t *testing.T) {
+	c, _ := betweenMachines(t)
+	c.serving(2)
+	sameLines(t, "warnings", containing(c.changes(c.poolWith("db", keptData+"provider: west"))[0].Warnings, "GiB"),
+		"disk 1 of db-2 has 60 GiB, so its copy gets 60 GiB too, although sizeGib is 16")
+}

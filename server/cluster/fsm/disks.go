@@ -1,0 +1,77 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/keptdisk"
+	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// maxCopiedDisks bounds a slot's record of verified copies. The oldest are forgotten, and count as not copied from then on.
+const maxCopiedDisks = 64
+
+// deleteDisk permits the deletion of a kept disk. The provider may still refuse it, so the slot keeps its claim to the data.
+func (a *applier) deleteDisk(c *raftlogv1.DeleteDisk) *errs.Error {
+	disk := keptdisk.Disk{KeptDisk: c.GetDisk(), Provider: c.GetProvider(), HasTwin: c.GetHasTwin()}
+	if err := disk.CheckUnused(&a.Snapshot); err != nil {
+		return err
+	}
+	pool, _ := state.SplitSlot(disk.GetSlot())
+	if err := a.permit(loss.OfDisk(pool, disk.GetSlot(), disk.Name()), provisionrv1.Permission_PERMISSION_COMMAND); err != nil {
+		return err
+	}
+	// The disks that were copied onto this one are now the only ones with their data.
+	if home := a.DiskHome(disk.GetSlot()); len(home.GetCopied()) > 0 && disk.Content(&a.Snapshot) == keptdisk.Current {
+		home = state.ShallowCopy(home)
+		home.Copied = slices.DeleteFunc(slices.Clone(home.Copied), func(c *raftlogv1.CopiedDisk) bool { return c.GetOnto() == disk.GetNumber() })
+		a.Put(home)
+	}
+	return nil
+}
+
+// giveUpDisks lets a slot start without the data that it has at a provider, at a person's request.
+func (a *applier) giveUpDisks(c *raftlogv1.ReleaseDisks) *errs.Error {
+	if a.FeatureLevel() >= state.LevelLosses {
+		pool, _ := state.SplitSlot(c.GetSlot())
+		name := c.GetProvider() + "/" + c.GetSlot()
+		if err := a.permit(loss.OfDisk(pool, c.GetSlot(), name), provisionrv1.Permission_PERMISSION_COMMAND); err != nil {
+			return err
+		}
+	}
+	a.releaseDisks(c.GetSlot(), c.GetProvider())
+	return nil
+}
+
+// verifiedCopies returns the disks whose data a replacement has as it takes over: those that it has copied from the slot's holder, and
+// the earlier disks that had been copied onto those.
+func (a *applier) verifiedCopies(holder, replacement *provisionrv1.Machine) (all []*raftlogv1.CopiedDisk) {
+	if a.FeatureLevel() < state.LevelLosses || state.FinalPass(holder) == 0 || !state.CopyProgress(holder, replacement).GetDone() {
+		return nil
+	}
+	source, copied := replace.DataWith(&a.Snapshot, holder), replace.By(&a.Snapshot, replacement).With(replace.Copied)
+	for _, earlier := range source.GetCopied() {
+		if i := slices.IndexFunc(copied, func(d replace.Disk) bool { return d.Number == earlier.GetOnto() }); i >= 0 {
+			earlier = state.ShallowCopy(earlier)
+			earlier.Onto = copied[i].Onto
+			all = append(all, earlier)
+		}
+	}
+	for _, d := range copied {
+		all = append(all, &raftlogv1.CopiedDisk{Provider: source.GetProvider(), Set: source.GetSet(), Number: d.Number, Onto: d.Onto})
+	}
+	return all[max(0, len(all)-maxCopiedDisks):]
+}
+
+// recordCopies stores the verified copies that have filled a slot's current disks.
+func (a *applier) recordCopies(slot string, copies []*raftlogv1.CopiedDisk) {
+	if home := a.DiskHome(slot); home != nil && len(copies) > 0 {
+		home = state.ShallowCopy(home)
+		home.Copied = copies
+		a.Put(home)
+	}
+}

@@ -1,0 +1,55 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+// sourceTimeout bounds the wait for the provider that a slot is leaving.
+const sourceTimeout = 10 * time.Second
+
+// setDiskSizes gives the kept disks of a launch request their real sizes: a disk among existing keeps its own, and the target of a copy
+// gets that of the original.
+func (c caller) setDiskSizes(ctx context.Context, s *state.Snapshot, request *provisionrv1.LaunchRequest, existing []*provisionrv1.KeptDisk) {
+	if len(request.GetKeptDisks()) == 0 || s.FeatureLevel() < state.LevelLosses {
+		return
+	}
+	raise := func(number, gib uint32) {
+		disk := request.Hardware.Disks[number-1]
+		disk.SizeGib = max(disk.SizeGib, gib)
+	}
+	for _, d := range existing {
+		if d.GetSet() == request.GetDiskSet() && slices.Contains(request.GetKeptDisks(), d.GetNumber()) {
+			raise(d.GetNumber(), d.GetSizeGib())
+		}
+	}
+	r := replace.By(s, s.Machine(request.GetMachineId()))
+	if !r.Copies {
+		return
+	}
+	originals, err := c.sourceDisks(ctx, r.From, request.GetSlot())
+	if err != nil {
+		// The provider's outage may be the reason for the move.
+		c.Logger.Warn("cannot list the disks to be copied; using their recorded sizes", "slot", request.GetSlot(), "error", err)
+	}
+	old := s.Machine(s.Slot(request.GetSlot()).GetHolder())
+	for _, d := range r.With(replace.Copied) {
+		raise(d.Onto, r.CopyGib(s, old, d, r.RealGib(s, old, d.Number, originals)))
+	}
+}
+
+func (c caller) sourceDisks(ctx context.Context, providerName, slot string) ([]*provisionrv1.KeptDisk, error) {
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	p, err := c.provider(ctx, providerName)
+	if err != nil {
+		return nil, err
+	}
+	return provider.KeptDisks(ctx, p, slot)
+}

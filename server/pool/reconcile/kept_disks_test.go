@@ -1,0 +1,92 @@
+package reconcile_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/keptdisk"
+)
+
+// detached returns a disk of web-1 as a provider lists it while no instance has it.
+func detached(provider string, set uint32) keptdisk.Disk {
+	return keptdisk.Disk{Provider: provider, KeptDisk: &provisionrv1.KeptDisk{Id: "vol", Slot: "web-1", Number: 1, Set: set}}
+}
+
+func (m *mover) expectContent(d keptdisk.Disk, want keptdisk.Content) {
+	m.t.Helper()
+	if got := d.Content(m.Read()); got != want {
+		m.t.Errorf("set %d at %s is %s, want %s", d.GetSet(), d.Provider, got, want)
+	}
+}
+
+// Safeguard: A disk is called superseded only while verified copies lead from it to a current disk.
+func TestOnlyCopiedDisksAreSuperseded(t *testing.T) {
+	moving(t, withData, nil, func(m *mover) {
+		for _, at := range []string{"b", "c"} {
+			m.to(at)
+			m.arrives(at)
+			m.expectContent(detached("a", 0), keptdisk.Superseded)
+		}
+		m.to("a", func(s *provisionrv1.PoolSpec) { s.Rollout.MoveData = "drain" })
+		m.arrives("a")
+		m.expectContent(detached("c", 3), keptdisk.NotCopied)
+	})
+}
+
+func TestOriginalIsNotCopiedOnceItsCopyIsDeleted(t *testing.T) {
+	moving(t, withData, nil, func(m *mover) {
+		m.to("b")
+		m.arrives("b")
+		m.least = 0
+		m.Remove("pools", "web")
+		m.Until("the pool is gone", func(s *state.Snapshot) bool { return s.Pool("web") == nil })
+		m.expectContent(detached("a", 0), keptdisk.Superseded)
+		deletion := &raftlogv1.DeleteDisk{Provider: "b", Disk: detached("b", 1).KeptDisk}
+		if err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_DeleteDisk{DeleteDisk: deletion}}); err != nil {
+			t.Fatal(err)
+		}
+		m.expectContent(detached("a", 0), keptdisk.NotCopied)
+	})
+}
+
+// Safeguard: Neither the source nor the target of a move can be deleted until the slot is ready on the copy.
+func TestMoveNeedsBothDisks(t *testing.T) {
+	moving(t, withData, nil, func(m *mover) {
+		m.to("b")
+		m.Until("web-1 has moved", func(s *state.Snapshot) bool {
+			holder := s.Machine(s.Slot("web-1").GetHolder())
+			moved := holder.GetSpec().GetProvider() == "b" && state.Served(holder)
+			if !moved && (detached("a", 0).CheckUnused(s) == nil || detached("b", 1).CheckUnused(s) == nil) {
+				t.Fatalf("a disk can be deleted:\n%s", m.Describe())
+			}
+			return moved
+		})
+		m.arrives("b")
+		if err := detached("a", 0).CheckUnused(m.Read()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestCopyIsAsLargeAsTheOriginal(t *testing.T) {
+	moving(t, withData, nil, func(m *mover) {
+		a := m.clouds["a"].Provider(reconciletest.ClusterID)
+		originals, err := a.KeptDisks(context.Background(), "web-1")
+		if err == nil {
+			err = a.GrowKeptDisk(context.Background(), originals[0].GetId(), 60)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.to("b")
+		m.arrives("b")
+		copies, err := m.clouds["b"].Provider(reconciletest.ClusterID).KeptDisks(context.Background(), "web-1")
+		if err != nil || copies[0].GetSizeGib() != 60 || m.Read().DiskHome("web-1").GetDisks()[0].GetSizeGib() != 60 {
+			t.Errorf("got %v (%v) and the record %v, want 60 GiB", copies, err, m.Read().DiskHome("web-1"))
+		}
+	})
+}
