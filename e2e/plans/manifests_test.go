@@ -83,7 +83,8 @@ var notGenerated = map[string]string{
 	"keepHostname":                         "only for adopted machines",
 	"bake rebakeAfter":                     "only choose a cache",
 	"ttl machineTtl jobs scaling":          "act later; TestPlanNamesLaterDeletions has them",
-	"minSize safety verify mode":           "steer the servers and the agent, and are not on a machine",
+	"safety":                               "steers the servers; TestProtectionIsLiftedSeparately has its refusals",
+	"minSize verify mode":                  "steer the servers and the agent, and are not on a machine",
 	"extends keepSize skipInContainers":    "resolved before a plan is made",
 }
 

@@ -27,6 +27,9 @@ type pool struct {
 	troubled bool
 	// undrained means that since then a cloud has been down, or the operator has done without turns.
 	undrained bool
+	// protected means that the operator has set safety.protect. protectedSize is the largest size since then.
+	protected     bool
+	protectedSize uint32
 	// predictions are those of the plan that led to generation.
 	generation  uint64
 	predictions []prediction
@@ -94,6 +97,7 @@ func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut 
 	for _, line := range c.Losses {
 		w.accept(line)
 	}
+	w.noteProtection(p, c)
 	p.turnsOver = p.turnsOver || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), machinesGo.MatchString)
 	for _, line := range c.Warnings {
 		for _, name := range slotName.FindAllString(line, -1) {
@@ -154,7 +158,8 @@ func (w *walk) checkSettled(p *pool) {
 	}
 	s := stored.GetSpec()
 	p.predictions, p.troubled, p.undrained = nil, false, false
-	p.turnsOver = p.turnsOver && (cmp.Or(s.GetTtl(), s.GetMachineTtl(), s.GetSpot().GetReturnAfter()) != nil || s.GetScaling() != nil)
+	expiresOrShrinks := !p.protected && (cmp.Or(s.GetTtl(), s.GetMachineTtl()) != nil || s.GetScaling() != nil)
+	p.turnsOver = p.turnsOver && (expiresOrShrinks || s.GetSpot().GetReturnAfter() != nil)
 	for _, m := range w.machinesOf(p.name) {
 		if lacks := w.lacks(m, s); lacks != "" {
 			w.fail("a settled pool differs from its spec", "%s (%.6s) lacks its %s", m.slot, m.id, lacks)

@@ -119,13 +119,16 @@ func (w *walk) attend(p *pool, tried map[string]int, late bool) {
 	if late && (p.spec.GetSafety().GetRepairDisabled() || p.spec.GetRollout().GetMustDrain()) {
 		order = slices.Insert(order, 0, "delete machine")
 	}
-	for _, verb := range order {
+	for _, verb := range append(order, "unprotect") {
 		if i := slices.IndexFunc(commands, func(c string) bool { return strings.HasPrefix(c, verb) }); i >= 0 {
 			if slot := slotName.FindString(commands[i]); verb == "delete disk" && !w.slot(slot).mayWait {
 				w.fail("no plan warned of a wait", "%s", w.describe([]string{p.name}, nil))
 			}
 			w.count("waits", rollout.GetState()+" until "+verb)
 			tried[commands[i]]++
+			if p.protected && strings.HasPrefix(verb, "delete") {
+				w.step("unprotect " + p.name) // The refusal would advise it.
+			}
 			w.step(commands[i])
 			return
 		}

@@ -24,6 +24,8 @@ func verbs() []verb {
 		{"apply", "POOL EDITS", 70, two((*walk).apply)},
 		{"scale", "POOL <0|1|1|2|2|3|3>", 14, two((*walk).scale)},
 		{"delete pool", "POOL", 2, (*walk).deletePool},
+		{"protect", "POOL", 4, (*walk).protect},
+		{"unprotect", "POOL", 3, (*walk).unprotect},
 		{"rollout undo", "POOL", 7, (*walk).undo},
 		{"rollout pause", "<db|db|web|--all>", 4, (*walk).pause},
 		{"rollout resume", "<db|db|web|--all|db --at-once>", 5, two((*walk).resume)},
@@ -74,6 +76,7 @@ func (w *walk) step(line string) {
 			}
 			w.checkRuns()
 			w.checkHalts()
+			w.checkProtection()
 			return
 		}
 	}
@@ -185,7 +188,7 @@ func (w *walk) hold(name string, release bool) error {
 }
 
 func (w *walk) deleteMachine(name string) error {
-	if m := w.machine(w.Read().MachineNamed(name).GetMetadata().GetName()); m != nil {
+	if m := w.machine(w.Read().MachineNamed(name).GetMetadata().GetName()); m != nil && !w.pools[m.launch.Pool].protected {
 		w.doom(m)
 	}
 	return failure(w.DeleteMachine(w.ctx, &provisionrv1.DeleteMachineRequest{Name: name}))

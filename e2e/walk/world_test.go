@@ -160,6 +160,7 @@ func (w *walk) log(format string, args ...any) {
 func (w *walk) pass(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end) && w.holds(); {
 		time.Sleep(tick)
+		w.checkProtection()
 		w.followClouds()
 		for _, m := range w.machines {
 			w.work(m)

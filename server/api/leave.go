@@ -31,6 +31,10 @@ func (s *machineService) LeaveMachine(ctx context.Context, req *provisionrv1.Lea
 		return nil, err
 	}
 	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
+	// The state machine's refusal would come only after the machine has left.
+	if err := state.RefuseIfProtected(snapshot.Pool(m.GetSpec().GetPool()), "let machine "+slot+" leave"); err != nil {
+		return nil, err
+	}
 	if err := s.tryConditions(ctx, deleteObject("machines", id)); err != nil {
 		return nil, err
 	}

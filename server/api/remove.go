@@ -35,6 +35,9 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 	}}
 	out.Losses = append(out.Losses, poolview.BackupAges(s.State.Read(), pool, time.Now(), slot)...)
 	if req.DryRun {
+		if err := state.RefuseIfProtected(pool, "remove machine "+slot); err != nil {
+			return nil, err
+		}
 		out.Message = fmt.Sprintf("pool %s would have size %d, without %s", name, size, slot)
 		return out, nil
 	}

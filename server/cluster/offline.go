@@ -77,6 +77,9 @@ func (o *Offline) Holds() (index uint64, written time.Time) {
 	return o.disk.State().Read().Version().GetIndex(), o.disk.Written()
 }
 
+// Pools returns the pools that the member knows of.
+func (o *Offline) Pools() []*provisionrv1.Pool { return slices.Collect(o.disk.State().Read().Pools()) }
+
 // Others are the names of the other members.
 func (o *Offline) Others() []string { return othersOf(o.disk.State().Read(), o.Name) }
 

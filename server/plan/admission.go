@@ -103,6 +103,9 @@ func dropLocalNetwork(snapshot *state.Snapshot, s *provisionrv1.PoolSpec) {
 
 // admit completes objects from the snapshot and runs the validation that the FSM does not. The result has the pools' effective sizes.
 func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
+	if onlySwitchProtection(snapshot, objects) {
+		return objects, nil
+	}
 	if err := setOwners(snapshot, objects); err != nil {
 		return nil, err
 	}
@@ -126,6 +129,16 @@ func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv
 		}
 	}
 	return objects, nil
+}
+
+// onlySwitchProtection reports whether the request is one stored pool, with no other change to its spec than that of safety.protect.
+// That needs no validation and no provider: a pool whose image or neighbour is gone could otherwise be neither protected nor deleted.
+func onlySwitchProtection(snapshot *state.Snapshot, objects []*provisionrv1.Object) bool {
+	if len(objects) != 1 {
+		return false
+	}
+	stored := snapshot.Pool(spec.Name(objects[0]))
+	return stored != nil && proto.Equal(objects[0].GetPool().GetSpec(), spec.WithProtection(stored.GetSpec(), !state.Protected(stored)))
 }
 
 // withoutOutputFields returns the objects without their output-only fields. The version stays, as a precondition.

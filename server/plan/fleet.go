@@ -26,17 +26,29 @@ func fleetConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Poo
 			c.Outlook = append(c.Outlook, line)
 		}
 	}
-	switch ttl, end := s.GetTtl().AsDuration(), before.GetFleet().GetExpires(); {
+	switch ttl, end := state.TTL(s).AsDuration(), before.GetFleet().GetExpires(); {
 	case ttl == 0 && end != nil:
 		say(false, "the pool no longer expires")
 	case ttl == 0:
-	case proto.Equal(s.GetTtl(), old.GetTtl()):
+	case proto.Equal(s.GetTtl(), state.TTL(old)):
 		say(false, "the pool still expires at %s: an unchanged ttl does not extend its life", state.Moment(end.AsTime()))
 	default:
 		say(end == nil || now.Add(ttl).Before(end.AsTime()), "the pool and its machines are deleted %s after this is applied", spec.FormatDuration(ttl))
 	}
-	if ttl := s.GetMachineTtl().AsDuration(); ttl > 0 {
-		say(old.GetMachineTtl() == nil || ttl < old.GetMachineTtl().AsDuration(),
+	if expiresBelowMinimum(s) {
+		line := fmt.Sprintf("the ttl deletes all machines although safety.keepAtLeast is %d: to keep them, remove ttl or set safety.protect",
+			s.GetSafety().GetKeepAtLeast())
+		if expiresBelowMinimum(old) {
+			c.Warnings = append(c.Warnings, line)
+		} else {
+			c.Losses = append(c.Losses, line)
+		}
+	}
+	if state.Protected(after) && (s.GetTtl() != nil || s.GetMachineTtl() != nil) {
+		c.Warnings = append(c.Warnings, "ttl and machineTtl have no effect while safety.protect is set")
+	}
+	if ttl := state.MachineTTL(s).AsDuration(); ttl > 0 {
+		say(state.MachineTTL(old) == nil || ttl < old.GetMachineTtl().AsDuration(),
 			"each machine is replaced %s after its launch%s", spec.FormatDuration(ttl), alreadyAged(snapshot, after, now))
 	}
 	if wait, was := soonestReturn(s), soonestReturn(old); wait > 0 {
@@ -55,8 +67,10 @@ func fleetConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Poo
 		say(true, "machines no longer finish their jobs before they are removed, replaced or restarted")
 	}
 	switch policy := s.GetScaling(); {
+	case policy != nil && state.Protected(after):
+		say(false, "the size can grow from %d to %d, but does not shrink while safety.protect is set", s.GetSize(), policy.GetMax())
 	case policy != nil:
-		say(policy.GetMin() < s.GetSize() && (old.GetScaling() == nil || policy.GetMin() < old.GetScaling().GetMin()),
+		say(policy.GetMin() < s.GetSize() && (old.GetScaling() == nil || state.Protected(before) || policy.GetMin() < old.GetScaling().GetMin()),
 			"the size moves between %d and %d, starting at %d; machines that are not needed for %s are deleted",
 			policy.GetMin(), policy.GetMax(), s.GetSize(), spec.FormatDuration(policy.GetShrinkAfter().AsDuration()))
 	case old.GetScaling() != nil:
@@ -67,6 +81,11 @@ func fleetConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Poo
 		say(false, "the size is at least %d from %s to %s %s (%s)", entry.GetSize(), w.GetFrom(), w.GetTo(), w.GetTimezone(), cmp.Or(strings.Join(w.GetDays(), ", "), "every day"))
 	}
 	c.Warnings = append(c.Warnings, fleetWarnings(snapshot, s)...)
+}
+
+// expiresBelowMinimum reports whether a pool's ttl will delete the machines that safety.keepAtLeast asks to keep.
+func expiresBelowMinimum(s *provisionrv1.PoolSpec) bool {
+	return state.TTL(s) != nil && s.GetSafety().GetKeepAtLeast() > 0
 }
 
 // alreadyAged names the machines whose lifetime is over, as the end of a sentence.

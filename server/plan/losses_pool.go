@@ -166,6 +166,9 @@ func removedKeys(was, is map[string]string) []string {
 
 // safeguards lists those that a pool gives up.
 func (l *listing) safeguards(was, is *provisionrv1.PoolSpec) {
+	if was.GetSafety().GetProtect() && !is.GetSafety().GetProtect() {
+		l.add("safety.protect is lifted: the pool can be shrunk, and it, its machines and its kept disks can be deleted")
+	}
 	if was.GetRollout().GetMustDrain() && !is.GetRollout().GetMustDrain() {
 		l.add("rollout.mustDrain is removed: machines are deleted even if they have not drained")
 	}

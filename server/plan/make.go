@@ -73,7 +73,7 @@ func Make(ctx context.Context, request Request) (*Plan, error) {
 	for _, c := range r.Changes {
 		r.describeBackups(c)
 	}
-	if r.Refused == nil && r.Ask != nil {
+	if r.Refused == nil && r.Ask != nil && !onlySwitchProtection(r.Before, r.Apply) {
 		r.ask(ctx)
 	}
 	return r, nil

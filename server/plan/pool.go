@@ -95,7 +95,9 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		c.Outlook = append(c.Outlook, "the pool is paused: its machines get this after `provisionr rollout resume`, "+
 			"but its DNS names, its new roles and new entries of its cloud firewall apply at once")
 	}
-	if deleted > 0 {
+	if deleted > 0 && state.Protected(then) {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool is still shrinking, which now waits for `provisionr unprotect %s`", name))
+	} else if deleted > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("this deletes %s, with all data that is not on kept disks", text.Count(deleted, "machine")))
 	}
 	if replaced > 0 {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -26,7 +27,7 @@ func MayBeBusy(m *provisionrv1.Machine) bool {
 
 // SizeAfterApply returns the size of a pool once a spec is applied to it. present is nil for a new pool.
 func SizeAfterApply(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) uint32 {
-	if present.GetFleet().GetExpired() && proto.Equal(present.GetSpec().GetTtl(), wanted.GetTtl()) {
+	if present.GetFleet().GetExpired() && proto.Equal(present.GetSpec().GetTtl(), TTL(wanted)) {
 		return 0
 	}
 	size, scaling := wanted.GetSize(), wanted.GetScaling()
@@ -39,10 +40,10 @@ func SizeAfterApply(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) u
 	return size
 }
 
-// Reverted returns an earlier spec with the current size, lifetimes, jobs and scaling. Undoing a rollout must not bring back a ttl
-// or a smaller maximum, or stop protecting jobs or data.
+// Reverted returns an earlier spec with the current size, protection, lifetimes, jobs and scaling. Undoing a rollout must not bring back
+// a ttl or a smaller maximum, or stop protecting jobs or data.
 func Reverted(current, earlier *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
-	s, keep := proto.CloneOf(earlier), proto.CloneOf(current)
+	s, keep := spec.WithProtection(earlier, current.GetSafety().GetProtect()), proto.CloneOf(current)
 	s.Size, s.Ttl, s.MachineTtl, s.Jobs, s.Scaling = keep.Size, keep.Ttl, keep.MachineTtl, keep.Jobs, keep.Scaling
 	s.Bake, s.RebakeAfter = keep.Bake, keep.RebakeAfter
 	if keep.GetRollout().GetMustDrain() {
@@ -63,7 +64,7 @@ func (s *Snapshot) Paused(p *provisionrv1.Pool) bool {
 
 // EndOfLife returns when a machine's lifetime ends. ok is false if it has no limit, or has not been ready yet.
 func EndOfLife(p *provisionrv1.Pool, m *provisionrv1.Machine) (end time.Time, ok bool) {
-	ttl := p.GetSpec().GetMachineTtl()
+	ttl := MachineTTL(p.GetSpec())
 	if ttl == nil || !Served(m) {
 		return time.Time{}, false
 	}

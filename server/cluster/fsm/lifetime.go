@@ -9,20 +9,21 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // restoredLifetime is the minimum time that a pool has left after a restore: its ttl may have been extended after the snapshot.
 const restoredLifetime = time.Hour
 
 // fleetStatus returns the lifetime and scaling state of a pool that is applied over the current one. A ttl counts from when it
-// changed, so that adding one to an old pool does not delete the pool at once.
+// changed or the protection was lifted, so that neither deletes an old pool at once.
 func (a *applier) fleetStatus(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) *provisionrv1.FleetStatus {
-	ttl, before := wanted.GetTtl(), present.GetFleet()
+	ttl, before := state.TTL(wanted), present.GetFleet()
 	if ttl == nil && wanted.GetScaling() == nil {
 		return nil
 	}
 	status := &provisionrv1.FleetStatus{}
-	if proto.Equal(ttl, present.GetSpec().GetTtl()) {
+	if proto.Equal(ttl, state.TTL(present.GetSpec())) {
 		status.Expires, status.Expired = before.GetExpires(), before.GetExpired()
 	} else if ttl != nil {
 		status.Expires = timestamppb.New(a.now.AsTime().Add(ttl.AsDuration()))

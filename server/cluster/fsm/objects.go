@@ -151,6 +151,9 @@ func (a *applier) deleteObject(kind, name string) *errs.Error {
 	case "pools":
 		return a.deletePool(name)
 	case "machines":
+		if err := rules.DeleteMachine(&a.Snapshot, a.MachineNamed(name)); err != nil {
+			return err
+		}
 		return a.deleteMachine(name)
 	case "zones":
 		err = a.deleteZone(name)

@@ -48,9 +48,8 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 	if size > MaxPoolSize {
 		return errs.New(errs.Invalid, "pool %s has size %d: the limit is %d", name, size, MaxPoolSize)
 	}
-	if least := pool.GetSpec().GetSafety().GetKeepAtLeast(); size < least && size < present.GetSpec().GetSize() && !pool.GetFleet().GetExpired() {
-		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, size, least).
-			WithHint("fewer machines could not hold every copy of its data; lower the replication first, then safety.keepAtLeast")
+	if err := rules.Shrink(&a.Snapshot, present, pool); err != nil {
+		return err
 	}
 	if len(state.SlotNamed(name, max(1, size))) > maxName {
 		return errs.New(errs.Invalid, "the name %s is too long for a pool of %d machines", name, size).
@@ -185,6 +184,9 @@ func (a *applier) deletePool(name string) *errs.Error {
 	}
 	if present.GetMetadata().GetDeleted() != nil {
 		return nil
+	}
+	if err := state.RefuseIfProtected(present, "delete pool "+name); err != nil {
+		return err
 	}
 	pool := proto.CloneOf(present)
 	pool.Metadata.Deleted, pool.Metadata.Version = a.now, a.version

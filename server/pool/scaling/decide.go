@@ -22,6 +22,8 @@ type Input struct {
 	DemandErr error
 	// Paused is set while the pool's rollout is paused.
 	Paused bool
+	// Protected is set while the pool has safety.protect.
+	Protected bool
 }
 
 // History holds the sizes that a pool needed recently, largest and oldest first. It has at most one entry per size.
@@ -80,6 +82,9 @@ func (in Input) need(now time.Time) *provisionrv1.ScalingStatus {
 	}
 	if in.Paused {
 		atLeast(in.Size, "it does not shrink while its rollout is paused")
+	}
+	if in.Protected {
+		atLeast(in.Size, "it does not shrink while safety.protect is set")
 	}
 	if status.Needed > in.Policy.GetMax() {
 		status.Needed = in.Policy.GetMax()

@@ -43,6 +43,7 @@ func TestSizeNeeded(t *testing.T) {
 		"failure keeps":          {Input{Policy: &policy{Demand: &demand{}}, Size: 7, DemandErr: down}, 7},
 		"schedule despite it":    {Input{Policy: &policy{Demand: &demand{}, Schedule: office("Europe/Berlin")}, DemandErr: down}, 6},
 		"unknown is not load":    {Input{Policy: &policy{Spare: 1}, Size: 3, Unknown: 3}, 3},
+		"protected keeps":        {Input{Policy: &policy{}, Size: 4, Protected: true}, 4},
 		"paused does not shrink": {Input{Policy: &policy{}, Size: 4, Paused: true}, 4},
 	} {
 		tt.in.Policy.Max = 10

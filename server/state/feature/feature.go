@@ -42,10 +42,11 @@ func AgentLevel(spec *provisionrv1.PoolSpec) uint32 {
 
 // forAgents returns a spec without the newer fields that only servers read.
 func forAgents(p *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
-	if p == nil || p.Bake == nil && p.RebakeAfter == nil && !spec.Balanced(p) {
+	if p == nil || p.Bake == nil && p.RebakeAfter == nil && p.Safety == nil && !spec.Balanced(p) {
 		return p
 	}
 	out := state.ShallowCopy(p)
+	out.Safety = nil
 	out.Bake, out.RebakeAfter, out.LoadBalancers, out.PerProvider = nil, nil, nil, map[string]*provisionrv1.ProviderSettings{}
 	for name, own := range p.GetPerProvider() {
 		out.PerProvider[name] = state.ShallowCopy(own)

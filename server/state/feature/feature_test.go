@@ -19,6 +19,7 @@ func TestLevels(t *testing.T) {
 		{"pool", `files {content: "{{ add 1 2 }}"} services {content: "{{ add 1 2 }}"}`, 0, 0},
 		{"pool", `checks {command: "{{ add 1 2 }}"} rollout {windows {to: "00:00"}}`, 5, 0},
 		{"pool", `files {line: "x"}`, 6, 6},
+		{"pool", `safety {protect: true}`, 8, 0},
 		{"pool", `timers {}`, 6, 6},
 		{"pool", `os {distribution: "fedora" release: "42"}`, 0, 0},
 		{"pool", `os {distribution: "rocky" release: "9"}`, 6, 6},

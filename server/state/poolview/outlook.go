@@ -35,6 +35,9 @@ func accountFaults(s *state.Snapshot, p *provisionrv1.Pool) (faults []string) {
 }
 
 func lifetimeOutlook(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
+	if state.Protected(p) && (p.GetSpec().GetTtl() != nil || p.GetSpec().GetMachineTtl() != nil) {
+		return []string{"neither the pool nor its machines expire while safety.protect is set"}
+	}
 	held := ""
 	if s.Paused(p) {
 		held = ", but not while rollouts are paused"
@@ -44,6 +47,9 @@ func lifetimeOutlook(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
 		lines = append(lines, fmt.Sprintf("the pool expired at %s and is deleted when its jobs have finished%s", state.Moment(f.GetExpires().AsTime()), held))
 	case f.GetExpires() != nil:
 		lines = append(lines, fmt.Sprintf("the pool is deleted at %s%s; to keep it, change or remove spec.ttl", state.Moment(f.GetExpires().AsTime()), held))
+		if p.GetSpec().GetSafety().GetKeepAtLeast() > 0 {
+			lines = append(lines, "safety.keepAtLeast does not prevent that, but safety.protect does")
+		}
 	}
 	if p.GetSpec().GetMachineTtl() == nil {
 		return lines

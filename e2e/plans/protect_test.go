@@ -1,0 +1,39 @@
+package plans
+
+import (
+	"maps"
+	"strings"
+	"testing"
+)
+
+// Safeguard: The plan and the request both refuse to delete or shrink a protected pool, until a separate change lifts the protection.
+func TestProtectionIsLiftedSeparately(t *testing.T) {
+	empty := manifest{}
+	for _, o := range []object{{"Provider", "cloud"}, {"Network", "cloud"}, {"Zone", "default"}} {
+		empty[o] = required(o)
+	}
+	with := func(size, protect string) manifest {
+		m, db := maps.Clone(empty), object{"Pool", "db"}
+		m[db] = required(db)
+		m[db]["size"], m[db]["safety"] = size, "{protect: "+protect+"}"
+		return m
+	}
+	c, protected, lifted := newCluster(t), with("2", "true"), with("2", "false")
+	_, err := c.change(nil, protected)
+	c.ok(err)
+	before := c.observe()
+	for _, is := range []manifest{empty, with("1", "true"), with("1", "false")} {
+		if _, err := c.change(protected, is); err == nil || !strings.Contains(err.Error(), "safety.protect") {
+			t.Fatalf("got %v, want a refusal of\n%s", err, is)
+		}
+	}
+
+	changes, err := c.change(protected, lifted)
+	c.ok(err)
+	r := review{changes: changes, before: before, after: c.observe(), seen: map[string]int{}}
+	if r.all(); len(r.faults) > 0 || len(r.of("db").Machines) > 0 || !r.lost("db", "safety.protect is lifted") {
+		t.Errorf("lifting must be a loss that changes no machine: %q\nthe plan: %v", r.faults, changes)
+	}
+	_, err = c.change(lifted, empty)
+	c.ok(err)
+}

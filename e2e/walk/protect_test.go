@@ -1,0 +1,46 @@
+package walk
+
+import (
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func (w *walk) protect(name string) error { return w.apply(name, "safety.protect: true") }
+
+func (w *walk) unprotect(name string) error { return w.apply(name, "safety.protect: false") }
+
+// noteProtection follows a plan that was carried out. The operator relies on a protection until a plan lists its end as a loss.
+func (w *walk) noteProtection(p *pool, c *provisionrv1.Change) {
+	stored := w.Read().Pool(p.name).GetSpec()
+	lifts := slices.ContainsFunc(c.Losses, func(line string) bool { return strings.HasPrefix(line, "safety.protect is lifted") })
+	switch {
+	case lifts && stored.GetSize() < p.protectedSize && slices.ContainsFunc(c.Fields, isSize):
+		w.fail("one change lifts a protection and shrinks", "%s: %q", p.name, c.Losses)
+	case lifts:
+		p.protected = false
+	case !p.protected && stored.GetSafety().GetProtect():
+		p.protected, p.protectedSize = true, stored.GetSize()
+	}
+}
+
+func isSize(f *provisionrv1.FieldChange) bool { return f.Path == "spec.size" }
+
+// checkProtection fails if a pool that the operator knows as protected has lost the protection, is being deleted or has shrunk.
+func (w *walk) checkProtection() {
+	for _, name := range pools {
+		p, stored := w.pools[name], w.Read().Pool(name)
+		switch size := stored.GetSpec().GetSize(); {
+		case !p.protected:
+		case stored == nil || stored.Metadata.Deleted != nil:
+			w.fail("a protected pool is deleted", "%s", name)
+		case !stored.Spec.GetSafety().GetProtect():
+			w.fail("a protection is lifted unannounced", "%s", name)
+		case size < p.protectedSize:
+			w.fail("a protected pool shrinks", "%s: from %d to %d", name, p.protectedSize, size)
+		default:
+			p.protectedSize = size
+		}
+	}
+}

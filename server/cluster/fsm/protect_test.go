@@ -1,0 +1,90 @@
+package fsm
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+// withProtection sets safety.protect in the pool that a command applies.
+func withProtection(c *raftlogv1.Command) *raftlogv1.Command {
+	c.GetApplyObjects().Objects[0].GetPool().Spec.Safety = &provisionrv1.Safety{Protect: true}
+	return c
+}
+
+// Safeguard: A protected pool is neither deleted nor shrunk until a separate change lifts the protection.
+func TestProtectionRefusesLosses(t *testing.T) {
+	for name, loss := range map[string]*raftlogv1.Command{
+		"delete pool":     remove("pools", "ci"),
+		"delete machine":  remove("machines", "m1"),
+		"remove machine":  {Kind: &raftlogv1.Command_RemoveMachine{RemoveMachine: &raftlogv1.RemoveMachine{Id: "m1"}}},
+		"scale":           scale("ci", 1),
+		"lift and shrink": put(pool("ci", 1)),
+		"a lower maximum": scaledPool(0, 1),
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := initialised(t)
+			w.must(withProtection(put(pool("ci", 2))))
+			w.serving("m1", "ci", 1)
+			if err := w.refuse(errs.Conflict, loss); !strings.Contains(err.Hint, "`provisionr unprotect ci`") {
+				t.Errorf("%v has the hint %q", err, err.Hint)
+			}
+			w.must(put(pool("ci", 2)))
+			w.must(loss)
+		})
+	}
+}
+
+func TestOneChangeCannotShrinkAndProtect(t *testing.T) {
+	w := initialised(t)
+	w.must(put(pool("ci", 2)))
+	w.refuse(errs.Conflict, withProtection(put(pool("ci", 1))))
+}
+
+func TestProtectedPoolOnlyScalesUp(t *testing.T) {
+	w := initialised(t)
+	w.must(withProtection(scaledPool(1, 9)))
+	w.must(w.decision(3))
+	w.refuse(errs.Conflict, w.decision(2))
+}
+
+func TestProtectionPassesBrakesAndKeepsThem(t *testing.T) {
+	w := initialised(t)
+	w.must(put(pool("ci", 1)))
+	w.serving("m1", "ci", 1)
+	brakes := &raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Paused: new("night")}
+	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: brakes}})
+	w.must(withProtection(put(pool("ci", 1))))
+	w.refuse(errs.Conflict, remove("machines", "m1"))
+	w.must(put(pool("ci", 1)))
+	w.must(remove("machines", "m1"))
+	if r := w.store.Read().Pool("ci").GetRollout(); r.GetHalted() == "" || r.GetPaused() == "" {
+		t.Errorf("the rollout is %v, want it halted and paused", r)
+	}
+}
+
+// Safeguard: A protected pool does not expire, and its ttl counts from the start when the protection is lifted.
+func TestProtectionSuspendsTheTTL(t *testing.T) {
+	w := initialised(t)
+	mortal := func() *raftlogv1.Command {
+		o := pool("ci", 1)
+		o.GetPool().Spec.Ttl = durationpb.New(time.Hour)
+		return put(o)
+	}
+	w.must(mortal())
+	first := w.store.Read().Pool("ci").GetFleet().GetExpires().AsTime()
+	w.must(withProtection(mortal()))
+	if end := w.store.Read().Pool("ci").GetFleet().GetExpires(); end != nil {
+		t.Errorf("the protected pool expires at %v", end.AsTime())
+	}
+	w.must(mortal())
+	if end := w.store.Read().Pool("ci").GetFleet().GetExpires().AsTime(); !end.After(first) {
+		t.Errorf("the pool expires at %v, want later than %v", end, first)
+	}
+}

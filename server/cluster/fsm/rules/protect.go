@@ -1,0 +1,43 @@
+package rules
+
+import (
+	"fmt"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Shrink refuses a smaller size that safety.keepAtLeast or safety.protect forbids. present is nil for a new pool.
+func Shrink(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
+	name, from, to := pool.GetMetadata().GetName(), present.GetSpec().GetSize(), pool.GetSpec().GetSize()
+	if to >= from {
+		return nil
+	}
+	// This comes first, so that nobody lifts the protection for a size that is refused anyway.
+	if least := pool.GetSpec().GetSafety().GetKeepAtLeast(); to < least && !pool.GetFleet().GetExpired() {
+		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, to, least).
+			WithHint("%s", keepAtLeastHint(s))
+	}
+	if state.Protected(pool) && !state.Protected(present) {
+		return errs.New(errs.Conflict, "cannot shrink pool %s from %d to %d in the change that sets safety.protect", name, from, to).
+			WithHint("shrink it first, for example with `provisionr scale %s %d --wait`, and protect it afterwards", name, to)
+	}
+	return state.RefuseIfProtected(present, fmt.Sprintf("shrink pool %s from %d to %d", name, from, to))
+}
+
+// keepAtLeastHint depends on the feature level, because the state stores the errors of requests.
+func keepAtLeastHint(s *state.Snapshot) string {
+	if s.FeatureLevel() < state.LevelLosses {
+		return "fewer machines could not hold every copy of its data; lower the replication first, then safety.keepAtLeast"
+	}
+	return "fewer machines could not keep its quorum or every copy of its data; lower safety.keepAtLeast only if the service can do with fewer"
+}
+
+// DeleteMachine refuses a user's request to delete a machine of a protected pool. The machine may be nil.
+func DeleteMachine(s *state.Snapshot, m *provisionrv1.Machine) *errs.Error {
+	if m == nil || m.GetMetadata().GetDeleted() != nil {
+		return nil
+	}
+	return state.RefuseIfProtected(s.Pool(m.GetSpec().GetPool()), "delete machine "+m.GetSpec().GetSlot())
+}
