@@ -32,6 +32,7 @@ const stopTimeout = 20 * time.Second
 
 func newDown(s render.Streams) *cobra.Command {
 	var data string
+	var deleteProtected bool
 	cmd := &cobra.Command{
 		Use:   "down",
 		Short: "Stop the cluster and remove its machines, network and data, including kept disks",
@@ -44,10 +45,11 @@ func newDown(s render.Streams) *cobra.Command {
 			if err != nil {
 				return errs.New(errs.Internal, "cannot find the data directory: %w", err)
 			}
-			return down(cmd.Context(), data, s)
+			return down(cmd.Context(), data, deleteProtected, s)
 		},
 	}
 	cmd.Flags().StringVar(&data, "data", "provisionr-dev", "data directory")
+	cmd.Flags().BoolVar(&deleteProtected, "delete-protected", false, "remove the cluster even if pools have safety.protect")
 	return cmd
 }
 
@@ -116,16 +118,17 @@ func mountIn(mounts, dir string) string {
 }
 
 // down removes a cluster, whether it is running, stopped or partly removed.
-func down(ctx context.Context, data string, s render.Streams) error {
+func down(ctx context.Context, data string, deleteProtected bool, s render.Streams) error {
 	if err := checkData(data); err != nil {
 		return err
 	}
-	pidFiles := globIn(data, "s*", cluster.LockFile)
-	// Stop the parent first, or it would restart its servers.
-	for _, file := range append([]string{filepath.Join(data, pidFile)}, pidFiles...) {
-		if err := stopProcess(ctx, file, data); err != nil {
+	if !deleteProtected {
+		if err := checkUnprotected(ctx, data); err != nil {
 			return err
 		}
+	}
+	if err := stopServers(ctx, data); err != nil {
+		return err
 	}
 	if err := cleanHost(ctx, data, s); err != nil {
 		return err
@@ -145,6 +148,18 @@ func down(ctx context.Context, data string, s render.Streams) error {
 	return nil
 }
 
+// stopServers stops the processes that run a cluster. Its machines keep running.
+func stopServers(ctx context.Context, data string) error {
+	pidFiles := globIn(data, "s*", cluster.LockFile)
+	// Stop the parent first, or it would restart its servers.
+	for _, file := range append([]string{filepath.Join(data, pidFile)}, pidFiles...) {
+		if err := stopProcess(ctx, file, data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // stopProcess stops the process in a pid file, if it belongs to this cluster.
 func stopProcess(ctx context.Context, file, data string) error {
 	text, err := os.ReadFile(file)
@@ -152,7 +167,8 @@ func stopProcess(ctx context.Context, file, data string) error {
 		return nil
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err != nil || !runsCluster(pid, file, data) {
+	// This process has left its own ID in the lock file of a server whose data it has read.
+	if err != nil || pid == os.Getpid() || !runsCluster(pid, file, data) {
 		return nil
 	}
 	fd, err := linux.PidfdOpen(pid, 0)

@@ -68,7 +68,7 @@ func TestDownTakesItsDirectoryLiterally(t *testing.T) {
 	if err := os.CopyFS(dir, fstest.MapFS{"a[1]/" + pidFile: {}, "a[1]/s1/log": {}, "a1/s1/log": {}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := down(t.Context(), dir+"/a[1]", render.Streams{Out: io.Discard, Err: io.Discard}); err != nil {
+	if err := down(t.Context(), dir+"/a[1]", false, render.Streams{Out: io.Discard, Err: io.Discard}); err != nil {
 		t.Fatal(err)
 	}
 	if own, other := exists(dir+"/a[1]"), exists(dir+"/a1/s1/log"); own || !other {

@@ -131,6 +131,9 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 			d.Field("what you can do", "provisionr rollout status "+name+" lists the options")
 		}
 	}
+	if p.GetSpec().GetSafety().GetProtect() {
+		d.Field("protected", "it cannot be deleted or shrunk")
+	}
 	for _, line := range p.GetStatus().GetOutlook() {
 		d.Field("outlook", line)
 	}

@@ -21,13 +21,13 @@ import (
 const lossesTimeout = 20 * time.Second
 
 // ShowLosses prints a plan's losses, effects and warnings ahead of a question, and returns it. Without a plan, as from older servers,
-// it says so and returns nil: the operator can still go ahead.
+// it says so and returns nil: the operator can still go ahead. It fails if the servers would refuse the request.
 func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text Text,
 	req *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lossesTimeout)
 	defer cancel()
 	plan, err := c.Manifests.Plan(ctx, req)
-	if errs.Is(err, errs.NotFound) {
+	if errs.Is(err, errs.NotFound) || errs.Is(err, errs.Conflict) {
 		return nil, err
 	}
 	if err != nil {

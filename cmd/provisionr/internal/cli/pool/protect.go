@@ -1,0 +1,109 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// NewProtect returns the command `protect`.
+func NewProtect(o *session.Options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "protect POOL...",
+		Short: "Protect pools from being deleted or shrunk",
+		Long: `Set a pool's safety.protect. This takes effect at once, and restarts nothing.
+
+The servers then refuse to delete or shrink the pool, and to delete its machines or kept disks. Its
+lifetimes are suspended. Repair and the replacements that you approve go on.`,
+		Example:           `  provisionr protect db`,
+		ValidArgsFunction: object.CompleteNames(o, "pools"),
+	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		if err := setProtection(ctx, c, args[0], true); err != nil {
+			return err
+		}
+		fmt.Fprintf(o.Streams.Out, "pool %s is protected; its manifest needs safety.protect too, or the next apply lifts it\n", args[0])
+		return nil
+	})
+	return target.Verb{Kind: target.Pool, Takes: target.Each}.Bind(o, cmd)
+}
+
+// NewUnprotect returns the command `unprotect`.
+func NewUnprotect(o *session.Options) *cobra.Command {
+	var (
+		yes     bool
+		printer preview.Text
+	)
+	cmd := &cobra.Command{
+		Use:   "unprotect POOL...",
+		Short: "Allow protected pools to be deleted or shrunk",
+		Long: `Lift a pool's safety.protect. This takes effect at once, and restarts nothing.
+
+The command shows what follows, such as lifetimes that count again, and asks. To restore the
+protection, run "provisionr protect" or apply a manifest that sets it.`,
+		Example:           `  provisionr unprotect db`,
+		ValidArgsFunction: object.CompleteNames(o, "pools"),
+	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		name := args[0]
+		change, err := protectionChange(ctx, c, name, false)
+		if err != nil {
+			return err
+		}
+		if change != nil {
+			spec.Metadata(change[0]).Version = nil
+			plan, err := preview.Request(ctx, c, change)
+			if err != nil {
+				return err
+			}
+			printer.Losses(o.Streams.Err, plan.GetChanges())
+			if err := session.Confirm(ctx, o.Streams, yes, "lift the protection of pool "+name+"?"); err != nil {
+				return err
+			}
+			if err := setProtection(ctx, c, name, false); err != nil {
+				return err
+			}
+		}
+		fmt.Fprintf(o.Streams.Out, "pool %s is not protected\n", name)
+		return nil
+	})
+	session.RegisterYes(cmd, &yes)
+	printer.Register(cmd)
+	return target.Verb{Kind: target.Pool, Takes: target.Each, Disrupts: true}.Bind(o, cmd)
+}
+
+// protectionAttempts bounds the writes of setProtection. One fails if a rollout or a user has changed the pool since it was read.
+const protectionAttempts = 5
+
+// setProtection changes a pool's safety.protect and nothing else.
+func setProtection(ctx context.Context, c *session.Client, name string, protect bool) error {
+	for attempt := 1; ; attempt++ {
+		change, err := protectionChange(ctx, c, name, protect)
+		if err != nil || change == nil {
+			return err
+		}
+		_, err = c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: change, RequestId: session.RequestID()})
+		if !errs.Is(err, errs.Conflict) || attempt == protectionAttempts {
+			return err
+		}
+	}
+}
+
+// protectionChange returns the stored pool, with its version and the wanted safety.protect. It returns nil if the pool has that already.
+func protectionChange(ctx context.Context, c *session.Client, name string, protect bool) ([]*provisionrv1.Object, error) {
+	pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
+	if err != nil || pool.GetSpec().GetSafety().GetProtect() == protect {
+		return nil, err
+	}
+	pool.Spec = spec.WithProtection(pool.GetSpec(), protect)
+	return []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: pool}}}, nil
+}
