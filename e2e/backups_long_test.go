@@ -68,6 +68,7 @@ func TestBackupsOfPostgreSQL(t *testing.T) {
 	d.pv("backup", "run", "postgres")
 	whole := psql("postgres-1", "SELECT 'rows: ' || count(*) FROM t HAVING count(*) = max(n) AND max(n) > "+before)
 
+	d.pv("unprotect", "postgres", "--yes")
 	d.pv("delete", "machine", "postgres-1", "--yes")
 	d.eventually("the next machine asks for its data", 10*time.Minute, func() error {
 		if out := d.pv("status", "--full"); !strings.Contains(out, "provisionr backup restore postgres-1") {
@@ -82,6 +83,7 @@ func TestBackupsOfPostgreSQL(t *testing.T) {
 	other, _ := cluster("    startFrom: self\n")
 	other.says(rows, whole...)
 	other.pv("backup", "run", "postgres")
+	other.pv("unprotect", "postgres", "--yes")
 	other.pv("delete", "pool", "postgres", "--yes", "--wait")
 	d.says("inherited", "backup", "list", "postgres")
 

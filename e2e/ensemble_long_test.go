@@ -64,7 +64,10 @@ func TestEnsembleLong(t *testing.T) {
 		{name: "a changed line on 5 machines", machines: 5, begin: func() {
 			apply("purgeInterval=24", "purgeInterval=12")
 		}, everywhere: "grep -q purgeInterval=12 /etc/zookeeper/conf/zoo.cfg"},
-		{name: "from 5 to 3 machines", machines: 3, begin: func() { d.pv("scale", "zk", "3") }, everywhere: "! grep -q ^server.4= /etc/zookeeper/conf/zoo.cfg"},
+		{name: "from 5 to 3 machines", machines: 3, begin: func() {
+			d.pv("unprotect", "zk", "--yes")
+			d.pv("scale", "zk", "3")
+		}, everywhere: "! grep -q ^server.4= /etc/zookeeper/conf/zoo.cfg"},
 		{name: "another environment", machines: 3, begin: func() {
 			apply("      enabled: true\n", "      enabled: true\n      override: \"[Service]\\nEnvironment=EDITION=2\\n\"\n")
 		}, everywhere: "systemctl show -P Environment zookeeper | grep -q EDITION=2"},

@@ -28,6 +28,18 @@ func (d *dev) changeEnsemble(t *testing.T) {
 			e.everywhere(3, "grep -q purgeInterval=12 /etc/zookeeper/conf/zoo.cfg")
 		})
 	})
+	t.Run("protection", func(t *testing.T) {
+		const process = "systemctl show -P InvocationID zookeeper"
+		before := e.each(process)
+		d.refuses("provisionr unprotect zk", "delete", "pool", "zk", "--yes")
+		d.pv("unprotect", "zk", "--yes")
+		d.refuses("quorum", "scale", "zk", "2")
+		d.pv("protect", "zk")
+		d.pv("wait", "pool/zk", "--for", "ready")
+		if after := e.each(process); after != before {
+			t.Errorf("servers restarted: the processes were\n%s\nand are\n%s", before, after)
+		}
+	})
 	if testing.Short() {
 		return
 	}

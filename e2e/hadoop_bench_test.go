@@ -39,6 +39,7 @@ func BenchmarkHadoop(b *testing.B) {
 		ours := time.Since(began)
 		b.Logf("script %s, provisionr %s", script.Round(time.Second), ours.Round(time.Second))
 		ratios = append(ratios, ours.Seconds()/script.Seconds())
+		h.pv("unprotect", hadoopWorkers, "hadoop-master", "--yes")
 		h.pv("delete", "pool", hadoopWorkers, "--yes", "--wait")
 		h.pv("delete", "pool", "hadoop-master", "--yes", "--wait")
 	}

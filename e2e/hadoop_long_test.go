@@ -98,6 +98,7 @@ func (h *hadoop) decommission() {
 	for n := 1; n <= 3; n++ {
 		c.conns = append(c.conns, h.dial(h.api(n), h.admin()))
 	}
+	h.pv(append(doctest.Args(h.t, "how-to/recipes/hadoop.md: unprotect hadoop-worker"), "--yes")...)
 	h.pv(append(doctest.Args(h.t, "how-to/recipes/hadoop.md: machine remove", "-2", "-1"), "--yes")...)
 	h.awaitOutput("step move begins", "workflow", "logs", "hadoop-decommission-1")
 	h.killServer(c.leader())
@@ -150,6 +151,7 @@ func (h *hadoop) deniedAsPredicted() {
 
 // neverFormatsAgain replaces the master. A container has no kept disk, so the new one has no data.
 func (h *hadoop) neverFormatsAgain() {
+	h.pv("unprotect", "hadoop-master", "--yes")
 	h.pv("delete", "machine", hadoopMaster, "--yes")
 	h.awaitOutput("was already initialized", "rollout", "status", "hadoop-master", "-o", "json")
 	h.prints(hadoopMaster, "test ! -e /var/lib/hadoop/dfs/name && ! systemctl is-active hadoop-namenode", "")

@@ -158,7 +158,7 @@ func (d *dev) down() {
 			d.t.Error("the server did not stop within 30 s of SIGTERM")
 		}
 	}
-	if out, err := exec.Command(binary("provisionr"), "dev", "down", "--data", d.data()).CombinedOutput(); err != nil {
+	if out, err := exec.Command(binary("provisionr"), "dev", "down", "--delete-protected", "--data", d.data()).CombinedOutput(); err != nil {
 		d.t.Errorf("dev down: %v\n%s", err, out)
 	}
 }

@@ -11,7 +11,8 @@ import (
 // a timeout. A shell in a session of its own waits until the kernel closes this process's end of a pipe.
 func (d *dev) removeIfInterrupted() {
 	d.t.Helper()
-	guard := exec.Command("sh", "-uc", `cat; "$0" dev down --data "$1" && rm -rf --one-file-system "$2"`, binary("provisionr"), d.data(), d.dir)
+	const script = `cat; "$0" dev down --delete-protected --data "$1" && rm -rf --one-file-system "$2"`
+	guard := exec.Command("sh", "-uc", script, binary("provisionr"), d.data(), d.dir)
 	guard.Env = d.env()
 	guard.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if _, err := guard.StdinPipe(); err != nil {

@@ -60,7 +60,7 @@ var (
 	codeBlock    = regexp.MustCompile("(?ms)^```(?:sh|yaml\n# (\\S+\\.yaml))\n(.*?)^```$")
 	statedExit   = regexp.MustCompile(` # .*exits with (\d+)`)
 	statedOutput = regexp.MustCompile(` # .*prints "([^"]+)"`)
-	asksFirst    = regexp.MustCompile(`^provisionr (apply|delete \w+|rollout undo|machine (remove|replace)|backup restore)`)
+	asksFirst    = regexp.MustCompile(`^provisionr (apply|unprotect|delete \w+|rollout undo|machine (remove|replace)|backup restore)`)
 )
 
 // followPage saves a page's manifests and runs its commands, in a directory that holds a copy of the examples. Both the page and the

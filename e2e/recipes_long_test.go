@@ -25,6 +25,7 @@ func TestRecipePostgreSQL(t *testing.T) {
 	}
 
 	// The failover of docs/how-to/recipes/postgresql.md.
+	d.pv("unprotect", "postgres", "--yes")
 	d.pv("scale", "postgres", "0", "--wait")
 	d.waitReady("postgres", 0)
 	d.pv(psql("postgres-standby-1", "SELECT pg_promote()")...)

@@ -13,6 +13,7 @@ spec:
   transparentHugePages: madvise
   skipInContainers: true # the local provider ignores the disk and the kernel settings
   safety:
+    protect: true # lift this before you delete or shrink the pool
     keepAtLeast: 3 # raise it with the size: a node must be decommissioned before it is removed
     maxUnavailable: 1
     convergeDeadline: 12h # a new node first streams its share of the data

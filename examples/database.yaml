@@ -8,6 +8,7 @@ kind: Pool
 metadata: {name: database}
 spec:
   size: 1
+  safety: {protect: true} # lift this before you delete or shrink the pool
   os: {distribution: debian, release: "12"}
   hardware: {disks: [{sizeGib: 20, keep: true}]}
   filesystems: [{path: /var/backups/shop, disk: 1}]

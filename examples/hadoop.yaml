@@ -119,7 +119,7 @@ spec:
   size: 1
   roles: [hadoop, namenode]
   hardware: {disks: [{sizeGib: 20, keep: true}]}
-  safety: {keepAtLeast: 1, repairDisabled: true}
+  safety: {protect: true, keepAtLeast: 1, repairDisabled: true}
   services:
     - name: hadoop-namenode
       initialize:
@@ -172,7 +172,7 @@ spec:
   extends: hadoop
   size: 3
   roles: [hadoop, datanode]
-  safety: {keepAtLeast: 2, maxUnavailable: 1}
+  safety: {protect: true, keepAtLeast: 2, maxUnavailable: 1}
   rollout: {mustDrain: true}
   services:
     - name: hadoop-datanode

@@ -32,6 +32,7 @@ metadata: {name: jenkins}
 spec:
   extends: jenkins-base
   size: 1
+  safety: {protect: true} # lift this before you delete or shrink the pool
   hardware: {disks: [{sizeGib: 50, keep: true}]}
   filesystems: [{path: /var/lib/jenkins, disk: 1}]
   skipInContainers: true # the local provider ignores the disk

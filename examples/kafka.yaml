@@ -12,7 +12,7 @@ spec:
   filesystems: [{path: /var/lib/kafka, disk: 1, options: [noatime, nofail]}]
   sysctl: {vm.swappiness: "1", vm.max_map_count: "262144"}
   skipInContainers: true # the local provider ignores the disk and the kernel settings
-  safety: {keepAtLeast: 3, maxUnavailable: 1} # raise keepAtLeast with the size: shrinking does not move partitions
+  safety: {protect: true, keepAtLeast: 3, maxUnavailable: 1} # raise keepAtLeast with the size: shrinking does not move partitions
 
   packages: [openjdk-17-jre-headless, kcat, jq]
   downloads:

@@ -8,6 +8,7 @@ kind: Pool
 metadata: {name: maria}
 spec:
   size: 1
+  safety: {protect: true} # lift this before you delete or shrink the pool
   os: {distribution: debian, release: "12"}
   packages: [mariadb-server]
   variables: {connections: 40}

@@ -8,6 +8,7 @@ metadata: {name: postgres}
 spec:
   size: 1
   aliases: [postgres-primary]
+  safety: {protect: true} # lift this before you delete or shrink the pool
   os: {distribution: debian, release: "12"}
   hardware: {memoryMib: 2048, disks: [{sizeGib: 50, keep: true}]}
   filesystems: [{path: /srv/postgres, disk: 1}]

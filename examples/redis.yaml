@@ -9,6 +9,9 @@ spec:
   size: 3
   roles: [redis-client]
   os: {distribution: debian, release: "12"}
+  safety:
+    protect: true # lift this before you delete or shrink the pool
+    keepAtLeast: 3 # fewer Sentinels cannot agree on a failover when a machine is lost
   packages: [redis-server, redis-sentinel]
   variables: {memoryMib: "256"}
 

@@ -11,6 +11,9 @@ metadata:
 spec:
   size: 3
   os: {distribution: debian, release: "12"}
+  safety:
+    protect: true # lift this before you delete or shrink the pool
+    keepAtLeast: 3 # below three servers, the restarts of a resize lose the quorum
 
   # zookeeperd would start with a placeholder ID, so the agent delays it until the files exist.
   packages: [zookeeperd, netcat-openbsd, dnsutils]
@@ -80,7 +83,6 @@ spec:
 
   # The leader restarts last, so there is only one election. Members are added and removed one at a time to keep the quorum. A departing
   # leader steps down first, because the others will not follow a server that their configuration no longer lists.
-  # A step below three servers cannot keep the quorum, and does not finish.
   rollout:
     last: [sh, -c, "printf srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
     membersAtOnce: 1

@@ -10,6 +10,9 @@ metadata: {name: db}
 spec:
   size: 2
   os: {distribution: debian, release: "12"}
+  safety:
+    protect: true # lift this before you delete or shrink the pool
+    keepAtLeast: 2 # either machine may be the primary
   hardware: {memoryMib: 2048, disks: [{sizeGib: 50, keep: true}]}
   filesystems: [{path: /srv/db, disk: 1}]
   skipInContainers: true # the local provider ignores the disk
