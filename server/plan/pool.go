@@ -139,10 +139,12 @@ func leaving(m *provisionrv1.Machine) bool {
 	return phase == provisionrv1.Phase_PHASE_DRAINING || phase == provisionrv1.Phase_PHASE_TERMINATING
 }
 
-// reconfigured reports whether a pool gets a generation that changes more than its size.
+// reconfigured reports whether a pool gets a generation that changes more than its size and its protection.
 func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
 	// The future has the present revision too, and says which secrets and settings it used.
-	return !state.SameButForSize(future.CurrentRevision(snapshot.Pool(pool)), future.CurrentRevision(future.Pool(pool)))
+	was, is := state.ShallowCopy(future.CurrentRevision(snapshot.Pool(pool))), future.CurrentRevision(future.Pool(pool))
+	was.Spec = spec.WithProtection(was.GetSpec(), is.GetSpec().GetSafety().GetProtect())
+	return !state.SameButForSize(was, is)
 }
 
 func (r *Plan) deleteMachine(pool *provisionrv1.Pool, m *provisionrv1.Machine, c *provisionrv1.Change) {

@@ -23,8 +23,10 @@ func (s *site) startProtected() (stop func()) {
 		s.Fatal(err)
 	}
 	s.Cleanup(func() { _ = dev.Wait() }) // The end of the test kills it.
-	if line, err := bufio.NewReader(out).ReadString('\n'); !strings.Contains(line, "serves") {
-		s.Fatalf("the cluster did not start: %q, %v", line, err)
+	for lines := bufio.NewScanner(out); !strings.Contains(lines.Text(), "cluster dev serves"); {
+		if !lines.Scan() {
+			s.Fatal("the cluster did not start")
+		}
 	}
 	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
 	s.run("", "protect", "web")
