@@ -21,8 +21,6 @@ const (
 // Safeguard: Replicated data survives the removal of a worker.
 func TestHadoopLife(t *testing.T) {
 	h := startHadoop(t, "--servers", "3")
-	// The test kills a machine, and by default would wait two minutes for its replacement to begin.
-	h.edit("maxUnavailable: 1", "maxUnavailable: 1, silentAfter: 40s")
 	h.apply()
 	h.allProven()
 	h.wordCount(hadoopMaster)
@@ -76,6 +74,7 @@ func (h *hadoop) loseWorker() {
 	if err := syscall.Kill(initOf(h.t, h.bySlot(hadoopWorkers)[slot].Metadata.Name), syscall.SIGKILL); err != nil {
 		h.t.Fatal(err)
 	}
+	h.pv("delete", "machine", slot, "--yes") // Otherwise it would be started again, with its blocks.
 	h.awaitOn(slot, "systemctl show -P SubState hadoop-datanode", "running")
 	h.waitReady(hadoopWorkers, 3)
 }

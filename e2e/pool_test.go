@@ -39,7 +39,8 @@ spec:
   services:
     - name: nginx
   safety:
-    # The test kills a machine, and by default would wait two minutes for its replacement to begin.
+    # The test kills a machine, which by default would be started again after half a minute.
+    whenStopped: replace
     silentAfter: 8s
   firewall:
     rules:

@@ -20,7 +20,7 @@ import (
 // Safeguard: An installation of packages that a power cut interrupted is finished, with its files intact.
 func TestPowerCut(t *testing.T) {
 	d := startDev(t)
-	// The test starts QEMU again by itself, so the provider takes the machine for stopped and would replace it.
+	// The test starts QEMU again by itself, so the provider takes the machine for stopped and would start it too.
 	vms := d.second.Fill(vms) + "  safety: {repairDisabled: true}\n"
 	d.pv("apply", "-f", d.manifest(vms), "--yes", "--timeout", "20m")
 	d.waitReady("vm", 1)

@@ -46,7 +46,7 @@ spec:
         NotifyAccess=all
         ExecStart=/bin/bash /etc/store
   # The test kills a machine, and by default would wait two minutes for its replacement to begin.
-  safety: {silentAfter: 60s}
+  safety: {silentAfter: 60s, whenStopped: replace}
   rollout: {pause: true}
 `
 

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
 // fault is a kind of failure. Inject causes it, at the victim if it is one of a server, and returns its repair.
@@ -70,11 +69,13 @@ var faults = []fault{
 		return m.net.inject(linkFault{applies: func(from, to netip.Addr) bool { return from == m.Address || to == m.Address }, blocked: true})
 	})},
 	{"machine destroyed", onMachine(func(m *machine, _ *rand.Rand) func() {
+		m.destroyed = true
 		m.cloud.Remove(m.Request.GetClusterId(), m.Request.GetMachineId())
 		return nothing
 	})},
 	{"machine stopped", onMachine(func(m *machine, _ *rand.Rand) func() {
-		m.cloud.Change(m.Request.GetMachineId(), func(i *sim.Instance) bool { i.State = provider.Stopped; return false })
+		m.cloud.PowerOff(m.Request.GetMachineId())
+		m.killAgent()
 		return nothing
 	})},
 }

@@ -31,6 +31,8 @@ type machine struct {
 	cloud *sim.Cloud
 	// votes is set while it runs the service of quorumPool.
 	votes bool
+	// destroyed is set if a fault has deleted it.
+	destroyed bool
 	// root is the directory that holds its files.
 	root string
 	// version is the one that its service runs.
@@ -55,6 +57,11 @@ func (w *world) boot(ctx context.Context, cloud *sim.Cloud, instance sim.Machine
 	})
 	if instance.Request.GetPool() == steadyPool && w.t.Context().Err() == nil {
 		w.violation("%s was terminated although nothing was wrong with it", instance.Request.GetSlot())
+	}
+	reason := w.state().Machine(id).GetStatus().GetReason()
+	forItsStop := strings.Contains(reason, "could not be started") || strings.Contains(reason, "the instance is not running")
+	if forItsStop && !m.destroyed && state.Served(w.state().Machine(id)) {
+		w.violation("%s was lost although it could be started: %s", instance.Request.GetSlot(), reason)
 	}
 	return err
 }
@@ -90,6 +97,9 @@ func (m *machine) supervise(ctx context.Context, c agent.Config) error {
 		return all
 	}
 	for sleep(ctx, 2*time.Second) {
+		if m.Off() {
+			continue
+		}
 		process := m.net.attach(m.Address)
 		life, cancel := context.WithCancel(ctx)
 		kill := func() { process.kill(); cancel() }

@@ -34,7 +34,7 @@ const (
 	faultsPerStorm  = 25
 	changesPerStorm = 12
 	tasksPerStorm   = 3
-	// longestFault exceeds the time after which a stopped machine is replaced.
+	// longestFault exceeds the time after which a destroyed machine is replaced.
 	longestFault = 12 * time.Minute
 	// patience is how long convergence may take after the last repair.
 	patience = 90 * time.Minute

@@ -2,6 +2,7 @@ package walk
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -110,10 +111,15 @@ func (w *walk) checkLoss(m *machine, d *disk, v *volume) {
 	}
 }
 
+// repaired matches the reasons for which repair deletes a machine.
+var repaired = regexp.MustCompile(`the agent (is|has been) .*silent|could not be started`)
+
 // checkDeletion judges the end of a machine, and so of all that it had outside kept disks.
 func (w *walk) checkDeletion(m *machine) {
 	switch status := w.Read().Machine(m.id).GetStatus(); {
 	case !m.served, m.doomed:
+	case m.off && repaired.MatchString(status.GetReason()):
+		w.fail("a stopped machine that can be started is lost", "%s (%.6s): %s", m.slot, m.id, status.GetReason())
 	case strings.Contains(status.GetReason(), "the provider did not launch it in time"):
 		w.count("seen", "launches that stayed unanswered") // It has had no name, and no clients.
 	case w.slot(m.slot).mayGo, w.pools[m.launch.Pool].turnsOver:

@@ -7,6 +7,7 @@
 //
 //   - No service starts without its slot's latest kept data, and no machine that has served is deleted, unless a plan or a fault said so.
 //   - A protected pool is not deleted, does not shrink and does not expire, until a plan has said that the protection is lifted.
+//   - A machine that is switched off, and can be started, is not replaced for that unless its pool says so.
 //   - What a plan predicts happens, and a command or run reaches each slot once, or names it.
 //   - While the clouds answer, no machine is interrupted while a load balancer sends it requests.
 //   - Once faults stop, every pool settles, or waits with a true reason and a command that ends the wait.

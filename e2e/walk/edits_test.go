@@ -53,6 +53,7 @@ var policies = []string{
 	"safety.maxSurge: <1|2|0|null>", "safety.maxSurge: 1", "safety.maxUnavailable: <2|1>", "safety.keepAtLeast: <1|0>",
 	"safety.repairDisabled: <true|false>", "safety.<silentAfter|bootDeadline|convergeDeadline>: 90s", "minSize: <1|null>",
 	"safety.protect: <true|false>", "safety.protect: false; size: 1",
+	"safety.whenStopped: <replace|start>",
 	"rollout.pause: <true|false>", `rollout.waves: ["<1|100%>"]`, "rollout.<healthyFor|deadline|leaveWithin>: 120s",
 	"rollout.onFailure: <undo|halt>", `rollout.windows: [{days: [sat, sun], from: "00:20", to: "24:00", timezone: UTC}]`,
 	"rollout.<last|beforeLeaving>: [leads]", "rollout.membersAtOnce: <1|0>", "rollout.mustDrain: <true|false>",

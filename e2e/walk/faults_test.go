@@ -29,7 +29,7 @@ func (w *walk) hit(fault, target string) error {
 		w.busy[m.id] = true
 		return nil
 	case "dies":
-		cloud.PowerOff(m.id)
+		cloud.Change(m.id, func(i *sim.Instance) bool { i.State, i.Broken = provider.Stopped, true; return false })
 		m.off = true
 	case "vanishes":
 		cloud.Remove(reconciletest.ClusterID, m.id)
@@ -45,6 +45,25 @@ func (w *walk) hit(fault, target string) error {
 	}
 	w.doom(m)
 	return nil
+}
+
+// switchOff stops a slot's machine, which can be started again. That is no cause to delete it: see [walk.mayGoForItsStop].
+func (w *walk) switchOff(slot string) error {
+	m := w.holder(slot)
+	if m == nil {
+		return errors.New("there is no such machine")
+	}
+	w.clouds[m.provider].PowerOff(m.id)
+	m.off, w.pools[m.launch.Pool].troubled = true, true
+	w.slot(m.slot).faults++
+	return nil
+}
+
+// mayGoForItsStop reports whether a machine that is off may be replaced for that: its pool says so, or it has never been ready.
+func (w *walk) mayGoForItsStop(m *machine) bool {
+	s := w.Read().Pool(m.launch.Pool).GetSpec()
+	neverReady := w.Read().Machine(m.id).GetStatus().GetProvenGeneration() == 0
+	return s.GetSafety().GetWhenStopped() == "replace" || len(s.GetJobs().GetDone()) > 0 || neverReady
 }
 
 func (w *walk) doom(m *machine) {

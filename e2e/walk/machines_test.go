@@ -78,6 +78,10 @@ func (w *walk) followClouds() {
 			if m == nil {
 				m = w.boot(name, i.Request)
 			}
+			if m.off && i.State == provider.Running {
+				w.count("seen", "stopped machines that were started")
+			}
+			m.doomed = m.doomed || m.off && w.mayGoForItsStop(m)
 			if m.off = i.State != provider.Running; m.restarts != i.Restarts {
 				m.restarts, m.silent = i.Restarts, false
 			}

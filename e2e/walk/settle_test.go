@@ -116,7 +116,11 @@ func (w *walk) attend(p *pool, tried map[string]int, late bool) {
 			order = []string{"machine release", "delete disk", "rollout undo", "rollout resume"}
 		}
 	}
-	if late && (p.spec.GetSafety().GetRepairDisabled() || p.spec.GetRollout().GetMustDrain()) {
+	// When many machines are dead at once, a person has to name those that are lost.
+	const anyMachine = "delete machine NAME"
+	outage := slices.Contains(commands, anyMachine)
+	commands = slices.DeleteFunc(commands, func(c string) bool { return c == anyMachine })
+	if late && (outage || p.spec.GetSafety().GetRepairDisabled() || p.spec.GetRollout().GetMustDrain()) {
 		order = slices.Insert(order, 0, "delete machine")
 	}
 	for _, verb := range append(order, "unprotect") {

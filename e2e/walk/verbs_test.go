@@ -47,6 +47,7 @@ func verbs() []verb {
 		{"delete workflow", "drain", 1, (*walk).deleteWorkflow},
 		{"workflow", "<approve|pause|resume|cancel>", 3, func(w *walk, action string) error { return w.steerRun(action, w.lastRun()) }},
 		{"fault", "<dies|dies|vanishes|silent|spot|maintenance|busy> SLOT<||| replacement>", 16, two((*walk).hit)},
+		{"switch off", "SLOT", 8, (*walk).switchOff},
 		{"cloud", "<down|full|deaf|well> PROVIDER", 5, two((*walk).disturb)},
 		{"lose", "PROVIDER", 1, (*walk).lose},
 		{"leader", "<dies|resigns>", 5, (*walk).changeLeader},

@@ -61,10 +61,9 @@ func (s *poolService) ListReach(ctx context.Context, req *provisionrv1.ListReach
 
 // withStatus returns the pool with its derived status; all else is shared with the row.
 func (b *base) withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
-	return &provisionrv1.Pool{
-		ApiVersion: p.ApiVersion, Kind: p.Kind, Metadata: p.Metadata, Spec: p.Spec, Origin: p.Origin, SlotProviders: p.SlotProviders,
-		Status: b.statuses.Of(snapshot, p), Rollout: p.Rollout, Initializations: p.Initializations, Fleet: p.Fleet, Images: p.Images,
-	}
+	out := state.ShallowCopy(p)
+	out.Status = b.statuses.Of(snapshot, p)
+	return out
 }
 
 func (s *poolService) DeletePool(ctx context.Context, req *provisionrv1.DeletePoolRequest) (*provisionrv1.WriteResponse, error) {

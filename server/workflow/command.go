@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text/mask"
 	"github.com/provisionr/provisionr/internal/times"
@@ -77,6 +78,11 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent
 				return outcomeOf(err)
 			}
 			sent = true
+		case findings.Stopped(m):
+			// In waves, an earlier command may have switched it off. The run then pauses, which keeps the machine.
+			return outcome{problem: machineStopped, unknown: sent || task.GetHeld()}
+		case findings.Unlisted(m) && sent:
+			return outcome{problem: "the provider no longer lists the machine", unknown: true}
 		case !sent && (overdue || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE):
 			return outcome{problem: "unreachable: its agent is not connected"}
 		}

@@ -15,6 +15,21 @@ import (
 // holds reports whether the machine's commands run under the run's hold: see state.Snapshot.RunHold.
 func (p *machinePlanner) holds() bool { return p.inTurns() && p.snapshot.CanHold(p.record) }
 
+// machineStopped is the reason of a machine that was switched off during its steps.
+const machineStopped = "the machine has stopped"
+
+// stoppedInTurn reports whether the machine was switched off while the run waits for it. The run then pauses instead of timing out,
+// which keeps the machine. A command notices a stop by itself, and some providers list a machine as stopped while it reboots.
+func (p *machinePlanner) stoppedInTurn() bool {
+	if !findings.Stopped(p.record) || !p.inTurns() || p.stop != "" {
+		return false
+	}
+	if p.record.GetStatus().GetReboot() != nil && !p.due(p.m.GetDeadline().AsTime()) {
+		return false
+	}
+	return p.m.GetState() == runstate.Settling || p.m.GetState() == runstate.Running && !isCommand(p.current())
+}
+
 // waitsForHold reports whether a person's hold keeps the machine from starting. Plain commands that a person starts are like exec.
 func (p *machinePlanner) waitsForHold() bool {
 	acts := slices.ContainsFunc(p.steps, func(s *provisionrv1.MachineStep) bool { return s.GetAction() != "" })

@@ -157,6 +157,25 @@ func TestARunDoesNotWaitForAMachineThatIsGone(t *testing.T) {
 		w.launch(onWeb(`waves: ["1"], steps: [{run: [sleep, 5h], timeout: 6h}]`))
 		w.untilStarted("web-1 sleep 5h")
 		w.destroy("web-1")
-		w.reaches(runstate.Paused, "the machine was terminated")
+		w.reaches(runstate.Paused, "no longer lists the machine")
 	})
+}
+
+// Safeguard: A machine that is switched off during its steps pauses the run, and is kept whatever safety.whenStopped says.
+func TestRunKeepsAMachineThatStops(t *testing.T) {
+	for command, steps := range map[string]string{"sleep 5h": `{run: [sleep, 5h], timeout: 6h}`, "a": `{run: [a]}, {wait: {for: 1h}}`} {
+		t.Run(command, func(t *testing.T) {
+			inWorld(t, 1, func(w *world) {
+				w.Pool("web", 1, oneAtATime, func(s *provisionrv1.PoolSpec) { s.Safety.WhenStopped = "replace" })
+				id := w.id("web-1")
+				w.launch(onWeb(`waves: ["1"], steps: [` + steps + `]`))
+				w.untilStarted("web-1 " + command)
+				time.Sleep(10 * time.Second)
+				w.cloud.PowerOff(id)
+				w.reaches(runstate.Paused, "the machine has stopped")
+				time.Sleep(5 * time.Minute)
+				w.contains(w.Read().Machine(id).GetStatus().GetFailure().GetNext(), "has not finished with it")
+			})
+		})
+	}
 }

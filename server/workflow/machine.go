@@ -113,6 +113,10 @@ func (p *machinePlanner) attemptID() string {
 }
 
 func (p *machinePlanner) advance() {
+	if p.stoppedInTurn() {
+		p.end(runstate.Unknown, machineStopped)
+		return
+	}
 	switch p.m.GetState() {
 	case runstate.Pending, runstate.Waiting:
 		p.advanceIdle()

@@ -99,10 +99,12 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 	switch phase, age := s.GetPhase(), now.Sub(s.GetSince().AsTime()); {
 	case phase == provisionrv1.Phase_PHASE_FAILED:
 		return "failed", "failed to start", s.GetReason()
-	case findings.Leaves(m), s.GetReboot() != nil, s.GetHold() != nil && s.GetQuarantined() == "":
+	case findings.Leaves(m), s.GetReboot() != nil && !findings.Stopped(m), s.GetHold() != nil && s.GetQuarantined() == "":
 		// It is out of service on purpose.
 	case s.GetQuarantined() != "":
 		return "quarantined", "is no longer trusted", s.GetQuarantined()
+	case findings.Stopped(m):
+		return "unreachable", "has stopped", s.GetReason()
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
 		return "unreachable", "does not answer", s.GetReason()
 	case s.GetTurn() != nil && s.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_STARTING:

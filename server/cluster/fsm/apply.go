@@ -177,6 +177,8 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.deleteDisk(kind.DeleteDisk)
 	case *raftlogv1.Command_RecordRestart:
 		return a.recordRestart(kind.RecordRestart)
+	case *raftlogv1.Command_RecordStart:
+		return a.recordStart(kind.RecordStart)
 	case *raftlogv1.Command_RecordNotice:
 		return a.recordNotice(kind.RecordNotice)
 	case *raftlogv1.Command_AdoptMachine:

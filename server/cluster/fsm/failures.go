@@ -18,6 +18,9 @@ func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 	s, before := m.Status, m.GetStatus().GetWarnings()
 	a.names = a.names || s.GetStillServes() != c.GetStillServes()
 	s.Failure, s.StillServes, s.Warnings = rules.CleanFailure(c.GetFailure()), c.GetStillServes(), nil
+	if s.Failure != nil { // Only the leader knows this, so CleanFailure drops it from what agents report.
+		s.Failure.InstanceState = clip(c.GetFailure().GetInstanceState(), maxName)
+	}
 	for _, w := range rules.AtMost(c.GetWarnings(), rules.MaxWarnings) {
 		w = rules.CleanFailure(w)
 		s.Warnings = append(s.Warnings, w)

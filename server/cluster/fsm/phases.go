@@ -47,6 +47,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	if before != c.GetTo() {
 		s.Since, s.Restart = a.now, nil
 	}
+	resetTimeToStart(s, c)
 	s.Phase, s.Reason, s.Deadline = c.GetTo(), clip(c.GetReason(), maxMessage), c.GetDeadline()
 	a.setFailures(m, c)
 	if c.GetStandBy() && s.Standby == nil {

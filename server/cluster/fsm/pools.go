@@ -78,6 +78,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 		}
 	}
 	pool.Initializations, pool.Images, pool.Origin = present.GetInitializations(), present.GetImages(), present.GetOrigin()
+	pool.StartsByDefault = a.startsByDefault(present, pool)
 	a.startRollout(present, pool, leaver)
 	a.Put(pool)
 	for n := range a.PoolNames(pool) {

@@ -34,11 +34,9 @@ func (a *applier) editRollout(name string, generation uint64) (*provisionrv1.Poo
 	if r == nil {
 		r = &provisionrv1.Rollout{Settled: m.GetGeneration(), Members: present.GetSpec().GetSize(), Since: a.now}
 	}
-	return &provisionrv1.Pool{
-		ApiVersion: present.GetApiVersion(), Kind: present.GetKind(), Metadata: m, Spec: present.GetSpec(), Rollout: r,
-		Initializations: present.GetInitializations(), Fleet: present.GetFleet(), Images: present.GetImages(), Origin: present.GetOrigin(),
-		SlotProviders: present.GetSlotProviders(),
-	}, nil
+	edited := state.ShallowCopy(present)
+	edited.Metadata, edited.Rollout = m, r
+	return edited, nil
 }
 
 // releaseGeneration gives the current generation to machines before the others, or settles it.

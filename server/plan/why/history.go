@@ -67,7 +67,7 @@ func stageOf(reason string) string {
 	case "MachineLaunching":
 		return "launch"
 	case "MachineBooting", "MachineJoining", "MachineJoined", "MachineConnected", "MachineConverging", "RebootBegun", "RebootDone",
-		"RestartBegun", "RestartFailed":
+		"RestartBegun", "RestartFailed", "MachineStarted", "StartFailed":
 		return "boot"
 	case "GenerationReleased", "TurnBegun", "TurnEnded", "DriftRepaired", "ResourceFailed", "DiskGrown", "DiskNotGrown":
 		return "change"

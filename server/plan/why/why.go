@@ -173,8 +173,11 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{console}
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
 		all := []*provisionrv1.Remedy{remedy("ssh "+id+" -- sudo systemctl restart provisionr-agent", "starts its agent again"), console}
+		if findings.Stopped(m) {
+			all = []*provisionrv1.Remedy{console}
+		}
 		if status.GetDeadline() != nil {
-			all = append(all, remedy("rollout pause "+pool, "holds its restart and replacement for as long as it runs"))
+			all = append(all, remedy("rollout pause "+pool, "keeps it from being started, restarted or replaced"))
 		}
 		if !status.GetStillServes() {
 			// A request to replace it would wait for its agent.

@@ -38,6 +38,8 @@ const (
 	Terminate Op = "terminate"
 	// Restart restarts a silent machine through its provider: Machine, Provider, and Since of the previous attempt.
 	Restart Op = "restart"
+	// Start starts a stopped machine through its provider: Machine, Provider, and Since of the previous attempt.
+	Start Op = "start"
 	// Grow enlarges a kept disk at the provider and records that: Machine, Provider, Growth.
 	Grow Op = "grow"
 	// Prune deletes all instances of a machine but one: Machine, Provider, ProviderID.

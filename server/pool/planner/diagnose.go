@@ -97,6 +97,9 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 			add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
 		}
 	}
+	if w := p.startsWarning(m); w != nil {
+		add(w, status.GetStart().GetSince())
+	}
 	if w := p.routeWarning(ps, m); w != nil {
 		add(w, w.GetSince())
 	}

@@ -28,15 +28,6 @@ func (p *planner) spared(m *provisionrv1.Machine) bool {
 	return known.InMaintenance || p.Snapshot.HoldOf(m) != nil || !p.due(known.Released.Add(recovery))
 }
 
-// holdAgainstRepair returns the hold that keeps a silent machine as it is, or nil. A person may have switched it off, but a run has not:
-// it would wait for the lost machine until its command times out, which may take hours.
-func (p *planner) holdAgainstRepair(m *provisionrv1.Machine) *provisionrv1.Hold {
-	if p.stopped(m) {
-		return m.GetStatus().GetHold()
-	}
-	return p.Snapshot.HoldOf(m)
-}
-
 // planHold plans to end a hold that has run out, and to report a machine that went down in maintenance and has stayed down.
 func (p *planner) planHold(m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()

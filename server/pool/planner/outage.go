@@ -106,7 +106,7 @@ func (mem *Memory) agentsAround(s *state.Snapshot) map[failureDomain]*agentCount
 // one. Each return restarts the grace period of the others, up to ten periods in total.
 func (p *planner) outageHold(ps *poolState, m *provisionrv1.Machine) string {
 	if cutOff(p.Snapshot, p.agentsAround(p.Snapshot), m) {
-		return "many machines are silent but seem to run, so a network outage is likely; `provisionr delete machine NAME` replaces one that is lost"
+		return "many machines are silent at once, so an outage is likely; `provisionr delete machine NAME` replaces one that is lost"
 	}
 	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, ps.safety.silentAfter)
 	if seen.CutOff == 0 {

@@ -13,7 +13,8 @@ import (
 // repair is the next thing that happens to a silent machine if nobody acts. Screens and actions both come from it. With the default
 // safety settings, and an agent that falls silent at 3:00:
 //
-//	the machine is not running   3:02 replaced
+//	the machine is not listed    3:02 replaced
+//	it is stopped                3:00 started, again and again, and replaced if that still fails at 3:30
 //	it runs                      3:20 restarted, 3:30 replaced
 //	the restart fails            3:20 asked, 3:30 asked again, and so on
 //
@@ -21,7 +22,9 @@ import (
 type repair struct {
 	// restarts is set if the step is a restart, and otherwise it is a replacement.
 	restarts bool
-	at       time.Time
+	// starts is set if the machine is stopped, and is being started until the step is taken.
+	starts bool
+	at     time.Time
 	// held is why the step is not taken, or "".
 	held string
 }
@@ -39,12 +42,12 @@ func (p *planner) repairOf(ps *poolState, m *provisionrv1.Machine, serves bool) 
 	if !ps.safety.repair || p.Listings[m.GetSpec().GetProvider()].Capabilities.Adopted {
 		return repair{}
 	}
-	r := repair{at: p.patienceEnds(ps, m)}
-	if hold := p.holdAgainstRepair(m); hold != nil {
-		r.restarts, r.held = true, findings.HoldLine(m.GetSpec().GetSlot(), hold)
-		return r
-	}
 	if p.stopped(m) {
+		return p.repairOfStopped(ps, m)
+	}
+	r := repair{at: p.patienceEnds(ps, m)}
+	if hold := p.Snapshot.HoldOf(m); hold != nil {
+		r.restarts, r.held = true, findings.HoldLine(m.GetSpec().GetSlot(), hold)
 		return r
 	}
 	r.restarts, r.held = p.needsRestart(m), p.repairHold(ps, m, serves)
@@ -73,6 +76,9 @@ func (p *planner) patienceEnds(ps *poolState, m *provisionrv1.Machine) time.Time
 	if restart := status.GetRestart(); restart != nil {
 		end = later(end, restart.GetSince().AsTime().Add(ps.safety.bootDeadline))
 	}
+	if start := status.GetStart(); start != nil && !p.stopped(m) {
+		end = later(end, start.GetSince().AsTime().Add(ps.safety.bootDeadline))
+	}
 	if reboot := status.GetReboot(); reboot != nil && !silentBeforeReboot(m, seen) {
 		end = later(end, reboot.GetDeadline().AsTime())
 	}
@@ -93,7 +99,7 @@ func (p *planner) needsRestart(m *provisionrv1.Machine) bool {
 	return true
 }
 
-// repairHold returns why a silent machine that seems to run is left alone, or "".
+// repairHold returns why a silent machine is left alone, or "".
 func (p *planner) repairHold(ps *poolState, m *provisionrv1.Machine, serves bool) string {
 	others := ps.view.Budget
 	others.Remove(ps.view.Slot(m.GetSpec().GetIndex()))
@@ -106,7 +112,7 @@ func (p *planner) repairHold(ps *poolState, m *provisionrv1.Machine, serves bool
 		return "the provider cannot be reached"
 	case p.Presence[m.GetMetadata().GetName()].Unsure:
 		return "the agent may be connected to a server that does not answer or is behind"
-	case outage != "":
+	case outage != "" && !p.simulationEnded(m):
 		return outage
 	case serves && !others.MayInterrupt():
 		return fmt.Sprintf("it still serves, and other machines use up safety.maxUnavailable (%d)", others.Max)
@@ -114,22 +120,31 @@ func (p *planner) repairHold(ps *poolState, m *provisionrv1.Machine, serves bool
 	return ""
 }
 
-// planRepair plans the restart of a silent machine, or queues it for replacement, if that is due.
+// planRepair plans the start or restart of a silent machine, or queues it for replacement, if that is due.
 func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	seen, known := p.Presence[id]
+	if known && r.starts && !p.planStart(ps, m, r) {
+		return
+	}
 	switch {
 	// A provider that is down could not confirm a termination, and the machine may return with it.
-	case !known, !listing.Known, p.holdAgainstRepair(m) != nil, r.at.IsZero(), !p.due(r.at):
+	case !known, !listing.Known, r.held != "" && p.Snapshot.HoldOf(m) != nil, r.at.IsZero():
 	case r.held != "":
-		p.warn("RepairHeld", m.GetSpec().GetPool(), nil, r.held)
+		if p.due(p.patienceEnds(ps, m)) {
+			p.warn("RepairHeld", m.GetSpec().GetPool(), nil, r.held)
+		}
+	case !p.due(r.at):
 	case r.restarts:
 		p.add(Action{Op: Restart, Machine: id, Provider: m.GetSpec().GetProvider(), Since: m.GetStatus().GetRestart().GetSince()})
-	case m.GetStatus().GetRestart().GetAccepted():
+	case m.GetStatus().GetRestart().GetAccepted() && !p.stopped(m):
 		ps.lost = append(ps.lost, candidate{m, "the agent is still silent after a restart", seen.SilentSince})
 	case !p.stopped(m):
 		ps.lost = append(ps.lost, candidate{m, "the agent has been silent for too long", seen.SilentSince})
-	case listing.Started.After(m.GetStatus().GetSince().AsTime()) && p.confirmed(listing, r.at):
+	case !listing.Started.After(m.GetStatus().GetSince().AsTime()), !p.confirmed(listing, r.at), p.awaitsKnock(ps, m):
+	case r.starts:
+		ps.lost = append(ps.lost, candidate{m, "it had stopped and could not be started", seen.SilentSince})
+	default:
 		ps.lost = append(ps.lost, candidate{m, "the agent is silent and the instance is not running", seen.SilentSince})
 	}
 }
@@ -145,6 +160,8 @@ func (p *planner) describeRepair(ps *poolState, m *provisionrv1.Machine, r repai
 	switch {
 	case r.at.IsZero():
 		return "it stays as it is until its agent is back"
+	case p.stopped(m):
+		return p.describeStopped(ps, m, r, loss, hold)
 	case r.held != "" && r.restarts:
 		return fmt.Sprintf("it is neither restarted nor replaced for now: %s", r.held)
 	case r.held != "":
@@ -152,8 +169,6 @@ func (p *planner) describeRepair(ps *poolState, m *provisionrv1.Machine, r repai
 	case r.restarts:
 		return fmt.Sprintf("%s%s; if that does not bring its agent back, it is replaced at %s and %s; %s",
 			step, at, state.Moment(r.at.Add(ps.safety.bootDeadline)), loss, hold)
-	case p.stopped(m):
-		return fmt.Sprintf("it is replaced at %s, within safety.maxUnavailable, and %s; safety.repairDisabled in its pool prevents that", at, loss)
 	case restart.GetAccepted():
 		return fmt.Sprintf("it was restarted at %s; unless its agent is back, it is replaced at %s and %s; %s",
 			state.Moment(restart.GetSince().AsTime()), at, loss, hold)

@@ -220,7 +220,7 @@ func (ps *poolState) promoteReplacement(p *planner, s *slot) {
 	switch {
 	case s.Announced != "":
 		p.handOver(s, s.Announced)
-	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(ps.pool) && !p.stopped(s.holder):
+	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(ps.pool):
 		// A pause is how an operator keeps a silent machine.
 	case !poolview.Works(s.holder) && !ps.withholdsReplacement(s.holder):
 		p.handOver(s, s.outdated)

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -48,7 +49,7 @@ func (p *planner) agentMissing(m *provisionrv1.Machine, s safety) bool {
 	return p.due(seen.SilentSince.Add(least))
 }
 
-// stopped reports whether the provider says that a machine is not running.
+// stopped reports whether the provider does not list a machine as running. [planner.instanceState] tells whether it lists it at all.
 func (p *planner) stopped(m *provisionrv1.Machine) bool {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	return listing.Known && !p.recall(id).DownSince.IsZero() && !listing.running(id)
@@ -74,7 +75,7 @@ func (p *planner) planSilence(ps *poolState, m *provisionrv1.Machine) {
 	d, r := p.diagnoseSilence(ps, m)
 	p.planRepair(ps, m, r)
 	p.showUntil(m, d, timestamp(r.deadline()))
-	p.planKnock(m)
+	p.planKnock(ps, m)
 }
 
 // diagnoseSilence describes a machine whose agent is silent, and returns its repair. One that served stays in its pool's names until
@@ -94,6 +95,12 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	}
 	if refusal := status.GetRestart().GetError(); refusal != "" {
 		f.Evidence = []string{refusal}
+	}
+	if start := status.GetStart(); start.GetError() != "" && start.GetTryingSince() != nil {
+		f.Evidence = append(f.Evidence, start.GetError())
+	}
+	if p.Snapshot.FeatureLevel() >= state.LevelLosses {
+		f.InstanceState = p.instanceState(m)
 	}
 	return diagnosis{f, status.GetWarnings(), s == serviceUp || s == serviceDoubtful && !ps.hasServer(p)}, r
 }
@@ -117,13 +124,20 @@ func (p *planner) assess(ps *poolState, m *provisionrv1.Machine) (service, strin
 func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (service, string) {
 	const cause = "the agent is silent"
 	status, knocking := m.GetStatus(), p.recall(m.GetMetadata().GetName()).Knocking
-	switch {
+	switch unlisted := p.instanceState(m) == findings.InstanceUnlisted; {
+	case unlisted && p.portsAnswer(ps, m) && p.mayStillServe(ps, m):
+		s, why := knocking.verdict(portsOf(ps.poolFor(p, m).GetSpec()))
+		return s, cause + "; the provider does not list the machine; " + why
+	case unlisted:
+		return serviceDown, cause + "; the provider does not list the machine"
 	case p.stopped(m):
 		return serviceDown, cause + "; the provider says that the machine is not running"
 	case status.GetPhase() == ready, status.GetPhase() == degraded && status.GetStillServes():
 		return serviceUp, cause
 	case status.GetPhase() != unreachable:
 		return serviceDown, cause
+	case p.bootsAfterStart(ps, m):
+		return serviceDown, cause + "; the machine had stopped, and has been started"
 	case knocking != nil && p.mayStillServe(ps, m):
 		s, why := knocking.verdict(portsOf(ps.poolFor(p, m).GetSpec()))
 		return s, cause + "; " + why

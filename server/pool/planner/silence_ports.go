@@ -30,12 +30,37 @@ type Knocking struct {
 func (k *Knocking) unanswered() bool { return k != nil && k.ByPeer && len(k.Open)+len(k.Refused) == 0 }
 
 // planKnock plans to try the ports of a silent machine.
-func (p *planner) planKnock(m *provisionrv1.Machine) {
+func (p *planner) planKnock(ps *poolState, m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
-	if !p.MayKnock || !p.storesFailures || p.stopped(m) || !state.Served(m) || !p.due(p.recall(id).Knocked.Add(knockEvery)) {
-		return
+	if p.knocksOn(ps, m) && p.due(p.recall(id).Knocked.Add(knockEvery)) {
+		p.add(Action{Op: Knock, Machine: id, Ports: PortsOf(p.Snapshot, m)})
 	}
-	p.add(Action{Op: Knock, Machine: id, Ports: PortsOf(p.Snapshot, m)})
+}
+
+// knocksOn reports whether a silent machine's ports are tried. That includes one that its provider does not list as running, because it
+// may have been moved to where the provider does not look.
+func (p *planner) knocksOn(ps *poolState, m *provisionrv1.Machine) bool {
+	ended := p.stopped(m) && (p.endedAsPlanned(ps, m) || p.simulationEnded(m))
+	return p.MayKnock && p.storesFailures && state.Served(m) && !ended
+}
+
+// knockingSinceStop returns what a machine's ports have answered since its provider last listed it as running, or nil.
+func (p *planner) knockingSinceStop(m *provisionrv1.Machine) *Knocking {
+	if known := p.recall(m.GetMetadata().GetName()); known.Knocked.After(known.DownSince) {
+		return known.Knocking
+	}
+	return nil
+}
+
+// awaitsKnock reports whether the ports of a stopped or unlisted machine have yet to be tried.
+func (p *planner) awaitsKnock(ps *poolState, m *provisionrv1.Machine) bool {
+	return p.knocksOn(ps, m) && p.knockingSinceStop(m) == nil
+}
+
+// portsAnswer reports whether a stopped or unlisted machine still takes or refuses connections.
+func (p *planner) portsAnswer(ps *poolState, m *provisionrv1.Machine) bool {
+	k := p.knockingSinceStop(m)
+	return p.knocksOn(ps, m) && k != nil && len(k.Open)+len(k.Refused) > 0
 }
 
 // PortsOf returns the TCP ports on which a machine may answer.

@@ -88,7 +88,7 @@ func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
 		return account.begins, account.pausedUntil
 	case planner.Launch:
 		return account.launches, account.pausedUntil
-	case planner.Ensure, planner.Restart, planner.Terminate, planner.Reap, planner.Prune, planner.Grow,
+	case planner.Ensure, planner.Start, planner.Restart, planner.Terminate, planner.Reap, planner.Prune, planner.Grow,
 		planner.EnsureFirewall, planner.DeleteFirewall:
 		return account.changes, account.pausedUntil
 	}

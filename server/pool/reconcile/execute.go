@@ -53,6 +53,8 @@ func (c caller) execute(ctx context.Context, a planner.Action) result {
 		return result{err: c.terminate(ctx, a)}
 	case planner.Restart:
 		return result{err: c.restart(ctx, a)}
+	case planner.Start:
+		return result{err: c.startMachine(ctx, a)}
 	case planner.Grow:
 		return result{err: c.grow(ctx, a)}
 	case planner.Prune:

@@ -158,7 +158,7 @@ func (t *term) updateAccount(r result) {
 	}
 	t.trackAuthorization(account, r.action.Op, r.err)
 	switch r.action.Op {
-	case planner.Launch, planner.Terminate, planner.Reap, planner.Prune:
+	case planner.Launch, planner.Start, planner.Terminate, planner.Reap, planner.Prune:
 		nudge(account.kick)
 	case planner.DeleteFirewall:
 		account.groups = planner.Groups{}

@@ -71,7 +71,7 @@ func (w *planner) haltOnFailure() bool {
 		}
 		if failure.GetKind() == silent && w.triedAgain(s) {
 			// Without the failure, the halt outlasts the machine. A generation that kills machines would otherwise go on for ever.
-			why, failure = why+"; that was a new machine, so the rollout does not try again by itself", nil
+			why, failure = why+"; that was the second try, so the rollout does not try again by itself", nil
 		}
 		op := Halt
 		if w.Undo {
@@ -108,9 +108,10 @@ func (w *planner) recovered() bool {
 	return s.AtRest && s.Proven == w.Generation && s.Unbalanced == nil || w.FellSilent && s.Ready && s.Turn == nil
 }
 
-// triedAgain reports whether the rollout has been resumed, and a slot has got a new machine since it began.
+// triedAgain reports whether the rollout has been resumed, and a slot has got a new machine, or had its machine started, since it began.
 func (w *planner) triedAgain(s Slot) bool {
-	return w.Since.After(w.Committed) && s.Holder.GetMetadata().GetCreated().AsTime().After(w.Committed)
+	repaired := later(s.Holder.GetMetadata().GetCreated().AsTime(), s.Holder.GetStatus().GetStart().GetSince().AsTime())
+	return w.Since.After(w.Committed) && repaired.After(w.Committed)
 }
 
 // failsToProve returns why a machine is not going to prove the newest generation, or "" while it still may.

@@ -16,6 +16,7 @@ const (
 	opFind           = "find"
 	opLaunch         = "launch"
 	opTerminate      = "terminate"
+	opStart          = "start"
 	opRestart        = "restart"
 	opPrune          = "prune"
 	opNetwork        = "network"
@@ -43,7 +44,7 @@ func EC2Limits() map[string]provider.Bucket {
 	describe, mutate := provider.Bucket{Size: 100, Rate: 20}, provider.Bucket{Size: 50, Rate: 5}
 	return map[string]provider.Bucket{
 		opLaunch: {Size: 5, Rate: 2}, opTerminate: {Size: 100, Rate: 5}, opImages: describe, opCapture: mutate, opDeleteImage: mutate,
-		opGrowDisk: mutate, opTargets: describe, opChangeTarget: mutate,
+		opStart: mutate, opGrowDisk: mutate, opTargets: describe, opChangeTarget: mutate,
 		opList: describe, opFind: describe, opNetwork: describe, opConsole: describe, opResolve: describe, opGroups: describe,
 		opDisks: describe, opRestart: mutate, opPrune: mutate, opFirewall: mutate, opDeleteFirewall: mutate, opAttach: mutate, opDeleteDisk: mutate,
 	}

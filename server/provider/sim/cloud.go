@@ -29,6 +29,8 @@ type Cloud struct {
 	Lag time.Duration
 	// Capabilities of its providers; UserDataLimit 0 is 16 KiB, and ListPage 0 lists everything in one call.
 	Capabilities provider.Capabilities
+	// CannotStart makes its providers say that they cannot start stopped machines, whatever Capabilities says.
+	CannotStart bool
 	// Limits are the token buckets of the API by op; calls beyond them are refused, and the limiter that all providers of this Cloud
 	// share respects them. Nil: no limits.
 	Limits map[string]provider.Bucket
@@ -40,7 +42,7 @@ type Cloud struct {
 	ReclaimPerHour float64
 	// UnlistedNotice is how long before that only the machine learns of it, as on Azure. Zero: two minutes, and lists show it too.
 	UnlistedNotice time.Duration
-	// Boot runs a machine until ctx ends, which is when the machine is stopped or deleted. Its error goes to the console,
+	// Boot runs a machine until ctx ends, which is when the machine is halted or deleted. Its error goes to the console,
 	// and the machine is stopped. Nil: machines do nothing.
 	Boot func(ctx context.Context, m Machine) error
 	// BootTime is how long a machine takes until Boot is called.
@@ -112,6 +114,8 @@ type Machine struct {
 	Address  netip.Addr
 	// Restarted receives a value when the provider restarts the machine. Boot goes on, because it has the machine's disk.
 	Restarted <-chan struct{}
+	// Off reports whether the machine is switched off: see [Cloud.PowerOff].
+	Off func() bool
 	// NoticeAt is when its metadata service announces that it is taken back at ReclaimAt. Zero: never.
 	NoticeAt, ReclaimAt time.Time
 }
@@ -127,6 +131,8 @@ type Instance struct {
 	Reclaimed time.Time
 	// Restarts counts how often the provider has restarted it.
 	Restarts int
+	// Broken makes it refuse to start. It is set when its Boot call ends, which loses its disk.
+	Broken bool
 
 	// Lists show the instance from visible until hidden.
 	visible, hidden time.Time
@@ -137,7 +143,7 @@ type Instance struct {
 }
 
 // SetFault installs a hook that may fail a call. It is called with the op before the call takes effect, and with "lost-" plus the
-// op afterwards. The ops are list, find, launch, terminate, restart, prune, network, console, resolve, groups, firewall, delete-firewall,
+// op afterwards. The ops are list, find, launch, terminate, start, restart, prune, network, console, resolve, groups, firewall, delete-firewall,
 // capture, images, delete-image, disks, attach, grow-disk, delete-disk, targets and change-target; health fails a balancer's check.
 // Nil removes it. F must not call the cloud.
 func (c *Cloud) SetFault(f func(op, machineID string) error) {
@@ -242,6 +248,7 @@ func (c *Cloud) Close() {
 func (i *Instance) halt() {
 	if i.stop != nil {
 		i.stop()
+		i.Broken = true
 	}
 	if i.reclaim != nil {
 		i.reclaim.Stop()

@@ -28,14 +28,6 @@ func (b *bakedImage) describe() driver.Image {
 	}
 }
 
-// PowerOff does what a machine's own poweroff command would.
-func (c *Cloud) PowerOff(machineID string) {
-	c.Change(machineID, func(i *Instance) bool {
-		i.State = provider.Stopped
-		return false
-	})
-}
-
 // Images returns the baked images of all clusters, by ID.
 func (c *Cloud) Images() (all []*provisionrv1.BakedImage) {
 	c.lock()

@@ -87,6 +87,7 @@ func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr
 		ctx, i.stop = context.WithCancel(context.Background())
 		i.restarted = make(chan struct{}, 1)
 		machine := Machine{Request: proto.CloneOf(i.Request), UserData: i.UserData, Address: address, Restarted: i.restarted}
+		machine.Off = func() bool { return c.isOff(i) }
 		if !i.Reclaimed.IsZero() {
 			machine.NoticeAt, machine.ReclaimAt = i.Reclaimed.Add(-c.notice()), i.Reclaimed
 		}
@@ -111,7 +112,7 @@ func (c *Cloud) runMachine(ctx context.Context, i *Instance, m Machine) {
 	defer c.mu.Unlock()
 	i.Console += fmt.Sprintf("the machine halted: %v\n", err)
 	i.Console = i.Console[max(0, len(i.Console)-provider.ConsoleLimit):]
-	i.State = provider.Stopped
+	i.State, i.Broken = provider.Stopped, true
 }
 
 // remove deletes an instance. If end is set, the machine cannot be launched again.

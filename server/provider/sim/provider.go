@@ -32,6 +32,7 @@ func (p *Provider) Cloud() *Cloud { return p.cloud }
 // Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
 	c := p.cloud.Capabilities
+	c.Start = !p.cloud.CannotStart
 	c.UserDataLimit = cmp.Or(c.UserDataLimit, 16<<10)
 	return c
 }

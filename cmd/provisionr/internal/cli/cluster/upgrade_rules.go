@@ -120,6 +120,7 @@ func (s *stored) checkPool(pool *provisionrv1.Pool, add note) {
 	for _, o := range s.objects {
 		if o.GetProvider() != nil && slices.Contains(spec.Providers(p), spec.Name(o)) {
 			s.checkPlace(p, o.GetProvider(), add)
+			checkWhenStopped(pool, o.GetProvider(), add)
 		}
 	}
 	for _, u := range p.GetUsers() {
@@ -127,6 +128,16 @@ func (s *stored) checkPool(pool *provisionrv1.Pool, add note) {
 			add("sudo-wildcard", "a * in the sudo commands of "+u.GetName()+" matches anything but spaces and slashes, instead of only itself",
 				"write the arguments out if that allows too much")
 		}
+	}
+}
+
+// checkWhenStopped finds a pool whose stopped machines are replaced only because an earlier release stored it.
+func checkWhenStopped(pool *provisionrv1.Pool, provider *provisionrv1.Provider, add note) {
+	safety := pool.GetSpec().GetSafety()
+	repairs := !safety.GetRepairDisabled() && provider.GetSpec().GetStatic() == nil
+	if repairs && !pool.GetStartsByDefault() && safety.GetWhenStopped() == "" {
+		add("stopped-replaced", "its stopped machines are still replaced, unlike those of new pools, but not during a pause or a wide outage",
+			"after the upgrade, set safety.whenStopped to start to keep them with their data, or to replace")
 	}
 }
 

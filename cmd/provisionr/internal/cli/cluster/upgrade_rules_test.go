@@ -31,6 +31,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		}}
 	}
 	neverUpgraded := func(s *stored) { s.events = []*provisionrv1.Event{{Reason: "ClusterInitialised"}} }
+	oldPool := func(s *stored) { s.objects[1].GetPool().StartsByDefault = false }
 	invalid := func(s *stored) { s.objects[0].GetPool().Spec.Mode = "other" }
 	for _, c := range []struct {
 		level    uint32
@@ -47,6 +48,9 @@ func TestUpgradeDifferences(t *testing.T) {
 		{5, local + pinned, nil, "baked"},
 		{6, local + pinned, nil, "baked-again"},
 		{7, local + pinned, nil, ""},
+		{7, local + pool(""), oldPool, "stopped-replaced"},
+		{7, local + pool("safety: {repairDisabled: true}"), oldPool, ""},
+		{8, local + pool("safety: {whenStopped: replace}"), oldPool, ""},
 		{6, database, nil, ""},
 		{6, declare("Provider", "qemu: {owner: s1}") + pool("hardware: {disks: [{sizeGib: 1}, {sizeGib: 1, keep: true}]}"), nil, "disk-order"},
 		{6, database, oldAgent, "locale"},
@@ -63,6 +67,11 @@ func TestUpgradeDifferences(t *testing.T) {
 			continue
 		}
 		s := &stored{level: c.level, objects: objects}
+		for _, o := range objects {
+			if p := o.GetPool(); p != nil {
+				p.StartsByDefault = true // Otherwise every row would have this difference.
+			}
+		}
 		if c.edit != nil {
 			c.edit(s)
 		}

@@ -1,0 +1,67 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// forgetStartsAfter is the time without an attempt to start a machine after which the attempts are counted from 1 again.
+const forgetStartsAfter = 24 * time.Hour
+
+// startsByDefault reports whether safety.whenStopped defaults to start in a pool that is being stored. present is nil for a new pool.
+// A pool from an earlier release keeps its default until somebody chooses, so that removing the setting never costs a machine.
+func (a *applier) startsByDefault(present, pool *provisionrv1.Pool) bool {
+	if a.FeatureLevel() < state.LevelLosses {
+		return false
+	}
+	return present == nil || present.GetStartsByDefault() || pool.GetSpec().GetSafety().GetWhenStopped() != ""
+}
+
+// recordStart records an attempt to start a stopped machine, or the provider's answer to it.
+func (a *applier) recordStart(c *raftlogv1.RecordStart) *errs.Error {
+	m, err := a.machine(c.GetId())
+	if err != nil {
+		return err
+	}
+	slot, s := m.GetSpec().GetSlot(), m.Status
+	switch answers := c.GetAccepted() || c.GetError() != ""; {
+	case s.GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE:
+		return errs.New(errs.Conflict, "machine %s is %s: it is not started", slot, state.PhaseName(s.GetPhase()))
+	case answers && s.GetStart() == nil:
+		return errs.New(errs.Conflict, "machine %s is not being started", slot)
+	case c.GetAccepted():
+		s.Start.Accepted = true
+		a.event("MachineStarted", slot+" had stopped, and was started through its provider", true, "", m)
+	case answers:
+		s.Start.Error = clip(c.GetError(), maxDetail)
+		a.event("StartFailed", fmt.Sprintf("%s has stopped, and the provider did not start it: %s", slot, s.Start.Error), true, "", m)
+	case a.Paused(a.Pool(m.GetSpec().GetPool())):
+		return errs.New(errs.Conflict, "machine %s is not started while its pool is paused", slot)
+	case s.GetHold() != nil:
+		return errs.New(errs.Conflict, "machine %s is not started while it is held", slot)
+	default:
+		last := s.GetStart()
+		s.Start = &provisionrv1.StartAttempt{Since: a.now, Number: 1, TryingSince: cmp.Or(last.GetTryingSince(), a.now)}
+		if a.now.AsTime().Sub(last.GetSince().AsTime()) < forgetStartsAfter {
+			s.Start.Number += last.GetNumber()
+		}
+	}
+	a.Put(m)
+	return nil
+}
+
+// resetTimeToStart gives a machine the full time to be started again: when it leaves the phase unreachable, and when it gets a deadline
+// after a pause, a hold or an outage, during which it has none.
+func resetTimeToStart(s *provisionrv1.MachineStatus, c *raftlogv1.SetPhase) {
+	resumes := s.GetDeadline() == nil && c.GetDeadline() != nil
+	if s.GetStart().GetTryingSince() != nil && (resumes || s.GetPhase() != c.GetTo()) {
+		s.Start = state.ShallowCopy(s.Start)
+		s.Start.TryingSince = nil
+	}
+}

@@ -1,0 +1,186 @@
+package planner
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/times"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// A machine that has needed manyStarts attempts to start it shows a warning, for warnOfStartsFor after the last one.
+const (
+	manyStarts      = 3
+	warnOfStartsFor = time.Hour
+)
+
+// instanceState returns what the provider says of a machine that it does not list as running, or "" for any other machine.
+func (p *planner) instanceState(m *provisionrv1.Machine) string {
+	if !p.stopped(m) {
+		return ""
+	}
+	if _, listed := p.Listings[m.GetSpec().GetProvider()].Instances[m.GetMetadata().GetName()]; listed {
+		return findings.InstanceStopped
+	}
+	return findings.InstanceUnlisted
+}
+
+// endedAsPlanned reports whether a machine that is not running was expected to end: its provider has taken it away, or it exists for
+// only one job.
+func (p *planner) endedAsPlanned(ps *poolState, m *provisionrv1.Machine) bool {
+	notice, pool := m.GetStatus().GetNotice(), ps.pool.GetSpec()
+	switch {
+	case provider.TakesAway(notice) && p.due(notice.GetAt().AsTime()):
+		return true
+	case m.GetStatus().GetLaunch().GetChoice().GetSpot() && p.instanceState(m) == findings.InstanceUnlisted:
+		return true // A notice can be missed.
+	}
+	return len(pool.GetJobs().GetDone()) > 0 && pool.GetSafety().GetWhenStopped() != "start"
+}
+
+// simulationEnded reports whether a simulated machine is unlisted. It cannot be running elsewhere, and all of them end with their server.
+func (p *planner) simulationEnded(m *provisionrv1.Machine) bool {
+	return p.instanceState(m) == findings.InstanceUnlisted && spec.ProviderKind(p.Snapshot.Provider(m.GetSpec().GetProvider())) == "sim"
+}
+
+// awaitsStart reports whether a machine is switched off and gets time to be started, through its provider or by a person.
+func (p *planner) awaitsStart(ps *poolState, m *provisionrv1.Machine) bool {
+	return p.instanceState(m) == findings.InstanceStopped && state.StartsStopped(ps.pool) && state.Served(m) && !p.endedAsPlanned(ps, m)
+}
+
+// repairOfStopped returns the repair of a silent machine that its provider does not list as running.
+func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine) repair {
+	r := repair{at: p.patienceEnds(ps, m)}
+	if hold := m.GetStatus().GetHold(); hold != nil {
+		r.held = findings.HoldLine(m.GetSpec().GetSlot(), hold)
+		return r
+	}
+	if p.endedAsPlanned(ps, m) {
+		return r
+	}
+	r.held = p.holdOfStopped(ps, m)
+	if !p.awaitsStart(ps, m) {
+		r.at = p.withWarningTime(ps, m, r.at)
+		return r
+	}
+	// Starting harms nothing, so an outage does not hold it back: after a power cut, all machines need it.
+	r.starts = p.Listings[m.GetSpec().GetProvider()].Capabilities.Start && !p.Snapshot.Paused(ps.pool)
+	r.at = later(r.at, p.startDeadline(ps, m))
+	return r
+}
+
+// holdOfStopped returns why a stopped or unlisted machine is not replaced, or "".
+func (p *planner) holdOfStopped(ps *poolState, m *provisionrv1.Machine) string {
+	if run := p.Snapshot.RunWorkingOn(m); run != "" && p.instanceState(m) == findings.InstanceStopped {
+		return fmt.Sprintf("run %s has not finished with it; `provisionr workflow cancel %s` ends that run", run, run)
+	}
+	if hold := p.Snapshot.RunHold(m); hold != nil {
+		return findings.HoldLine(m.GetSpec().GetSlot(), hold)
+	}
+	if p.portsAnswer(ps, m) {
+		return fmt.Sprintf("its address still answers; `provisionr delete machine %s` replaces it anyway", m.GetMetadata().GetName())
+	}
+	return p.repairHold(ps, m, false)
+}
+
+// withWarningTime returns when a machine that is not going to be started is replaced. That is at the given time, unless it has passed
+// without being announced, as during a pause. Then the machine gets another silentAfter.
+func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at time.Time) time.Time {
+	announced, latest := m.GetStatus().GetDeadline(), p.now.Add(ps.safety.silentAfter)
+	switch {
+	case !p.storesFailures:
+		return at
+	case m.GetStatus().GetPhase() == unreachable && announced != nil && !announced.AsTime().After(latest):
+		return later(at, announced.AsTime())
+	case at.After(p.now):
+		return at
+	}
+	return latest
+}
+
+// startDeadline returns until when a stopped machine may be started. It rests on the machine's record, so it outlasts a leader.
+func (p *planner) startDeadline(ps *poolState, m *provisionrv1.Machine) time.Time {
+	status, within := m.GetStatus(), ps.safety.startWithin()
+	if status.GetPhase() != unreachable || status.GetDeadline() == nil {
+		return p.now.Add(within)
+	}
+	if first := status.GetStart().GetTryingSince(); first != nil {
+		return first.AsTime().Add(within)
+	}
+	return later(status.GetDeadline().AsTime(), p.recall(m.GetMetadata().GetName()).DownSince.Add(within))
+}
+
+// planStart plans the next attempt to start a machine if it is due, and reports whether starting has failed for good: an attempt was
+// made at the deadline or later, and the machine has stayed off. The pause between attempts grows, also if the machine runs in between.
+func (p *planner) planStart(ps *poolState, m *provisionrv1.Machine, r repair) (failed bool) {
+	listing, last := p.Listings[m.GetSpec().GetProvider()], m.GetStatus().GetStart()
+	asked, answered := last.GetSince().AsTime(), last.GetAccepted() || last.GetError() != ""
+	next := asked.Add(Backoff(int(last.GetNumber()), ps.safety.unreachableAfter(), ps.safety.bootDeadline/2))
+	switch {
+	case r.held != "":
+	case asked.Before(r.at):
+		next = times.Earliest(next, r.at)
+	case answered:
+		// Even a call that failed may have started the machine, and lists take a while to show that.
+		shownBy := asked.Add(ps.safety.silentAfter + listing.Capabilities.SettleWindow)
+		if last.GetAccepted() {
+			shownBy = later(shownBy, asked.Add(ps.safety.bootDeadline))
+		}
+		// If the replacement has to wait for other machines, the attempts go on.
+		failed, next = listing.Started.After(shownBy), shownBy.Add(ps.safety.bootDeadline)
+	}
+	// The status shows the stop first, so that people and runs learn of it.
+	if !findings.Stopped(m) || !p.due(next) {
+		return failed
+	}
+	if listing.Started.After(asked) {
+		p.add(Action{Op: Start, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Since: last.GetSince()})
+	}
+	return false
+}
+
+// bootsAfterStart reports whether a silent machine has been started and still has time to boot.
+func (p *planner) bootsAfterStart(ps *poolState, m *provisionrv1.Machine) bool {
+	status := m.GetStatus()
+	asked := status.GetStart().GetSince().AsTime()
+	return status.GetStart().GetAccepted() && !asked.Before(status.GetSince().AsTime()) && !p.due(asked.Add(ps.safety.bootDeadline))
+}
+
+// describeStopped says what happens to a stopped or unlisted machine. loss says what a replacement costs, and pause how to prevent it.
+func (p *planner) describeStopped(ps *poolState, m *provisionrv1.Machine, r repair, loss, pause string) string {
+	switch at := state.Moment(r.at); {
+	case r.held != "" && r.starts:
+		return "it is being started, and is not replaced for now: " + r.held
+	case r.held != "" && p.awaitsStart(ps, m):
+		return "it is neither started nor replaced for now: " + r.held
+	case r.held != "":
+		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.held, loss)
+	case r.starts:
+		return fmt.Sprintf("it is being started; if it still does not start at %s, it is replaced and %s; %s", at, loss, pause)
+	case p.awaitsStart(ps, m):
+		return fmt.Sprintf("its provider cannot start machines; unless you switch it on, it is replaced at %s and %s; %s", at, loss, pause)
+	case p.endedAsPlanned(ps, m):
+		return fmt.Sprintf("it is replaced at %s, within safety.maxUnavailable, and %s; safety.repairDisabled in its pool prevents that", at, loss)
+	case p.instanceState(m) == findings.InstanceStopped && state.Served(m):
+		return fmt.Sprintf("it is replaced at %s and %s, because its pool does not set safety.whenStopped to start; %s", at, loss, pause)
+	default:
+		return fmt.Sprintf("it is replaced at %s and %s; %s", at, loss, pause)
+	}
+}
+
+// startsWarning returns the warning of a machine that runs again after many attempts to start it, or nil.
+func (p *planner) startsWarning(m *provisionrv1.Machine) *provisionrv1.Failure {
+	last := m.GetStatus().GetStart()
+	if last.GetNumber() < manyStarts || p.due(last.GetSince().AsTime().Add(warnOfStartsFor)) {
+		return nil
+	}
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_BOOT, Subject: "start", Command: "provisionr why " + m.GetSpec().GetSlot(),
+		Cause: fmt.Sprintf("it keeps stopping or is hard to start: its provider was asked %d times to start it", last.GetNumber()),
+		Next:  "if it stops again, it is started after a longer pause",
+	}
+}

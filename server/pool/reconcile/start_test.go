@@ -1,0 +1,187 @@
+package reconcile_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	"github.com/provisionr/provisionr/internal/status/attention"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func replacesStopped(s *provisionrv1.PoolSpec) { s.Safety.WhenStopped = "replace" }
+
+// briefly gives a stopped machine 260 s to be started.
+func briefly(s *provisionrv1.PoolSpec) { s.Safety.BootDeadline = durationpb.New(time.Minute) }
+
+// readyToStop starts a leader and a pool of two, and follows the machine of web-1.
+func (w *world) readyToStop(ctx context.Context, hook reconciletest.Hook, edits ...func(*provisionrv1.PoolSpec)) *silence {
+	w.Keep(ctx, hook)
+	w.Pool("web", 2, append(edits, briefly)...)
+	w.Until("the pool is ready", w.PoolReady("web", 2))
+	return &silence{world: w, id: w.Read().Slot("web-1").GetHolder()}
+}
+
+func (s *silence) breakDown() {
+	s.cloud.Change(s.id, func(i *providertest.Instance) bool { i.State, i.Broken = provider.Stopped, true; return false })
+}
+
+func (s *silence) comesBack(t *testing.T) {
+	t.Helper()
+	time.Sleep(time.Minute)
+	s.Until("the pool is ready again", s.PoolReady("web", 2))
+	if n := s.cloud.Calls("terminate"); n > 0 {
+		t.Fatalf("%d machines were deleted:\n%s", n, s.Describe())
+	}
+}
+
+// Safeguard: Stopped machines are started with their data, also when all of them have stopped.
+func TestStoppedMachinesAreStarted(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		s := w.readyToStop(ctx, nil)
+		for _, i := range w.cloud.Instances() {
+			w.cloud.PowerOff(i.MachineID)
+		}
+		s.comesBack(t)
+		if got := w.cloud.Calls("start"); got != 2 {
+			t.Errorf("got %d calls to start a machine, want 2", got)
+		}
+	})
+}
+
+func TestMachineThatKeepsStoppingIsKeptAndReported(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		s := w.readyToStop(ctx, nil)
+		for range 7 {
+			w.cloud.PowerOff(s.id)
+			s.comesBack(t)
+		}
+		if got := s.status().GetWarnings(); len(got) != 1 || !strings.Contains(got[0].GetCause(), "7 times") {
+			t.Errorf("got warnings %v, want one about 7 starts", got)
+		}
+	})
+}
+
+// Safeguard: A machine that cannot be started is replaced only after the deadline that status has announced.
+func TestMachineThatDoesNotStartIsReplacedAsAnnounced(t *testing.T) {
+	for _, cause := range []string{"the provider refuses", "the provider has no such call", "it stops again at once"} {
+		t.Run(cause, func(t *testing.T) {
+			inWorld(t, func(ctx context.Context, w *world) {
+				w.cloud.CannotStart = cause == "the provider has no such call"
+				var s *silence
+				s = w.readyToStop(ctx, func(_ *reconciletest.Server, at string) {
+					if at == "start.called" {
+						w.cloud.PowerOff(s.id)
+					}
+				})
+				if w.cloud.PowerOff(s.id); cause == "the provider refuses" {
+					s.breakDown()
+				}
+				time.Sleep(time.Minute)
+				deadline := s.status().GetDeadline().AsTime()
+				s.says(t, state.Moment(deadline), "disks is lost", "provisionr rollout pause web")
+				shown := attention.InPool(w.Read().Pool("web"), nil, []*provisionrv1.Machine{w.Read().Machine(s.id)}, time.Now())
+				if len(shown) != 1 || shown[0].Title != "web-1 has stopped" || time.Until(deadline) < 200*time.Second {
+					t.Fatalf("got %v with %v left, want a stopped machine with at least 200 s", shown, time.Until(deadline))
+				}
+				time.Sleep(time.Until(deadline) - time.Second)
+				s.is(t, "before the deadline", 0, false)
+				time.Sleep(2 * time.Minute)
+				s.is(t, "after the deadline", 0, true)
+			})
+		})
+	}
+}
+
+func TestLastAttemptToStartIsMadeAtTheDeadline(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		s := w.readyToStop(ctx, nil)
+		s.breakDown()
+		time.Sleep(time.Minute)
+		time.Sleep(time.Until(s.status().GetDeadline().AsTime()) - time.Millisecond)
+		w.cloud.Change(s.id, func(i *providertest.Instance) bool { i.Broken = false; return false })
+		s.comesBack(t)
+	})
+}
+
+func TestNewLeaderFinishesAStart(t *testing.T) {
+	for _, point := range []string{"start.before", "start.called"} {
+		t.Run(point, func(t *testing.T) {
+			inWorld(t, func(ctx context.Context, w *world) {
+				var died atomic.Bool
+				s := w.readyToStop(ctx, func(server *reconciletest.Server, at string) {
+					if at == point && !died.Swap(true) {
+						server.Kill()
+					}
+				})
+				w.cloud.PowerOff(s.id)
+				if s.comesBack(t); !died.Load() {
+					t.Error("the leader did not die")
+				}
+			})
+		})
+	}
+}
+
+// Safeguard: A pause keeps a stopped machine as it is, and its time begins anew afterwards.
+func TestPauseHoldsAStoppedMachine(t *testing.T) {
+	for setting, kept := range map[string]time.Duration{"start": 259 * time.Second, "replace": 19 * time.Second} {
+		t.Run(setting, func(t *testing.T) {
+			inWorld(t, func(ctx context.Context, w *world) {
+				s := w.readyToStop(ctx, nil, func(s *provisionrv1.PoolSpec) { s.Safety.WhenStopped = setting })
+				s.breakDown()
+				time.Sleep(kept / 2)
+				s.pause(t, "looking into it")
+				starts := w.cloud.Calls("start")
+				time.Sleep(6 * time.Minute)
+				s.says(t, "provisionr rollout resume web")
+				if w.cloud.Calls("start") != starts {
+					t.Error("it was started during the pause")
+				}
+				s.pause(t, "")
+				time.Sleep(kept)
+				s.is(t, "soon after the pause", 0, false)
+				time.Sleep(2 * time.Minute)
+				s.is(t, "after its new deadline", 0, true)
+			})
+		})
+	}
+}
+
+// Safeguard: Stopped and unlisted machines are not replaced during a wide outage.
+func TestOutageHoldsStoppedAndUnlistedMachines(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		s := w.readyToStop(ctx, nil, replacesStopped)
+		w.cloud.PowerOff(s.id)
+		w.change("web-2", func(*providertest.Instance) bool { return true })
+		time.Sleep(6 * time.Minute)
+		s.says(t, "an outage is likely")
+		if w.events("MachineTerminating") > 0 {
+			t.Errorf("a machine was replaced:\n%s", w.Describe())
+		}
+	})
+}
+
+// Safeguard: A machine that its provider no longer lists is kept while its ports answer.
+func TestUnlistedMachineIsKeptWhileItAnswers(t *testing.T) {
+	inSilence(t, nil, func(s *silence) {
+		s.cloud.Remove(reconciletest.ClusterID, s.id)
+		time.Sleep(15 * time.Minute)
+		s.says(t, "its address still answers")
+		if !s.status().GetStillServes() {
+			t.Error("it has left the shared names")
+		}
+		s.ports.Store(&planner.Knocking{ByPeer: true})
+		time.Sleep(2 * time.Minute)
+		s.is(t, "without an answer", 0, true)
+	})
+}

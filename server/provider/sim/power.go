@@ -1,0 +1,40 @@
+package sim
+
+import (
+	"context"
+
+	"github.com/provisionr/provisionr/server/provider"
+)
+
+// PowerOff does what a machine's own poweroff command would. Its Boot call goes on, because that has the machine's disk.
+func (c *Cloud) PowerOff(machineID string) {
+	c.lock()
+	defer c.mu.Unlock()
+	for _, i := range c.instances {
+		if i.MachineID == machineID {
+			i.State = provider.Stopped
+		}
+	}
+}
+
+// Start implements provider.Starter.
+func (p *Provider) Start(ctx context.Context, machineID, _ string) error {
+	return p.call(ctx, opStart, machineID, func() error {
+		there := p.cloud.instancesOf(machineKey{p.cluster, machineID})
+		switch {
+		case len(there) == 0:
+			return provider.Errorf(provider.NotFound, "cannot start machine %s: it does not exist", machineID)
+		case there[0].Broken:
+			return provider.Errorf(provider.Invalid, "cannot start machine %s: it is broken", machineID)
+		}
+		there[0].State = provider.Running
+		return nil
+	})
+}
+
+// isOff reports whether an instance is switched off.
+func (c *Cloud) isOff(i *Instance) bool {
+	c.lock()
+	defer c.mu.Unlock()
+	return i.State == provider.Stopped
+}
