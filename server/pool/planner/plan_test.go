@@ -133,6 +133,11 @@ func (s *scene) silent(index uint32, since time.Time) *scene {
 	return s
 }
 
+// onSpot puts a machine on spot capacity, so that its disappearance is not taken for an outage.
+func onSpot(m *provisionrv1.Machine) {
+	m.Status.Launch = &provisionrv1.LaunchRequest{Choice: &provisionrv1.Choice{Spot: true}}
+}
+
 // down makes the provider say that the machine does not run.
 func (s *scene) down(index uint32) *scene {
 	id := fmt.Sprintf("m-web-%d", index)
@@ -258,7 +263,8 @@ func TestPlan(t *testing.T) {
 		"hard deadline": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.SilentAfter = durationpb.New(30 * time.Second) }).
 			machine(1, unreachable, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now) }).silent(1, now.Add(-5*time.Minute)),
 			[]string{"move m-web-1 to terminating: replaced: the agent has been silent for too long"}},
-		"brake on repair": {newScene(3, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, unreachable, nil).silent(2, epoch).down(2).machine(3, ready, nil),
+		"brake on repair": {newScene(3, nil).machine(1, unreachable, onSpot).silent(1, epoch).down(1).
+			machine(2, unreachable, onSpot).silent(2, epoch).down(2).machine(3, ready, nil),
 			[]string{"move m-web-1 to terminating: replaced: the agent is silent and the instance is not running",
 				"say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
 		"brake while one is replaced": {newScene(2, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, terminating, unlaunched),

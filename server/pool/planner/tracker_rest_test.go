@@ -73,7 +73,7 @@ func TestRepairBeginsWhereAPeerCanProveIt(t *testing.T) {
 		s.machine(index, provisionrv1.Phase_PHASE_READY, nil)
 	}
 	for _, index := range []uint32{1, 21, 22, 23, 24} {
-		s.machine(index, provisionrv1.Phase_PHASE_UNREACHABLE, nil).silent(index, epoch).down(index)
+		s.machine(index, provisionrv1.Phase_PHASE_UNREACHABLE, onSpot).silent(index, epoch).down(index)
 	}
 	now := epoch.Add(2 * time.Hour)
 	got := strings.Join(s.local(func(l *planner.Listing) { l.Started = now }).plan(t, now), "\n")

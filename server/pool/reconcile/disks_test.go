@@ -45,7 +45,7 @@ func (w *world) disks(t *testing.T) map[string]*provisionrv1.KeptDisk {
 func TestKeptDisks(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		s := w.Start(ctx, nil)
-		w.Pool("db", 2, keeping(2))
+		w.Pool("db", 2, keeping(2), replacesStopped)
 		w.Until("two machines are ready", w.Ready("db", 2))
 		before := w.disks(t)
 		replacements := func(what string) {
@@ -119,7 +119,7 @@ func TestKeptDisksOnAFaultyCloud(t *testing.T) {
 			}, func(ctx context.Context, inner *reconciletest.World) {
 				w.World = inner
 				s := w.Start(ctx, nil)
-				w.Pool("db", 3, keeping(2))
+				w.Pool("db", 3, keeping(2), replacesStopped)
 				w.Until("three machines are ready", w.Ready("db", 3))
 				before := w.disks(t)
 				for i := range 6 {
@@ -135,7 +135,10 @@ func TestKeptDisksOnAFaultyCloud(t *testing.T) {
 					}
 					s = w.Start(ctx, nil)
 				}
-				w.Until("three machines are ready again", w.Ready("db", 3))
+				w.Until("three machines are ready again", func(s *state.Snapshot) bool {
+					w.giveUpHeldMachines(s)
+					return w.Ready("db", 3)(s)
+				})
 				after := w.disks(t)
 				if len(before) != 3 || len(after) != 3 {
 					t.Errorf("disks %v became %v", before, after)

@@ -49,7 +49,7 @@ func TestKilledMachineIsReplaced(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(ctx context.Context, w *world) {
 				w.Start(ctx, nil)
-				w.Pool("web", 3)
+				w.Pool("web", 3, replacesStopped)
 				w.Until("three machines are ready", w.Ready("web", 3))
 				old := w.Read().MachineNamed("web-2")
 				w.cloud.Change(old.GetMetadata().GetName(), kill)
@@ -281,7 +281,7 @@ func scenario(t *testing.T, crash int) (points []string) {
 			points = append(points, point)
 		})
 		w.cloud.SetCapacity("sim-a", "s1.small", 1)
-		w.Pool("web", 2, types("s1.small", "s1.medium"))
+		w.Pool("web", 2, types("s1.small", "s1.medium"), replacesStopped)
 		w.Until(where+": two machines are ready", w.Ready("web", 2))
 		w.cloud.Change(w.Read().MachineNamed("web-1").GetMetadata().GetName(), func(i *providertest.Instance) bool {
 			i.State = provider.Stopped

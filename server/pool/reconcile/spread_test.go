@@ -36,7 +36,7 @@ func TestSpread(t *testing.T) {
 			t.Fatalf("the machines are in %v", before)
 		}
 		together := false
-		w.Pool("db", 5, keeping(2), func(s *provisionrv1.PoolSpec) { s.Placement = &provisionrv1.Placement{Spread: &together} })
+		w.Pool("db", 5, keeping(2), replacesStopped, func(s *provisionrv1.PoolSpec) { s.Placement = &provisionrv1.Placement{Spread: &together} })
 		old := w.change("db-2", func(i *providertest.Instance) bool { i.State = provider.Stopped; return false })
 		w.Until("db-2 is another machine", func(s *state.Snapshot) bool { return s.Slot("db-2").GetHolder() != old && w.Ready("db", 5)(s) })
 		time.Sleep(time.Hour)

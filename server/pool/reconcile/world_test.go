@@ -2,6 +2,7 @@ package reconcile_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // world is a reconciletest.World over one cloud.
@@ -93,4 +95,13 @@ func (w *world) events(reason string) (n int) {
 		}
 	}
 	return n
+}
+
+// giveUpHeldMachines does what the status asks of a person when too many machines are dead to be replaced unasked.
+func (w *world) giveUpHeldMachines(s *state.Snapshot) {
+	for m := range s.Machines() {
+		if strings.HasPrefix(m.GetStatus().GetFailure().GetNext(), "it is not replaced for now: many") && m.GetMetadata().GetDeleted() == nil {
+			w.Remove("machines", m.GetMetadata().GetName())
+		}
+	}
 }
