@@ -110,7 +110,7 @@ func (p *planner) repairHold(ps *poolState, m *provisionrv1.Machine, serves bool
 		return fmt.Sprintf("the pool is paused until `provisionr rollout resume %s`", m.GetSpec().GetPool())
 	case p.providerOutage(m.GetSpec().GetProvider()) != "":
 		return "the provider cannot be reached"
-	case p.Presence[m.GetMetadata().GetName()].Unsure:
+	case p.Presence[m.GetMetadata().GetName()].Unsure && !p.surelyDown(m):
 		return "the agent may be connected to a server that does not answer or is behind"
 	case outage != "" && !p.simulationEnded(m):
 		return outage

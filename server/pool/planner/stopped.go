@@ -47,6 +47,14 @@ func (p *planner) simulationEnded(m *provisionrv1.Machine) bool {
 	return p.instanceState(m) == findings.InstanceUnlisted && spec.ProviderKind(p.Snapshot.Provider(m.GetSpec().GetProvider())) == "sim"
 }
 
+// surelyDown reports whether more than its agent's silence shows that a machine is down, so that a lost server need not delay its repair.
+func (p *planner) surelyDown(m *provisionrv1.Machine) bool {
+	if p.instanceState(m) == findings.InstanceUnlisted {
+		return p.simulationEnded(m) || p.knockingSinceStop(m).unanswered()
+	}
+	return p.stopped(m)
+}
+
 // awaitsStart reports whether a machine is switched off and gets time to be started, through its provider or by a person.
 func (p *planner) awaitsStart(ps *poolState, m *provisionrv1.Machine) bool {
 	return p.instanceState(m) == findings.InstanceStopped && state.StartsStopped(ps.pool) && state.Served(m) && !p.endedAsPlanned(ps, m)
