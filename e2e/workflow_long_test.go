@@ -29,7 +29,7 @@ metadata: {name: app}
 spec:
   size: 2
   os: {distribution: debian, release: "12"}
-  # The test kills a machine, and by default would wait two minutes for its replacement to begin.
+  # The test kills a machine, and by default would wait half a minute for it to be started.
   safety: {maxUnavailable: 1, silentAfter: 10s}
   files:
     - {path: /opt/report, mode: "0755", content: "#!/bin/bash -e\nexec 3<>/dev/tcp/SUBNET.1/8099\necho $MACHINE $1 >&3\nread <&3\n"}
