@@ -73,7 +73,9 @@ func Make(ctx context.Context, request Request) (*Plan, error) {
 	for _, c := range r.Changes {
 		r.describeBackups(c)
 	}
-	if r.Refused == nil && r.Ask != nil && !onlySwitchProtection(r.Before, r.Apply) {
+	if onlySwitchProtection(r.Before, r.Apply) {
+		r.Command.Consents = nil // `provisionr protect` shows no plan, so it approves nothing new.
+	} else if r.Refused == nil && r.Ask != nil {
 		r.ask(ctx)
 	}
 	return r, nil

@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 )
 
 // A machine that has needed manyStarts attempts to start it shows a warning, for warnOfStartsFor after the last one.
@@ -29,17 +29,12 @@ func (p *planner) instanceState(m *provisionrv1.Machine) string {
 	return findings.InstanceUnlisted
 }
 
-// endedAsPlanned reports whether a machine that is not running was expected to end: its provider has taken it away, or it exists for
-// only one job.
+// endedAsPlanned reports whether a machine that is not running was expected to end.
 func (p *planner) endedAsPlanned(ps *poolState, m *provisionrv1.Machine) bool {
-	notice, pool := m.GetStatus().GetNotice(), ps.pool.GetSpec()
-	switch {
-	case provider.TakesAway(notice) && p.due(notice.GetAt().AsTime()):
-		return true
-	case m.GetStatus().GetLaunch().GetChoice().GetSpot() && p.instanceState(m) == findings.InstanceUnlisted:
-		return true // A notice can be missed.
+	if at := m.GetStatus().GetNotice().GetAt(); at != nil {
+		p.due(at.AsTime())
 	}
-	return len(pool.GetJobs().GetDone()) > 0 && pool.GetSafety().GetWhenStopped() != "start"
+	return loss.PlannedEnd(ps.pool, m, p.instanceState(m), p.now) != loss.None
 }
 
 // simulationEnded reports whether a simulated machine is unlisted. It cannot be running elsewhere, and all of them end with their server.

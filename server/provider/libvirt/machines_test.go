@@ -105,7 +105,9 @@ func (h *host) migrated(t *testing.T) {
 	if all := listed(t, p); len(all) != 1 || all[0].State != provider.Stopped {
 		t.Errorf("before the migration, got %v, want a stopped machine", all)
 	}
-	h.set(func(procedure uint32) fate { return map[uint32]fate{domainGetState: emigrate, domainCreate: drop}[procedure] })
+	h.set(func(procedure uint32) fate {
+		return map[uint32]fate{domainGetState: emigrate, domainCreate: drop}[procedure]
+	})
 	defer h.set(nil)
 	wantKind(t, provider.Start(t.Context(), p, ids[0], ""), provider.Held, "migrate it back")
 	wantKind(t, p.Terminate(t.Context(), ids[0], ""), provider.Held, "migrate it back")

@@ -38,7 +38,7 @@ func (l Loss) Permission(s *state.Snapshot, now time.Time) provisionrv1.Permissi
 func (l Loss) consent(s *state.Snapshot, pool *provisionrv1.Pool) (permission provisionrv1.Permission) {
 	newest, reached := s.CurrentRevision(pool), s.CurrentRevision(s.PoolAt(pool, state.Wanted(pool, l.Machine)))
 	if l.Surplus {
-		if pool.GetSpec().GetSafety().GetProtect() {
+		if state.Protected(pool) {
 			return None
 		}
 		reached = newest // A new size does not wait for the waves.
@@ -55,12 +55,14 @@ func (l Loss) consent(s *state.Snapshot, pool *provisionrv1.Pool) (permission pr
 func (l Loss) standingPermission(s *state.Snapshot, pool *provisionrv1.Pool, now time.Time) provisionrv1.Permission {
 	status, safety := l.Machine.GetStatus(), pool.GetSpec().GetSafety()
 	repairIsDue := status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE && !status.GetDeadline().AsTime().After(now)
-	switch {
+	switch end := PlannedEnd(pool, l.Machine, status.GetFailure().GetInstanceState(), now); {
+	case end != None:
+		return end
 	case provider.Reclaims(status.GetNotice()), l.Decision.Announced != "":
 		return provisionrv1.Permission_PERMISSION_NOTICE
 	case state.Spent(pool, l.Machine):
 		return provisionrv1.Permission_PERMISSION_JOB
-	case l.Decision.Cause == replace.Aged && !safety.GetProtect():
+	case l.Decision.Cause == replace.Aged:
 		return provisionrv1.Permission_PERMISSION_LIFETIME
 	case repairIsDue && !safety.GetRepairDisabled() && !s.Paused(pool):
 		return provisionrv1.Permission_PERMISSION_REPAIR
@@ -68,6 +70,21 @@ func (l Loss) standingPermission(s *state.Snapshot, pool *provisionrv1.Pool, now
 		return provisionrv1.Permission_PERMISSION_WORKFLOW
 	case l.Decision.BackToSpot:
 		return provisionrv1.Permission_PERMISSION_SPOT
+	}
+	return None
+}
+
+// PlannedEnd returns why a machine's end was to be expected, or [None]: its provider has taken it away, or it exists for only one job.
+// No pause keeps such a machine. instanceState is what its provider says, and is empty if it runs.
+func PlannedEnd(pool *provisionrv1.Pool, m *provisionrv1.Machine, instanceState string, now time.Time) provisionrv1.Permission {
+	switch notice := m.GetStatus().GetNotice(); {
+	case instanceState == "":
+	case provider.TakesAway(notice) && !notice.GetAt().AsTime().After(now):
+		return provisionrv1.Permission_PERMISSION_NOTICE
+	case m.GetStatus().GetLaunch().GetChoice().GetSpot() && instanceState == findings.InstanceUnlisted:
+		return provisionrv1.Permission_PERMISSION_NOTICE // A notice can be missed.
+	case len(pool.GetSpec().GetJobs().GetDone()) > 0 && pool.GetSpec().GetSafety().GetWhenStopped() != "start":
+		return provisionrv1.Permission_PERMISSION_JOB
 	}
 	return None
 }
@@ -88,7 +105,7 @@ func AwaitsRemoval(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) bo
 
 // Refusal says why a loss must wait, and which command lets it go on. It returns nil if the permission suffices.
 func (l Loss) Refusal(s *state.Snapshot, permission provisionrv1.Permission) *provisionrv1.Failure {
-	protected := s.Pool(l.Pool).GetSpec().GetSafety().GetProtect()
+	protected := state.Protected(s.Pool(l.Pool))
 	if s.FeatureLevel() < state.LevelLosses || permission != None && !(protected && l.Disk != "") {
 		return nil
 	}
