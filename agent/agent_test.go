@@ -340,11 +340,12 @@ func TestResourcesHaveAnOrder(t *testing.T) {
 	place := make(map[string]int)
 	for i, r := range ordered {
 		kind, _, _ := strings.Cut(r.Name(), "/")
-		place[kind] = i
+		place[kind], place[r.Name()] = i, i
 	}
 	for _, pair := range [][2]string{{"repository", "package"}, {"resolver", "package"}, {"package", "user"}, {"user", "file"},
 		{"package", "firewall"}, {"firewall", "service"}, {"file", "service"},
-		{"package", "download"}, {"group", "user"}, {"package", "sshd"}, {"module", "sysctl"}, {"filesystem", "file"}, {"filesystem", "swap"},
+		{"package", "download"}, {"group", "user"}, {"package", "sshd"}, {"module", "sysctl"}, {"filesystem", "file"},
+		{"filesystem//data", "swap"}, {"filesystem/owners", "group"}, {"mount/required", "service/nginx.service"},
 		{"proxy", "package"}, {"locale", "package"}, {"hosts", "timezone"}, {"network", "vpn"}, {"package", "ospolicy"}, {"hosts", "ntp"}} {
 		before, ok := place[pair[0]]
 		after, ok2 := place[pair[1]]

@@ -29,7 +29,7 @@ attach_disk() {
 
 save_disk() {
 	systemctl stop provisionr-agent postgresql@15-main timer-stamp.timer
-	cp /dev/kept /dev/kept.new
+	mv /dev/kept /dev/kept.new
 	tar -C / --numeric-owner --xattrs --xattrs-include='*' -cSf /var/disk.tar run/disk dev/kept.new
 }
 

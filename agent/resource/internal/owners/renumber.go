@@ -105,22 +105,31 @@ func (m matcher) renumber(ctx context.Context, r *renumbering) error {
 	return m.restart(ctx, r.Units)
 }
 
-// restart brings the new numbers to running daemons. It uses systemctl, which does not depend on the system bus, since that may be one
-// of them. Otherwise the bus is reloaded, because its policy would refuse a daemon under a new number.
+// restart brings the new numbers to running daemons.
 func (m matcher) restart(ctx context.Context, units []string) error {
-	systemctl := func(args ...string) error {
-		_, err := command.Run(ctx, m.host, host.Command{Path: "systemctl", Args: args, Timeout: commandTimeout})
+	bus := slices.IndexFunc(units, func(unit string) bool { return unit == "dbus.service" || unit == "dbus-broker.service" })
+	if bus < 0 {
+		// The system bus would refuse a daemon under a new number until it has read its policy again. Not every machine has a bus.
+		_ = m.systemctl(ctx, "reload", "dbus.service")
+		return m.systemctl(ctx, "try-restart", units...)
+	}
+	// The daemons on the bus do not connect again by themselves. Those of systemd are given as patterns, since they may not be installed.
+	socket, err := m.host.Units.Inspect(ctx, "dbus.socket")
+	if err != nil {
 		return err
 	}
-	_ = systemctl("reload", "dbus.service") // Not every machine runs a bus.
-	units = slices.DeleteFunc(slices.Clone(units), func(unit string) bool {
-		u, err := m.host.Units.Unit(ctx, unit)
-		return err == nil && u.Active == "inactive"
-	})
+	others := slices.Concat(units, socket.RequiredBy, []string{"*systemd-logind.service", "*systemd-resolved.service", "*systemd-networkd.service"})
+	others = slices.DeleteFunc(others, func(unit string) bool { return unit == units[bus] })
+	return errors.Join(m.systemctl(ctx, "restart", units[bus]), m.systemctl(ctx, "try-restart", others...))
+}
+
+// systemctl, unlike the agent's own connection to systemd, works while the system bus restarts.
+func (m matcher) systemctl(ctx context.Context, verb string, units ...string) error {
 	if len(units) == 0 {
 		return nil
 	}
-	return systemctl(append([]string{"restart"}, units...)...)
+	_, err := command.Run(ctx, m.host, host.Command{Path: "systemctl", Args: append([]string{verb}, units...), Timeout: commandTimeout})
+	return err
 }
 
 // updateNotes keeps the agent from taking the accounts and groups that it created for somebody else's.
