@@ -205,6 +205,13 @@ func (m mortal) Restart(ctx context.Context, machineID, providerID string) error
 	return m.Provider.Restart(ctx, machineID, providerID)
 }
 
+func (m mortal) Start(ctx context.Context, machineID, providerID string) error {
+	if err := m.s.alive(); err != nil {
+		return err
+	}
+	return provider.Start(ctx, m.Provider, machineID, providerID)
+}
+
 func (m mortal) Prune(ctx context.Context, machineID, keep string) error {
 	if err := m.s.alive(); err != nil {
 		return err

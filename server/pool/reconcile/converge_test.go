@@ -125,7 +125,6 @@ func disturbed(t *testing.T, order uint64, happens []disturbance) (history []str
 		w.cloud.SetFault(nil)
 		w.cloud.SetCapacity("sim-a", "", -1)
 		w.Until("the pool is as asked for last", func(s *state.Snapshot) bool {
-			w.giveUpHeldMachines(s)
 			for _, i := range w.cloud.Instances() {
 				if i.Request.GetHardware().GetCpus() != cpus {
 					return false

@@ -40,6 +40,7 @@ func inSilence(t *testing.T, hook reconciletest.Hook, f func(*silence)) {
 				return k.Open, k.Refused, k.ByPeer
 			}
 		}
+		w.declareRealProvider()
 		w.Keep(ctx, hook)
 		w.Pool("web", 2, func(s *provisionrv1.PoolSpec) {
 			s.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "web", Ports: []string{"80"}, From: []string{"any"}}}}

@@ -23,8 +23,16 @@ func replacesStopped(s *provisionrv1.PoolSpec) { s.Safety.WhenStopped = "replace
 // briefly gives a stopped machine 260 s to be started.
 func briefly(s *provisionrv1.PoolSpec) { s.Safety.BootDeadline = durationpb.New(time.Minute) }
 
+// declareRealProvider gives the provider another kind than sim, whose unlisted machines are known to be gone.
+func (w *world) declareRealProvider() {
+	o := reconciletest.ProviderObject("local")
+	o.GetProvider().Spec.Type = &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{Owner: "s1"}}
+	w.Apply(o)
+}
+
 // readyToStop starts a leader and a pool of two, and follows the machine of web-1.
 func (w *world) readyToStop(ctx context.Context, hook reconciletest.Hook, edits ...func(*provisionrv1.PoolSpec)) *silence {
+	w.declareRealProvider()
 	w.Keep(ctx, hook)
 	w.Pool("web", 2, append(edits, briefly)...)
 	w.Until("the pool is ready", w.PoolReady("web", 2))
