@@ -583,8 +583,8 @@ type UserAccount struct {
 	Shell string `protobuf:"bytes,5,opt,name=shell,proto3" json:"shell,omitempty"`
 	// Remove the account but keep its home directory.
 	Absent bool `protobuf:"varint,6,opt,name=absent,proto3" json:"absent,omitempty"`
-	// The numeric user ID. If the account exists with a different ID, that is an error and the ID is not changed. Default: the next
-	// free ID.
+	// The numeric user ID. A new machine also gives it to an account that a package or the image created. On a machine that has
+	// served, a different ID is an error. Default: the ID that the account has on the kept disks, or the next free one.
 	Uid *uint32 `protobuf:"varint,7,opt,name=uid,proto3,oneof" json:"uid,omitempty"`
 	// The home directory. Default: /home/NAME for a new account; an existing account keeps its home.
 	Home string `protobuf:"bytes,8,opt,name=home,proto3" json:"home,omitempty"`

@@ -18386,7 +18386,7 @@ components:
           description: Create a system account, with an ID from the system range.
           type: boolean
         uid:
-          description: 'The numeric user ID. If the account exists with a different ID, that is an error and the ID is not changed. Default: the next free ID.'
+          description: 'The numeric user ID. A new machine also gives it to an account that a package or the image created. On a machine that has served, a different ID is an error. Default: the ID that the account has on the kept disks, or the next free one.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -18487,7 +18487,7 @@ components:
             - boolean
             - "null"
         uid:
-          description: 'The numeric user ID. If the account exists with a different ID, that is an error and the ID is not changed. Default: the next free ID.'
+          description: 'The numeric user ID. A new machine also gives it to an account that a package or the image created. On a machine that has served, a different ID is an error. Default: the ID that the account has on the kept disks, or the next free one.'
           format: int64
           maximum: 60000
           minimum: 0

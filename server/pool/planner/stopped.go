@@ -72,6 +72,7 @@ func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine) repair
 	}
 	// Starting harms nothing, so an outage does not hold it back: after a power cut, all machines need it.
 	r.starts = p.Listings[m.GetSpec().GetProvider()].Capabilities.Start && !p.Snapshot.Paused(ps.pool)
+	r.starts = r.starts && !p.portsAnswer(ps, m) // It may be running on another host, from the same disks.
 	r.at = later(r.at, p.startDeadline(ps, m))
 	return r
 }

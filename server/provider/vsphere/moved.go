@@ -1,7 +1,6 @@
 package vsphere
 
 import (
-	"cmp"
 	"context"
 	"maps"
 
@@ -45,14 +44,15 @@ func (p *Provider) moved(ctx context.Context, s *site, inFolder []*machine) (all
 }
 
 // searchDatacenter returns the machine IDs of this provider's virtual machines in all folders. It goes by the instance UUID, because a
-// restored backup in another folder may have both the name and the tags of a machine.
+// restored backup in another folder may have both the name and the tags of a machine. It leaves out those from 0.4.0 and earlier: one
+// that a person moved away in order to keep it must not turn into an orphan at the upgrade.
 func (p *Provider) searchDatacenter(ctx context.Context, s *site) (map[ref]string, error) {
 	objects, err := p.below(ctx, "look for virtual machines in other folders", get[ref](s.datacenter, "vmFolder"), types.PropertySpec{
 		Type: "VirtualMachine", PathSet: []string{uuidPath, extra(provider.TagMachine), extra(folderKey)},
 	})
 	found := map[ref]string{}
 	for _, o := range objects {
-		id, origin := o.text(extra(provider.TagMachine)), cmp.Or(o.text(extra(folderKey)), s.folder.Value)
+		id, origin := o.text(extra(provider.TagMachine)), o.text(extra(folderKey))
 		if o.text(uuidPath) == p.uuidOf(id) && origin == s.folder.Value {
 			found[o.ref] = id
 		}
