@@ -14,7 +14,7 @@ func TestSwitchedOffPostgreSQLComesBack(t *testing.T) {
 
 	d.pv("rollout", "pause", "postgres")
 	d.pv(inShell("postgres-1", "systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl poweroff")...)
-	d.awaitOutput("postgres-1 has stopped", "status")
+	d.awaitOutput("the machine is not running", "status")
 	d.says("neither started nor replaced", "status")
 
 	d.pv("rollout", "resume", "postgres")
