@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -154,6 +155,7 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		replace = remedy("machine replace "+id, replacingCosts(s, m))
 		audit   = remedy("audit cloud "+m.GetSpec().GetProvider(), "shows what the provider reports")
 	)
+	refusal := slices.IndexFunc(status.GetWarnings(), loss.IsRefusal)
 	switch phase := status.GetPhase(); {
 	case phase == provisionrv1.Phase_PHASE_GONE:
 		return nil
@@ -163,6 +165,8 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{replace}
 	case status.GetHold() != nil:
 		return []*provisionrv1.Remedy{findings.HoldRemedy(id, status.GetHold())}
+	case refusal >= 0:
+		return []*provisionrv1.Remedy{{Command: status.GetWarnings()[refusal].GetCommand(), Effect: "lets it be deleted"}}
 	case findings.Audits(status.GetFailure()):
 		return findings.AuditRemedies(id)
 	case phase <= provisionrv1.Phase_PHASE_BOOTING && s.Provider(m.GetSpec().GetProvider()).GetSpec().GetStatic() != nil:
@@ -180,8 +184,12 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 			all = append(all, remedy("rollout pause "+pool, "keeps it from being started, restarted or replaced"))
 		}
 		if !status.GetStillServes() {
+			effect := "replaces it now; its data is lost, except on kept disks"
+			if state.Protected(s.Pool(pool)) {
+				effect += "; first run `provisionr unprotect " + pool + "`"
+			}
 			// A request to replace it would wait for its agent.
-			all = append(all, audit, remedy("delete machine "+id, "replaces it now; its data is lost, except on kept disks"))
+			all = append(all, audit, remedy("delete machine "+id, effect))
 		}
 		return all
 	case phase == provisionrv1.Phase_PHASE_DEGRADED && s.Pool(pool).GetRollout().GetFailed() == m.GetSpec().GetSlot():

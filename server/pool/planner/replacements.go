@@ -34,7 +34,8 @@ func (p *planner) decideSlot(ps *poolState, s *slot) {
 	}
 	s.Decision = replace.Decide(p.Snapshot, replace.Slot{Pool: ps.poolFor(p, m), Index: s.index, Old: m, New: s.replacement, Now: p.now})
 	p.due(s.Until)
-	if s.Cause != replace.None {
+	// A replacement that is outdated itself will not take over, so what the slot would lose with it needs no approval.
+	if s.Cause != replace.None && (s.replacement == nil || p.outdated(ps, s.replacement) == "") {
 		s.unapproved = loss.Of(ps.pool, m, s.Decision).Wait(p.Snapshot, p.now)
 	}
 	// A replacement is kept even while its holder is unreachable.

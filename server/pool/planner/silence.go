@@ -2,6 +2,7 @@ package planner
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -9,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -102,7 +104,11 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	if p.Snapshot.FeatureLevel() >= state.LevelLosses {
 		f.InstanceState = p.instanceState(m)
 	}
-	return diagnosis{f, status.GetWarnings(), s == serviceUp || s == serviceDoubtful && !ps.hasServer(p)}, r
+	warnings := status.GetWarnings()
+	if p.unapproved(ps, m) == nil {
+		warnings = slices.DeleteFunc(slices.Clone(warnings), loss.IsRefusal)
+	}
+	return diagnosis{f, warnings, s == serviceUp || s == serviceDoubtful && !ps.hasServer(p)}, r
 }
 
 // assess returns whether clients can count on a silent machine, what is seen of it, and its repair.

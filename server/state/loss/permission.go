@@ -103,13 +103,18 @@ func AwaitsRemoval(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) bo
 	return l.Surplus && l.Wait(s, now) != nil
 }
 
+const refusalSubject = "deletion"
+
+// IsRefusal reports whether a machine's warning comes from [Loss.Refusal].
+func IsRefusal(warning *provisionrv1.Failure) bool { return warning.GetSubject() == refusalSubject }
+
 // Refusal says why a loss must wait, and which command lets it go on. It returns nil if the permission suffices.
 func (l Loss) Refusal(s *state.Snapshot, permission provisionrv1.Permission) *provisionrv1.Failure {
 	protected := state.Protected(s.Pool(l.Pool))
 	if s.FeatureLevel() < state.LevelLosses || permission != None && !(protected && l.Disk != "") {
 		return nil
 	}
-	f := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: "deletion"}
+	f := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: refusalSubject}
 	switch {
 	case l.Disk != "":
 		f.Cause = fmt.Sprintf("disk %s of %s is not deleted, because pool %s has safety.protect", l.Disk, l.Name, l.Pool)
