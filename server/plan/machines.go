@@ -39,6 +39,9 @@ func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
 	for _, n := range slices.Compact(numbers) {
 		o := outcome{slot: state.SlotNamed(name, n), stays: state.Stays(pool, n)}
 		o.machine = r.Before.Machine(r.Before.Slot(o.slot).GetHolder())
+		if leaving(o.machine) {
+			o.machine = r.After.Machine(o.machine.GetMetadata().GetName()) // The request may call its deletion off.
+		}
 		o.Decision = replace.Decide(r.After, replace.Slot{Pool: pool, Index: n, Old: o.machine})
 		o.was = replace.Decide(r.Before, replace.Slot{Pool: r.Before.Pool(name), Index: n, Old: o.machine})
 		all = append(all, o)

@@ -36,6 +36,9 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		case !o.stays:
 		case o.machine == nil, o.Differs == "" && leaving(o.machine):
 			lines.add("create %s", o.slot)
+			if state.Served(o.machine) {
+				said.of(o.slot)(&c.Warnings, "it is too late to keep SLOTS: the deletion has begun, and takes %s", o.Loss())
+			}
 			turnover = true
 		case o.Differs != "":
 			lines.add("replace %s", o.slot)

@@ -10,7 +10,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
@@ -38,10 +37,7 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 			return err
 		}
 	}
-	s.Phase, s.Reason, s.Since, s.Deadline = provisionrv1.Phase_PHASE_CONVERGING, "the copy of its data was given up", a.now, nil
-	s.Standby, s.DeletedBy = nil, loss.None
-	a.Put(m)
-	a.phaseEvent(m)
+	a.returnToService(m, "the copy of its data was given up")
 	return nil
 }
 

@@ -46,7 +46,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		return
 	case status.GetHold() != nil:
 		p.recordNotice(m) // It is not removed, and only its phase is kept true.
-	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && p.unapproved(ps, m) == nil:
+	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && !ps.rejoins(m) && p.unapproved(ps, m) == nil:
 		if !poolview.Works(m) && ps.needsReconfiguration(m) && !ps.allUpToDate(p) {
 			return // The remaining members are reconfigured first.
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -126,6 +127,9 @@ func (p *planner) beginRound(ps *poolState) {
 // countLeavers notes the machines of a slot that was scaled away.
 func (ps *poolState) countLeavers(s *slot) {
 	for _, m := range s.machines {
+		if ps.rejoins(m) {
+			continue
+		}
 		phase := m.GetStatus().GetPhase()
 		if phase != gone {
 			ps.leaving++
@@ -134,6 +138,11 @@ func (ps *poolState) countLeavers(s *slot) {
 			ps.leavers = slices.Insert(ps.leavers, 0, m)
 		}
 	}
+}
+
+// rejoins reports whether a machine that was scaled away is wanted again, and waits for its step of the resize.
+func (ps *poolState) rejoins(m *provisionrv1.Machine) bool {
+	return state.Stays(ps.pool, m.GetSpec().GetIndex()) && state.Served(m) && !findings.Leaves(m)
 }
 
 // endRound keeps the slots stale whose plan may change without a change of their own.

@@ -69,3 +69,20 @@ func TestUnforeseenLossWaits(t *testing.T) {
 		})
 	}
 }
+
+// Safeguard: A shrink that is taken back while the machine drains costs no machine.
+func TestShrinkCanBeTakenBack(t *testing.T) {
+	for name, base := range map[string]specChange{"plain": plain, "quorum": quorum} {
+		t.Run(name, func(t *testing.T) {
+			moving(t, base, nil, func(m *mover) {
+				m.to("a", func(s *provisionrv1.PoolSpec) { s.Size = 2 })
+				m.after("MachineDraining", 1)
+				m.to("a")
+				m.arrives("a")
+				if made := m.events("MachineCreated"); made != 3 {
+					t.Errorf("%d machines were made, want only the first three", made)
+				}
+			})
+		})
+	}
+}

@@ -121,6 +121,7 @@ func (l Loss) Refusal(s *state.Snapshot, permission provisionrv1.Permission) *pr
 		f.Command = "provisionr unprotect " + l.Pool
 	case l.Surplus && protected:
 		f.Cause = fmt.Sprintf("%s was scaled away, but is not deleted, because pool %s has safety.protect", l.Name, l.Pool)
+		f.Cause += "; to keep it, scale the pool up again"
 		f.Command = "provisionr unprotect " + l.Pool
 	case l.Surplus:
 		f.Cause, f.Command = "nobody has approved that "+l.String(), "provisionr machine remove "+l.Name

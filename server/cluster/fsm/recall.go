@@ -1,0 +1,43 @@
+package fsm
+
+import (
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
+)
+
+// recallDraining returns the draining machines of a changed pool to service if the reason for their deletion is gone, as when a person
+// takes a shrink back. A pool with steps before leaving is left alone, because those may have retired the machine already.
+func (a *applier) recallDraining(pool *provisionrv1.Pool) {
+	name, spec := pool.GetMetadata().GetName(), pool.GetSpec()
+	retires := len(spec.GetRollout().GetBeforeLeaving())+len(a.BeforeLeaving(name)) > 0 || spec.GetJobs() != nil
+	if retires || a.FeatureLevel() < state.LevelLosses {
+		return
+	}
+	for m := range a.MachinesOf(name) {
+		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_DRAINING && a.isWantedAgain(pool, m) {
+			m, _ = a.machine(m.GetMetadata().GetName()) // It exists.
+			a.returnToService(m, "its deletion was called off")
+		}
+	}
+}
+
+func (a *applier) isWantedAgain(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
+	slot, status := a.Slot(m.GetSpec().GetSlot()), m.GetStatus()
+	handsOver := slot.GetHolder() != m.GetMetadata().GetName() || slot.GetHeir() != "" || status.GetStandby() != nil
+	if handsOver || status.GetDeletedBy() == provisionrv1.Permission_PERMISSION_WORKFLOW {
+		return false
+	}
+	l := loss.Recorded(&a.Snapshot, m, a.now.AsTime())
+	spared := len(l.Kinds()) == 0 || l.Surplus && state.Protected(pool)
+	return spared && l.Permission(&a.Snapshot, a.now.AsTime()) == loss.None
+}
+
+// returnToService stores a machine that was draining as one that has to be proven again.
+func (a *applier) returnToService(m *provisionrv1.Machine, why string) {
+	s := m.Status
+	s.Phase, s.Reason, s.Since, s.Deadline = provisionrv1.Phase_PHASE_CONVERGING, why, a.now, nil
+	s.Standby, s.DeletedBy = nil, loss.None
+	a.Put(m)
+	a.phaseEvent(m)
+}
