@@ -53,6 +53,9 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 		holder.Status.Standby = a.now
 		a.Put(proto.CloneOf(holder))
 	}
+	if len(state.KeptDisks(replacement.GetSpec().GetHardware())) == 0 && a.FeatureLevel() >= state.LevelLosses {
+		slot = a.keepDataPlace(slot, holder) // The data still counts if the replacement goes before it is ready.
+	}
 	a.promoteReplacement(slot, replacement, clip(c.GetReason(), maxMessage))
 	if draining := provisionrv1.Phase_PHASE_DRAINING; rules.Rank(holder.GetStatus().GetPhase()) < rules.Rank(draining) {
 		s := holder.Status
