@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -73,7 +74,16 @@ func (s *rolloutService) steer(ctx context.Context, requestID string, c *raftlog
 	if err != nil {
 		return nil, err
 	}
-	return &provisionrv1.SteerRolloutResponse{Changed: true, Message: fmt.Sprintf(format, args...), Version: version}, nil
+	message := fmt.Sprintf(format, args...)
+	if resumes := c.Paused != nil && c.GetPaused() == ""; resumes {
+		snapshot := s.State.Read()
+		for p := range snapshot.Pools() {
+			if (c.Pool == "" || c.Pool == p.GetMetadata().GetName()) && !snapshot.Paused(p) {
+				message += findings.ExpiryClause(p, time.Now())
+			}
+		}
+	}
+	return &provisionrv1.SteerRolloutResponse{Changed: true, Message: message, Version: version}, nil
 }
 
 // noChangeResponse builds the response to a request that needed no change.
@@ -101,7 +111,7 @@ func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.Pau
 			return noChangeResponse(snapshot, "all pools are paused already: %s", paused)
 		}
 		return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &reason},
-			"all pools are paused: healthy machines will not be interrupted; failed machines are still repaired%s", pausedPoolsClause(snapshot))
+			"all pools are paused: no machine gets a new turn; %s%s", findings.DuringPause, pausedPoolsClause(snapshot))
 	}
 	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
@@ -111,7 +121,7 @@ func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.Pau
 		return noChangeResponse(snapshot, "pool %s is paused already: %s", req.Pool, paused)
 	}
 	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Pool: req.Pool, Paused: &reason},
-		"pool %s is paused: healthy machines will not be interrupted%s; failed machines are still repaired", req.Pool, openTurnsClause(snapshot, req.Pool))
+		"pool %s is paused: no machine gets a new turn%s; %s", req.Pool, openTurnsClause(snapshot, req.Pool), findings.DuringPause)
 }
 
 // openTurnsClause names the machines that are still finishing a turn.

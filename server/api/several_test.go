@@ -256,3 +256,24 @@ func TestConditionalAdoptionPinsAllOrNothing(t *testing.T) {
 		t.Errorf("current: got %v, %v; want two pins", pins, err)
 	}
 }
+
+func TestPlanNamesAnOldDiskBesideAnEmptyOne(t *testing.T) {
+	c, _, west := twoClouds(t)
+	const disk = "hardware: {disks: [{sizeGib: 5, keep: true}]}, rollout: {moveData: drain}, "
+	c.withMachines(disk + "provider: east")
+	west.disks = []*provisionrv1.KeptDisk{{Id: "vol-1", Slot: "db-1", Number: 1}}
+	sameLines(t, "warnings", containing(c.changes(c.poolWith("db", disk+"provider: west"))[0].Warnings, "vol-1"),
+		"disk 1 of db-1 starts empty: the old disk west/vol-1 is not attached, and may be the only one with its data")
+}
+
+func TestResumeSaysWhenThePoolIsDeleted(t *testing.T) {
+	c, _, _ := twoClouds(t)
+	c.commit(c.poolWith("db", "provider: east, ttl: 60s"))
+	api := provisionrv1.NewRolloutServiceClient(c.as(admin))
+	_, err := api.PauseRollout(t.Context(), &provisionrv1.PauseRolloutRequest{Pool: "db"})
+	c.ok(err)
+	got, err := api.ResumeRollout(t.Context(), &provisionrv1.ResumeRolloutRequest{Pool: "db"})
+	if err != nil || !strings.Contains(got.Message, "pool db is deleted at") {
+		t.Errorf("got %v, %v, want the time of the deletion", got, err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -75,7 +76,7 @@ func proposePause(ctx context.Context, r *request) (*proposal, error) {
 		return nil, err
 	}
 	form := r.rolloutProposal(provisionrv1.RolloutService_PauseRollout_FullMethodName, "Pause")
-	form.Effects = []string{"no healthy machine is interrupted until you resume", "turns in progress finish, and failed machines are still repaired"}
+	form.Effects = []string{"turns in progress finish, and no machine gets a new one until you resume", findings.DuringPause}
 	form.Fields = reasonField()
 	return form, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/keptdisk"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
@@ -49,8 +50,29 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 		}
 		r.describeSize(o, d, say, c)
 	}
+	if soon && o.Block == nil {
+		r.describeUncopied(o, say, c)
+	}
 	if o.stays && state.FallsBack(pool) {
 		r.describeFallback(pool, o, soon, say, c)
+	}
+}
+
+// describeUncopied names the old disks that may hold a slot's only data, if its next machine gets an empty disk at the same provider.
+func (r *Plan) describeUncopied(o outcome, say sayer, c *provisionrv1.Change) {
+	kept := state.KeptDisks(o.To.GetHardware())
+	if r.KeptDisks == nil || len(kept) == 0 || o.Copies || o.Via != nil || o.machine != nil && !o.Misplaced {
+		return
+	}
+	listed, _ := r.KeptDisks(o.To.GetProvider()) // A provider that does not answer must not stop the plan.
+	listed = slices.DeleteFunc(slices.Clone(listed), func(d *provisionrv1.KeptDisk) bool { return d.GetSlot() != o.slot })
+	for _, d := range keptdisk.At(o.To.GetProvider(), listed) {
+		attached := func(other *provisionrv1.KeptDisk) bool {
+			return other.GetSet() == o.Set && other.GetNumber() == d.GetNumber()
+		}
+		if slices.Contains(kept, d.GetNumber()) && !slices.ContainsFunc(listed, attached) && d.Content(r.Before) == keptdisk.NotCopied {
+			say(&c.Warnings, "disk %d of SLOTS starts empty: the old disk %s is not attached, and may be the only one with its data", d.GetNumber(), d.Name())
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // commandUser is the account under which agents run commands and checks.
@@ -38,6 +39,12 @@ func (s *stepDraft) machines() {
 	s.out.Undo = s.commands(work.GetUndo(), slices.Concat(touchedBy(s.real), names))
 	if len(work.GetWaves()) == 0 && len(names) != 1 {
 		s.note("it runs on all its machines at once, outside the pool's safety limits")
+	}
+	for _, name := range names {
+		if err := refuseRemoval(s.drafter.snapshot, work.GetSteps(), s.drafter.snapshot.MachineNamed(name)); err != nil {
+			s.note("it fails if this remains so: %s", state.Sentence(err))
+			break
+		}
 	}
 	if work.GetMaxFailed() > 0 {
 		s.note("it goes on until more than %d machines have failed", work.GetMaxFailed())

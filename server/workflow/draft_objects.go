@@ -45,7 +45,6 @@ func NameOf(o *provisionrv1.Object) ObjectName { return ObjectName{spec.KindOf(o
 
 // changesObjects reports whether a step can change the spec of a pool or of another object.
 func changesObjects(step *provisionrv1.WorkflowStep) bool {
-	removes := func(s *provisionrv1.MachineStep) bool { return s.GetAction() == "remove" }
 	return step.GetApply() != "" || step.GetScale() != nil || step.GetWorkflow() != nil || slices.ContainsFunc(step.GetMachines().GetSteps(), removes)
 }
 

@@ -3,12 +3,14 @@ package workflow
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/shebang"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/runstate"
@@ -138,6 +140,7 @@ func (p *machinePlanner) queue() {
 
 func (p *machinePlanner) advanceIdle() {
 	holder := p.works[p.m.GetId()].Run.GetMetadata().GetName()
+	refusal := refuseRemoval(p.snapshot, p.steps, p.record)
 	switch status := p.record.GetStatus(); {
 	case gone(p.record):
 		p.end(runstate.Skipped, "the machine no longer exists")
@@ -145,6 +148,8 @@ func (p *machinePlanner) advanceIdle() {
 	case p.stop != "" || p.halted:
 		p.set(runstate.Pending, "")
 	case p.paused() || p.added >= maxChange:
+	case refusal != nil:
+		p.end(runstate.Failed, state.Sentence(refusal))
 	case p.waitsForHold():
 		p.setReason(findings.HoldLine(findings.Name(p.record), status.GetHold()))
 	case status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE:
@@ -273,6 +278,17 @@ func (p *machinePlanner) advanceReplace() {
 		return
 	}
 	p.until(false, p.unlessHeld("being replaced"))
+}
+
+func removes(s *provisionrv1.MachineStep) bool { return s.GetAction() == "remove" }
+
+// refuseRemoval refuses steps that remove a machine of a protected pool, before the first of them drains it. The machine may be nil.
+func refuseRemoval(s *state.Snapshot, steps []*provisionrv1.MachineStep, m *provisionrv1.Machine) *errs.Error {
+	pool := s.Pool(m.GetSpec().GetPool())
+	if !slices.ContainsFunc(steps, removes) || !state.Stays(pool, m.GetSpec().GetIndex()) {
+		return nil
+	}
+	return state.RefuseIfProtected(pool, "remove machine "+m.GetSpec().GetSlot())
 }
 
 func (p *machinePlanner) advanceRemove() {

@@ -176,3 +176,14 @@ func TestCollectedFilesAreBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestProtectedMachineIsNotDrainedForRemoval(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.Pool("web", 1, oneAtATime, func(s *provisionrv1.PoolSpec) { s.Safety.Protect = true })
+		w.launch(ask, onWeb(`steps: [{run: [drain]}, {action: remove}]`))
+		w.contains(texts(w.gate("ask").GetPlan()), "provisionr unprotect web")
+		w.must(w.approve("bob"))
+		w.reaches(runstate.Failed, "safety.protect")
+		w.ran()
+	})
+}

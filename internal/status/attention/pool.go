@@ -39,6 +39,13 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 			URL: "/runs/" + run, Command: "provisionr workflow show " + run,
 		})
 	}
+	if end := pool.GetFleet().GetExpires(); findings.Expiring(pool) && end.AsTime().Before(now) {
+		concerns = slices.Insert(concerns, 0, Concern{
+			State: Warning, Title: "The ttl of pool " + name + " has passed", Since: end,
+			Detail: "It is deleted soon after its pause or hold ends. To keep it, change or remove spec.ttl.",
+			URL:    "/pools/" + name, Command: "provisionr edit pool " + name,
+		})
+	}
 	switch {
 	case Stopped(rollout):
 		stopped := Concern{
@@ -65,7 +72,7 @@ func ofMachines(machines []*provisionrv1.Machine, now time.Time) (troubles, warn
 	})
 	for _, m := range machines {
 		s := m.GetStatus()
-		if advancing && s.GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING {
+		if advancing && s.GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING && !waitsForPerson(s) {
 			continue
 		}
 		if state, what, detail := machineTrouble(m, now); state != "" {
@@ -109,6 +116,8 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 		return "unreachable", "does not answer", s.GetReason()
 	case s.GetTurn() != nil && s.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_STARTING:
 		// It has until the deadline of its turn.
+	case waitsForPerson(s):
+		return "waiting", "cannot be launched", s.GetReason()
 	case findings.Audits(s.GetFailure()):
 		return "waiting", "only audits", ""
 	case s.GetAgent().GetFailed():
@@ -121,4 +130,9 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 		return "slow", "is still " + strings.ToLower(strings.TrimPrefix(phase.String(), "PHASE_")), s.GetReason()
 	}
 	return "", "", ""
+}
+
+// waitsForPerson reports whether a launch waits for a person. A wait that ends by itself advises no command.
+func waitsForPerson(s *provisionrv1.MachineStatus) bool {
+	return s.GetPhase() == provisionrv1.Phase_PHASE_PENDING && s.GetFailure().GetCommand() != ""
 }

@@ -19,3 +19,6 @@ func Stopped(m *provisionrv1.Machine) bool {
 func Unlisted(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetFailure().GetInstanceState() == InstanceUnlisted
 }
+
+// DuringPause says what a pause does besides holding turns back.
+const DuringPause = "stopped and silent machines are neither started nor replaced, but a shrink that you ask for goes on"

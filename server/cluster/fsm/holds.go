@@ -74,9 +74,17 @@ func (a *applier) releaseMachine(m *provisionrv1.Machine, expired bool) *errs.Er
 		a.event("HoldExpired", fmt.Sprintf("the hold of %s by %s has run out, and repairs resume: %s", slot, hold.GetBy(), hold.GetReason()),
 			true, "", m)
 	}
-	m.Status.Hold = nil
+	a.endHold(m)
 	a.Put(m)
 	return nil
+}
+
+// endHold takes a person's hold, if there is one, off a machine that the caller stores.
+func (a *applier) endHold(m *provisionrv1.Machine) {
+	if m.Status.Hold != nil {
+		m.Status.Hold = nil
+		a.grantGrace(m.GetSpec().GetPool())
+	}
 }
 
 // refuseIfHeld refuses to disturb a machine that a person holds, unless it or its pool was deleted, or its provider reclaims it. The

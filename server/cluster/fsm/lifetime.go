@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -60,5 +61,18 @@ func (a *applier) extendRestoredPools() {
 			pool.Fleet.Expires, pool.Metadata.Version = timestamppb.New(earliest), a.version
 			a.Put(pool)
 		}
+	}
+}
+
+// grantGrace leaves a pool at least its warning period when a pause or a hold ends, so that ending one never deletes it at once.
+func (a *applier) grantGrace(name string) {
+	pool := a.Pool(name)
+	if a.FeatureLevel() < state.LevelLosses || !findings.Expiring(pool) || a.Paused(pool) {
+		return
+	}
+	if earliest := a.now.AsTime().Add(findings.ExpiryWarning(pool)); pool.GetFleet().GetExpires().AsTime().Before(earliest) {
+		pool = proto.CloneOf(pool)
+		pool.Fleet.Expires, pool.Metadata.Version = timestamppb.New(earliest), a.version
+		a.Put(pool)
 	}
 }

@@ -36,7 +36,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 		if err := a.permitLeaving(m); err != nil {
 			return err
 		}
-		m.Status.Hold = nil
+		a.endHold(m)
 	}
 	if c.GetInTurn() {
 		if err := a.checkBudget(m); err != nil {
@@ -140,7 +140,8 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 func (a *applier) putGone(m *provisionrv1.Machine) {
 	s := m.Status
 	s.Deadline, s.Failure, s.Warnings, s.Restart, s.StillServes = nil, nil, nil, nil, false
-	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Hold, s.Replace = "", "", nil, nil, nil, ""
+	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Replace = "", "", nil, nil, ""
+	a.endHold(m)
 	if m.GetMetadata().GetDeleted() == nil {
 		m.Metadata.Deleted = a.now
 	}

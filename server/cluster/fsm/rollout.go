@@ -202,6 +202,7 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 			record("RolloutPaused", fmt.Sprintf("no working machine of pool %s is interrupted: %s", name, r.GetPaused()), true)
 		} else {
 			record("RolloutResumed", fmt.Sprintf("machines of pool %s have turns again", name), false)
+			defer a.grantGrace(name) // It reads the pool that is stored below.
 		}
 	}
 	if c.GetApproved() && r.GetApproved() != generation {
@@ -270,6 +271,9 @@ func (a *applier) pauseAll(c *raftlogv1.SteerRollout) *errs.Error {
 	a.PutCluster(cluster)
 	if cluster.Paused == "" {
 		a.event("RolloutResumed", "machines of all pools have turns again", false, "", nil)
+		for pool := range a.Pools() {
+			a.grantGrace(pool.GetMetadata().GetName())
+		}
 	} else {
 		a.event("RolloutPaused", "no working machine of any pool is interrupted: "+cluster.GetPaused(), true, "", nil)
 	}

@@ -183,6 +183,12 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		if status.GetDeadline() != nil {
 			all = append(all, remedy("rollout pause "+pool, "keeps it from being started, restarted or replaced"))
 		}
+		if s.Pool(pool).GetRollout().GetPaused() != "" {
+			all = append(all, remedy("rollout resume "+pool, "lets it be started, restarted or replaced"))
+		}
+		if s.Cluster().GetPaused() != "" {
+			all = append(all, remedy("rollout resume --all", "ends the cluster-wide pause, which holds its repair back"))
+		}
 		if !status.GetStillServes() {
 			effect := "replaces it now; its data is lost, except on kept disks"
 			if state.Protected(s.Pool(pool)) {

@@ -2,14 +2,11 @@ package planner
 
 import (
 	"fmt"
-	"time"
 
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
-
-// expiryWarning is how long before its end a pool warns. A short-lived pool warns for the last quarter of its life.
-const expiryWarning = time.Hour
 
 // planExpiry plans to end a pool whose ttl is over, and warns before that.
 func (p *planner) planExpiry(ps *poolState) {
@@ -23,7 +20,7 @@ func (p *planner) planExpiry(ps *poolState) {
 	case p.due(end) && ps.anySlot(poolview.Slot.HeldByHand):
 	case p.due(end):
 		p.add(Action{Op: Expire, Pool: name})
-	case p.due(end.Add(-min(expiryWarning, spec.GetTtl().AsDuration()/4))):
+	case p.due(end.Add(-findings.ExpiryWarning(ps.pool))):
 		p.warn("PoolExpiring", name, nil, fmt.Sprintf("pool %s is deleted at %s; to keep it, change or remove spec.ttl", name, state.Moment(end)))
 	}
 }

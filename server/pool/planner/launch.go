@@ -29,7 +29,7 @@ func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
 		return
 	}
 	if block := replace.By(p.Snapshot, m).Block; block.StopsLaunch() {
-		p.showWaiting(m, block.String())
+		p.showBlock(m, block)
 		return
 	}
 	if p.fallBack(ps, m) {
@@ -80,6 +80,16 @@ func HasContacted(m *provisionrv1.Machine) bool {
 // showWaiting shows in a pending machine's status why it is not launched.
 func (p *planner) showWaiting(m *provisionrv1.Machine, why string) {
 	if set := BlockedPhase(m, why, p.now, p.storesFailures); set != nil && m.GetStatus().GetPhase() == pending {
+		p.setPhase(set)
+	}
+}
+
+// showBlock shows in a pending machine's status why it cannot have its disks, and whether that needs a person.
+func (p *planner) showBlock(m *provisionrv1.Machine, block *replace.Block) {
+	if set := BlockedPhase(m, block.String(), p.now, p.storesFailures); set != nil && m.GetStatus().GetPhase() == pending {
+		if block.Remedy != "" {
+			set.Failure.Command = "provisionr why " + m.GetSpec().GetSlot()
+		}
 		p.setPhase(set)
 	}
 }

@@ -2,6 +2,7 @@ package reconcile_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	"github.com/provisionr/provisionr/internal/status/attention"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
@@ -152,6 +154,9 @@ func TestPauseHoldsAStoppedMachine(t *testing.T) {
 				starts := w.cloud.Calls("start")
 				time.Sleep(6 * time.Minute)
 				s.says(t, "provisionr rollout resume web")
+				if got := fmt.Sprint(why.Machine(w.Read(), w.Read().Machine(s.id), time.Now()).Remedies); !strings.Contains(got, "rollout resume web") {
+					t.Errorf("the remedies lack the end of the pause: %s", got)
+				}
 				if w.cloud.Calls("start") != starts {
 					t.Error("it was started during the pause")
 				}

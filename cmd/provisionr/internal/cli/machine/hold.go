@@ -65,7 +65,11 @@ func newRelease(o *session.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return f.Message(o.Streams.Out, m, func() { fmt.Fprintln(o.Streams.Out, describeHold(m)) })
+			return f.Message(o.Streams.Out, m, func() {
+				// The machine is released even if its pool cannot be read.
+				pool, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: m.GetSpec().GetPool()})
+				fmt.Fprintln(o.Streams.Out, describeHold(m)+findings.ExpiryClause(pool, time.Now()))
+			})
 		}),
 	}
 	f.Register(cmd, "text", "json", "yaml")

@@ -236,6 +236,9 @@ func (d *deleter) one(ctx context.Context, c *session.Client, item doomed) error
 		if approved, err = preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf([]doomed{item}), nil, false, question); err != nil {
 			return err
 		}
+	} else if item.kind == "disk" {
+		// If the plan is refused, the deletion itself says why.
+		_, _ = preview.ShowLosses(ctx, c, d.streams, d.text, &provisionrv1.PlanRequest{Deletions: planOf([]doomed{item})})
 	}
 	return d.run(ctx, c, []doomed{item}, nil, approved)
 }

@@ -66,7 +66,8 @@ func newRolloutPause(o *session.Options) *cobra.Command {
 	cmd := newSteerCommand(o, "pause POOL... | pause --all", "Stop interrupting healthy machines",
 		`Stop interrupting healthy machines until "rollout resume".
 
-Turns in progress finish, and failed machines are still repaired. A pause with --all is independent
+Turns in progress finish, and a shrink that you ask for goes on. Stopped and silent machines are
+neither started nor replaced. A pause with --all is independent
 of the pauses of individual pools: resume each separately.`, &all,
 		func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
 			return c.Rollouts.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Pool: pool, Reason: reason, RequestId: session.RequestID()})
