@@ -368,7 +368,7 @@ spec:
       restartOn: [/opt/store]
       waitFor: [{pool: app, port: 8080}]
       initialize: {command: [/opt/store/format], creates: /var/lib/store, user: store, oncePer: pool, epoch: 1, timeout: 60s}
-  safety: {protect: true, keepAtLeast: 2}
+  safety: {protect: true, keepAtLeast: 2, whenStopped: start}
   rollout: {mustDrain: true}
 ---
 apiVersion: provisionr/v1
