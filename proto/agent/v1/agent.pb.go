@@ -38,6 +38,7 @@ const (
 	FailureKind_FAILURE_KIND_STARTING    FailureKind = 5
 	FailureKind_FAILURE_KIND_JOB         FailureKind = 6
 	FailureKind_FAILURE_KIND_EXPIRY      FailureKind = 14
+	FailureKind_FAILURE_KIND_ENDPOINT    FailureKind = 20
 )
 
 // Enum value maps for FailureKind.
@@ -51,6 +52,7 @@ var (
 		5:  "FAILURE_KIND_STARTING",
 		6:  "FAILURE_KIND_JOB",
 		14: "FAILURE_KIND_EXPIRY",
+		20: "FAILURE_KIND_ENDPOINT",
 	}
 	FailureKind_value = map[string]int32{
 		"FAILURE_KIND_UNSPECIFIED": 0,
@@ -61,6 +63,7 @@ var (
 		"FAILURE_KIND_STARTING":    5,
 		"FAILURE_KIND_JOB":         6,
 		"FAILURE_KIND_EXPIRY":      14,
+		"FAILURE_KIND_ENDPOINT":    20,
 	}
 )
 
@@ -323,7 +326,7 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103, 0}
 }
 
 type ConfirmRequest struct {
@@ -5714,8 +5717,10 @@ type PoolComponent struct {
 	StructuredVariables map[string]string `protobuf:"bytes,32,rep,name=structured_variables,json=structuredVariables,proto3" json:"structured_variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Backups             *Backups          `protobuf:"bytes,33,opt,name=backups,proto3" json:"backups,omitempty"`
 	KeepHostname        bool              `protobuf:"varint,34,opt,name=keep_hostname,json=keepHostname,proto3" json:"keep_hostname,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The ports that the pool publishes as SRV records, each once. An older agent ignores them.
+	PublishedPorts []*PublishedPort `protobuf:"bytes,40,rep,name=published_ports,json=publishedPorts,proto3" json:"published_ports,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PoolComponent) Reset() {
@@ -5986,6 +5991,76 @@ func (x *PoolComponent) GetKeepHostname() bool {
 	return false
 }
 
+func (x *PoolComponent) GetPublishedPorts() []*PublishedPort {
+	if x != nil {
+		return x.PublishedPorts
+	}
+	return nil
+}
+
+// PublishedPort is a port to which the pool's names send clients.
+type PublishedPort struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of its proof, for example endpoint.8080.
+	Assumption string `protobuf:"bytes,1,opt,name=assumption,proto3" json:"assumption,omitempty"`
+	// Either tcp or udp.
+	Protocol      string `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Port          uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PublishedPort) Reset() {
+	*x = PublishedPort{}
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PublishedPort) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PublishedPort) ProtoMessage() {}
+
+func (x *PublishedPort) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PublishedPort.ProtoReflect.Descriptor instead.
+func (*PublishedPort) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *PublishedPort) GetAssumption() string {
+	if x != nil {
+		return x.Assumption
+	}
+	return ""
+}
+
+func (x *PublishedPort) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *PublishedPort) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
 // Backups is provisionr.v1.Backups with its defaults.
 type Backups struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -6026,7 +6101,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6038,7 +6113,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6051,7 +6126,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Backups) GetPaths() []string {
@@ -6228,7 +6303,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6240,7 +6315,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6253,7 +6328,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *BackupReport) GetSnapshot() string {
@@ -6311,7 +6386,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6323,7 +6398,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6336,7 +6411,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Command) GetName() string {
@@ -6459,7 +6534,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6471,7 +6546,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6484,7 +6559,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Timer) GetName() string {
@@ -6541,7 +6616,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6553,7 +6628,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6566,7 +6641,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Certificate) GetPath() string {
@@ -6612,7 +6687,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6624,7 +6699,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6637,7 +6712,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Repository) GetName() string {
@@ -6702,7 +6777,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6714,7 +6789,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6727,7 +6802,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Package) GetName() string {
@@ -6784,7 +6859,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6796,7 +6871,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6809,7 +6884,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Download) GetPath() string {
@@ -6895,7 +6970,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6907,7 +6982,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6920,7 +6995,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Group) GetName() string {
@@ -6965,7 +7040,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6977,7 +7052,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6990,7 +7065,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -7032,7 +7107,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7044,7 +7119,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7057,7 +7132,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *KernelModule) GetName() string {
@@ -7091,7 +7166,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7103,7 +7178,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7116,7 +7191,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -7149,7 +7224,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7161,7 +7236,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7174,7 +7249,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -7238,7 +7313,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7250,7 +7325,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7263,7 +7338,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -7298,7 +7373,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7310,7 +7385,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7323,7 +7398,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Route) GetTo() string {
@@ -7360,7 +7435,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7372,7 +7447,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7385,7 +7460,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -7444,7 +7519,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7456,7 +7531,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7469,7 +7544,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *File) GetPath() string {
@@ -7647,7 +7722,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7659,7 +7734,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7672,7 +7747,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -7698,7 +7773,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7710,7 +7785,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7723,7 +7798,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Part) GetLine() string {
@@ -7797,7 +7872,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7809,7 +7884,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7822,7 +7897,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *User) GetName() string {
@@ -7925,7 +8000,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7937,7 +8012,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7950,7 +8025,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -8003,7 +8078,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8015,7 +8090,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8028,7 +8103,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -8097,7 +8172,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8109,7 +8184,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8122,7 +8197,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -8167,7 +8242,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8179,7 +8254,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8192,7 +8267,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Service) GetName() string {
@@ -8311,7 +8386,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8323,7 +8398,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8336,7 +8411,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Dependency) GetPool() string {
@@ -8369,7 +8444,7 @@ type Initializer struct {
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8381,7 +8456,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8394,7 +8469,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -8450,7 +8525,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8462,7 +8537,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8475,7 +8550,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -8520,7 +8595,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8532,7 +8607,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8545,7 +8620,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Member) GetName() string {
@@ -8656,7 +8731,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8668,7 +8743,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8681,7 +8756,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -8808,7 +8883,7 @@ type Reclaim struct {
 
 func (x *Reclaim) Reset() {
 	*x = Reclaim{}
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8820,7 +8895,7 @@ func (x *Reclaim) String() string {
 func (*Reclaim) ProtoMessage() {}
 
 func (x *Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8833,7 +8908,7 @@ func (x *Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reclaim.ProtoReflect.Descriptor instead.
 func (*Reclaim) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Reclaim) GetAt() int64 {
@@ -8868,7 +8943,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8880,7 +8955,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8893,7 +8968,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -8962,7 +9037,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8974,7 +9049,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8987,7 +9062,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -9079,7 +9154,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9091,7 +9166,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9104,7 +9179,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -9133,7 +9208,8 @@ type Proof struct {
 	Remedy   string     `protobuf:"bytes,6,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	// Details of a failed proof, if there is more to say than what was found.
 	Failure *Failure `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
-	// For a check that must pass on any machine or on one: whether it passes on this one.
+	// For a check that must pass on any machine or on one: whether it passes on this one. For an endpoint: whether its port is open at
+	// the machine's address.
 	Holds *bool `protobuf:"varint,8,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
 	// For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, all the same.
 	StillServes   bool `protobuf:"varint,9,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
@@ -9143,7 +9219,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9155,7 +9231,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9168,7 +9244,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -9258,7 +9334,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9270,7 +9346,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9283,7 +9359,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -9354,7 +9430,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9366,7 +9442,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9379,7 +9455,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Exec) GetId() string {
@@ -9419,7 +9495,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9431,7 +9507,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9444,7 +9520,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -9470,7 +9546,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[106]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9482,7 +9558,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[106]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9495,7 +9571,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{106}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -9586,7 +9662,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[107]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9598,7 +9674,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[107]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9611,7 +9687,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{107}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Verify) GetId() string {
@@ -9630,7 +9706,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[108]
+	mi := &file_agent_v1_agent_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9642,7 +9718,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[108]
+	mi := &file_agent_v1_agent_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9655,7 +9731,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -10092,7 +10168,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\bleft_out\x18\x02 \x03(\tR\aleftOut\"O\n" +
 	"\x0fOperatingSystem\x12\"\n" +
 	"\fdistribution\x18\x01 \x01(\tR\fdistribution\x12\x18\n" +
-	"\arelease\x18\x02 \x01(\tR\arelease\"\xc4\r\n" +
+	"\arelease\x18\x02 \x01(\tR\arelease\"\x86\x0e\n" +
 	"\rPoolComponent\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x128\n" +
 	"\frepositories\x18\x02 \x03(\v2\x14.agent.v1.RepositoryR\frepositories\x12-\n" +
@@ -10130,7 +10206,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\fcertificates\x18\x1f \x03(\v2\x15.agent.v1.CertificateR\fcertificates\x12c\n" +
 	"\x14structured_variables\x18  \x03(\v20.agent.v1.PoolComponent.StructuredVariablesEntryR\x13structuredVariables\x12+\n" +
 	"\abackups\x18! \x01(\v2\x11.agent.v1.BackupsR\abackups\x12#\n" +
-	"\rkeep_hostname\x18\" \x01(\bR\fkeepHostname\x1a<\n" +
+	"\rkeep_hostname\x18\" \x01(\bR\fkeepHostname\x12@\n" +
+	"\x0fpublished_ports\x18( \x03(\v2\x17.agent.v1.PublishedPortR\x0epublishedPorts\x1a<\n" +
 	"\x0eVariablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -10139,7 +10216,13 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aF\n" +
 	"\x18StructuredVariablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcc\x06\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"_\n" +
+	"\rPublishedPort\x12\x1e\n" +
+	"\n" +
+	"assumption\x18\x01 \x01(\tR\n" +
+	"assumption\x12\x1a\n" +
+	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x12\n" +
+	"\x04port\x18\x03 \x01(\rR\x04port\"\xcc\x06\n" +
 	"\aBackups\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x18\n" +
 	"\aexclude\x18\x02 \x03(\tR\aexclude\x12\x12\n" +
@@ -10552,7 +10635,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x1c\n" +
 	"\n" +
 	"VerifyDone\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id*\xdc\x01\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id*\xf7\x01\n" +
 	"\vFailureKind\x12\x1c\n" +
 	"\x18FAILURE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11FAILURE_KIND_STEP\x10\x01\x12\x15\n" +
@@ -10561,7 +10644,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x16FAILURE_KIND_CONTESTED\x10\x04\x12\x19\n" +
 	"\x15FAILURE_KIND_STARTING\x10\x05\x12\x14\n" +
 	"\x10FAILURE_KIND_JOB\x10\x06\x12\x17\n" +
-	"\x13FAILURE_KIND_EXPIRY\x10\x0e*u\n" +
+	"\x13FAILURE_KIND_EXPIRY\x10\x0e\x12\x19\n" +
+	"\x15FAILURE_KIND_ENDPOINT\x10\x14*u\n" +
 	"\n" +
 	"ProofState\x12\x1b\n" +
 	"\x17PROOF_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -10593,7 +10677,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
@@ -10667,89 +10751,90 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*BakeResult)(nil),             // 69: agent.v1.BakeResult
 	(*OperatingSystem)(nil),        // 70: agent.v1.OperatingSystem
 	(*PoolComponent)(nil),          // 71: agent.v1.PoolComponent
-	(*Backups)(nil),                // 72: agent.v1.Backups
-	(*BackupReport)(nil),           // 73: agent.v1.BackupReport
-	(*Command)(nil),                // 74: agent.v1.Command
-	(*Timer)(nil),                  // 75: agent.v1.Timer
-	(*Certificate)(nil),            // 76: agent.v1.Certificate
-	(*Repository)(nil),             // 77: agent.v1.Repository
-	(*Package)(nil),                // 78: agent.v1.Package
-	(*Download)(nil),               // 79: agent.v1.Download
-	(*Group)(nil),                  // 80: agent.v1.Group
-	(*Ssh)(nil),                    // 81: agent.v1.Ssh
-	(*KernelModule)(nil),           // 82: agent.v1.KernelModule
-	(*Swap)(nil),                   // 83: agent.v1.Swap
-	(*Filesystem)(nil),             // 84: agent.v1.Filesystem
-	(*Networking)(nil),             // 85: agent.v1.Networking
-	(*Route)(nil),                  // 86: agent.v1.Route
-	(*OsPolicy)(nil),               // 87: agent.v1.OsPolicy
-	(*File)(nil),                   // 88: agent.v1.File
-	(*Parts)(nil),                  // 89: agent.v1.Parts
-	(*Part)(nil),                   // 90: agent.v1.Part
-	(*User)(nil),                   // 91: agent.v1.User
-	(*Firewall)(nil),               // 92: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 93: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 94: agent.v1.PortRange
-	(*Service)(nil),                // 95: agent.v1.Service
-	(*Dependency)(nil),             // 96: agent.v1.Dependency
-	(*Initializer)(nil),            // 97: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 98: agent.v1.MemberChunk
-	(*Member)(nil),                 // 99: agent.v1.Member
-	(*Report)(nil),                 // 100: agent.v1.Report
-	(*Reclaim)(nil),                // 101: agent.v1.Reclaim
-	(*Failure)(nil),                // 102: agent.v1.Failure
-	(*Facts)(nil),                  // 103: agent.v1.Facts
-	(*ReportAck)(nil),              // 104: agent.v1.ReportAck
-	(*Proof)(nil),                  // 105: agent.v1.Proof
-	(*ResourceChange)(nil),         // 106: agent.v1.ResourceChange
-	(*Exec)(nil),                   // 107: agent.v1.Exec
-	(*ExecCancel)(nil),             // 108: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 109: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 110: agent.v1.Verify
-	(*VerifyDone)(nil),             // 111: agent.v1.VerifyDone
-	nil,                            // 112: agent.v1.Task.EnvironmentEntry
-	nil,                            // 113: agent.v1.Task.SecretsEntry
-	nil,                            // 114: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 115: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 116: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 117: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 118: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 119: agent.v1.Backups.EnvironmentEntry
-	nil,                            // 120: agent.v1.Backups.KeepEntry
-	nil,                            // 121: agent.v1.Command.EnvironmentEntry
-	nil,                            // 122: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 123: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil),  // 124: google.protobuf.Timestamp
-	(*ListUpdates)(nil),            // 125: agent.v1.ListUpdates
-	(*UpdateList)(nil),             // 126: agent.v1.UpdateList
-	(*durationpb.Duration)(nil),    // 127: google.protobuf.Duration
+	(*PublishedPort)(nil),          // 72: agent.v1.PublishedPort
+	(*Backups)(nil),                // 73: agent.v1.Backups
+	(*BackupReport)(nil),           // 74: agent.v1.BackupReport
+	(*Command)(nil),                // 75: agent.v1.Command
+	(*Timer)(nil),                  // 76: agent.v1.Timer
+	(*Certificate)(nil),            // 77: agent.v1.Certificate
+	(*Repository)(nil),             // 78: agent.v1.Repository
+	(*Package)(nil),                // 79: agent.v1.Package
+	(*Download)(nil),               // 80: agent.v1.Download
+	(*Group)(nil),                  // 81: agent.v1.Group
+	(*Ssh)(nil),                    // 82: agent.v1.Ssh
+	(*KernelModule)(nil),           // 83: agent.v1.KernelModule
+	(*Swap)(nil),                   // 84: agent.v1.Swap
+	(*Filesystem)(nil),             // 85: agent.v1.Filesystem
+	(*Networking)(nil),             // 86: agent.v1.Networking
+	(*Route)(nil),                  // 87: agent.v1.Route
+	(*OsPolicy)(nil),               // 88: agent.v1.OsPolicy
+	(*File)(nil),                   // 89: agent.v1.File
+	(*Parts)(nil),                  // 90: agent.v1.Parts
+	(*Part)(nil),                   // 91: agent.v1.Part
+	(*User)(nil),                   // 92: agent.v1.User
+	(*Firewall)(nil),               // 93: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 94: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 95: agent.v1.PortRange
+	(*Service)(nil),                // 96: agent.v1.Service
+	(*Dependency)(nil),             // 97: agent.v1.Dependency
+	(*Initializer)(nil),            // 98: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 99: agent.v1.MemberChunk
+	(*Member)(nil),                 // 100: agent.v1.Member
+	(*Report)(nil),                 // 101: agent.v1.Report
+	(*Reclaim)(nil),                // 102: agent.v1.Reclaim
+	(*Failure)(nil),                // 103: agent.v1.Failure
+	(*Facts)(nil),                  // 104: agent.v1.Facts
+	(*ReportAck)(nil),              // 105: agent.v1.ReportAck
+	(*Proof)(nil),                  // 106: agent.v1.Proof
+	(*ResourceChange)(nil),         // 107: agent.v1.ResourceChange
+	(*Exec)(nil),                   // 108: agent.v1.Exec
+	(*ExecCancel)(nil),             // 109: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 110: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 111: agent.v1.Verify
+	(*VerifyDone)(nil),             // 112: agent.v1.VerifyDone
+	nil,                            // 113: agent.v1.Task.EnvironmentEntry
+	nil,                            // 114: agent.v1.Task.SecretsEntry
+	nil,                            // 115: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 116: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 117: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 118: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 119: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 120: agent.v1.Backups.EnvironmentEntry
+	nil,                            // 121: agent.v1.Backups.KeepEntry
+	nil,                            // 122: agent.v1.Command.EnvironmentEntry
+	nil,                            // 123: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 124: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil),  // 125: google.protobuf.Timestamp
+	(*ListUpdates)(nil),            // 126: agent.v1.ListUpdates
+	(*UpdateList)(nil),             // 127: agent.v1.UpdateList
+	(*durationpb.Duration)(nil),    // 128: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	124, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	124, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	125, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	125, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
 	52,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
 	60,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	100, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	109, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	111, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	101, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	110, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	112, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	24,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
 	53,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
 	54,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
 	61,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	107, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	108, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	110, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	104, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	108, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	109, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	111, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	105, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	20,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	23,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
 	55,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
 	30,  // 21: agent.v1.Ask.probe:type_name -> agent.v1.Probe
 	31,  // 22: agent.v1.Ask.preview:type_name -> agent.v1.Preview
 	36,  // 23: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	125, // 24: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
+	126, // 24: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
 	38,  // 25: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
 	39,  // 26: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
 	48,  // 27: agent.v1.Ask.examine:type_name -> agent.v1.Examine
@@ -10761,137 +10846,138 @@ var file_agent_v1_agent_proto_depIdxs = []int32{
 	29,  // 33: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
 	32,  // 34: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
 	37,  // 35: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	126, // 36: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
+	127, // 36: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
 	49,  // 37: agent.v1.Answer.examination:type_name -> agent.v1.Examination
 	41,  // 38: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
 	45,  // 39: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
 	35,  // 40: agent.v1.Answer.left:type_name -> agent.v1.LeaveResult
 	26,  // 41: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	124, // 42: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	125, // 42: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
 	28,  // 43: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
 	27,  // 44: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
-	126, // 45: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
-	124, // 46: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
+	127, // 45: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
+	125, // 46: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
 	5,   // 47: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
 	54,  // 48: agent.v1.Preview.desired:type_name -> agent.v1.Desired
 	61,  // 49: agent.v1.Preview.components:type_name -> agent.v1.Component
-	106, // 50: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	106, // 51: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	112, // 52: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	127, // 53: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	127, // 54: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	113, // 55: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	107, // 50: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	107, // 51: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	113, // 52: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	128, // 53: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	128, // 54: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	114, // 55: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
 	43,  // 56: agent.v1.Task.masks:type_name -> agent.v1.Mask
 	47,  // 57: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	124, // 58: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	124, // 59: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	125, // 58: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	125, // 59: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
 	42,  // 60: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
 	43,  // 61: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
-	127, // 62: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	128, // 62: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
 	46,  // 63: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
 	51,  // 64: agent.v1.Examine.checks:type_name -> agent.v1.Check
 	50,  // 65: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	127, // 66: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	124, // 67: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	124, // 68: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	128, // 66: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	125, // 67: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	125, // 68: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 69: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
 	59,  // 70: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
 	58,  // 71: agent.v1.Desired.hold:type_name -> agent.v1.Hold
 	59,  // 72: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
 	58,  // 73: agent.v1.Update.hold:type_name -> agent.v1.Hold
 	56,  // 74: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
-	99,  // 75: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
-	124, // 76: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	100, // 75: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	125, // 76: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
 	70,  // 77: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	114, // 78: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	115, // 78: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
 	65,  // 79: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	115, // 80: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	116, // 80: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
 	63,  // 81: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
 	67,  // 82: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
 	62,  // 83: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
 	71,  // 84: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
-	77,  // 85: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	78,  // 86: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	88,  // 87: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	91,  // 88: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	127, // 89: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	92,  // 90: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	95,  // 91: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	116, // 92: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	79,  // 93: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	80,  // 94: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	81,  // 95: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	117, // 96: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	82,  // 97: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	83,  // 98: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	84,  // 99: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	85,  // 100: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	87,  // 101: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	78,  // 85: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	79,  // 86: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	89,  // 87: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	92,  // 88: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	128, // 89: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	93,  // 90: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	96,  // 91: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	117, // 92: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	80,  // 93: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	81,  // 94: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	82,  // 95: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	118, // 96: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	83,  // 97: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	84,  // 98: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	85,  // 99: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	86,  // 100: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	88,  // 101: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
 	7,   // 102: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
 	51,  // 103: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	74,  // 104: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	75,  // 105: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	76,  // 106: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	118, // 107: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	72,  // 108: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
-	119, // 109: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
-	120, // 110: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
-	127, // 111: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
-	127, // 112: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
-	127, // 113: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
-	124, // 114: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
-	121, // 115: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	127, // 116: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	122, // 117: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	127, // 118: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	123, // 119: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	86,  // 120: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	89,  // 121: agent.v1.File.parts:type_name -> agent.v1.Parts
-	90,  // 122: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	93,  // 123: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	93,  // 124: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	94,  // 125: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	96,  // 126: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	97,  // 127: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	127, // 128: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	99,  // 129: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	105, // 130: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	106, // 131: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	103, // 132: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	102, // 133: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	101, // 134: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	64,  // 135: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 136: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	28,  // 137: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	73,  // 138: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
-	1,   // 139: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	102, // 140: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	124, // 141: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	102, // 142: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	127, // 143: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 144: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 145: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 146: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 147: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 148: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 149: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 150: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 151: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 152: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 153: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 154: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 155: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 156: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 157: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 158: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 159: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 160: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 161: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	153, // [153:162] is the sub-list for method output_type
-	144, // [144:153] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	75,  // 104: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	76,  // 105: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	77,  // 106: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	119, // 107: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	73,  // 108: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
+	72,  // 109: agent.v1.PoolComponent.published_ports:type_name -> agent.v1.PublishedPort
+	120, // 110: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
+	121, // 111: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
+	128, // 112: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
+	128, // 113: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
+	128, // 114: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
+	125, // 115: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
+	122, // 116: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	128, // 117: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	123, // 118: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	128, // 119: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	124, // 120: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	87,  // 121: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	90,  // 122: agent.v1.File.parts:type_name -> agent.v1.Parts
+	91,  // 123: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	94,  // 124: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	94,  // 125: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	95,  // 126: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	97,  // 127: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	98,  // 128: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	128, // 129: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	100, // 130: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	106, // 131: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	107, // 132: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	104, // 133: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	103, // 134: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	102, // 135: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	64,  // 136: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 137: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	28,  // 138: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	74,  // 139: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
+	1,   // 140: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	103, // 141: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	125, // 142: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	103, // 143: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	128, // 144: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 145: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 146: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 147: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 148: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 149: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 150: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 151: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 152: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 153: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 154: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 155: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 156: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 157: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 158: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 159: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 160: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 161: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 162: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	154, // [154:163] is the sub-list for method output_type
+	145, // [145:154] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -10946,7 +11032,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Measurement)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[23].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[85].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[86].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -10955,11 +11041,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[88].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[92].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[97].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[102].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[106].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[89].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[93].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[98].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[103].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[107].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -10971,7 +11057,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   121,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -37,8 +37,8 @@ type Change struct {
 	Provider []string `protobuf:"bytes,7,rep,name=provider,proto3" json:"provider,omitempty"`
 	// Why the provider cannot carry out the change. Apply fails if there are any errors.
 	Errors []string `protobuf:"bytes,8,rep,name=errors,proto3" json:"errors,omitempty"`
-	// What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show these
-	// first.
+	// What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show all of
+	// these next to the question.
 	Losses []string `protobuf:"bytes,9,rep,name=losses,proto3" json:"losses,omitempty"`
 	// The service interruptions that the machines predict, one per line, with the number of machines affected in total and at a
 	// time; or why no prediction is available.
@@ -52,7 +52,9 @@ type Change struct {
 	// How machines move to another provider or network: from where to where, in which order, what is copied and what stays behind.
 	Moves []string `protobuf:"bytes,35,rep,name=moves,proto3" json:"moves,omitempty"`
 	// For a planned deletion: identifies its effects, for the request that deletes the object.
-	Fingerprint   string `protobuf:"bytes,36,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	Fingerprint string `protobuf:"bytes,36,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// What a person needs besides the other fields to judge the change quickly. Older servers do not send it.
+	Overview      *Overview `protobuf:"bytes,37,opt,name=overview,proto3" json:"overview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -192,6 +194,105 @@ func (x *Change) GetFingerprint() string {
 	return ""
 }
 
+func (x *Change) GetOverview() *Overview {
+	if x != nil {
+		return x.Overview
+	}
+	return nil
+}
+
+// Overview helps clients to show a change briefly. It never stands in for a loss or an error.
+type Overview struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For a new pool: its main settings and the names of what it contains, to show in place of all its fields.
+	Summary []*FieldChange `protobuf:"bytes,1,rep,name=summary,proto3" json:"summary,omitempty"`
+	// The paths of the changed fields whose new value is the default.
+	Defaults []string `protobuf:"bytes,2,rep,name=defaults,proto3" json:"defaults,omitempty"`
+	// The type, image and price class of the machines that the change launches, in one sentence for each provider.
+	Offers []string `protobuf:"bytes,3,rep,name=offers,proto3" json:"offers,omitempty"`
+	// Which services are interrupted, that none is, or why that is unknown, in whole sentences. They cover all that the change's
+	// interrupts say, and also the machines that are replaced or deleted.
+	Interruptions []string `protobuf:"bytes,4,rep,name=interruptions,proto3" json:"interruptions,omitempty"`
+	// The state of the backups of the data that is lost, to show with the losses. The change's warnings may repeat these sentences.
+	Backups []string `protobuf:"bytes,5,rep,name=backups,proto3" json:"backups,omitempty"`
+	// Those of the change's moves and warnings that only repeat a loss or give background. A brief plan leaves them out.
+	Details       []string `protobuf:"bytes,6,rep,name=details,proto3" json:"details,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Overview) Reset() {
+	*x = Overview{}
+	mi := &file_provisionr_v1_change_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Overview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Overview) ProtoMessage() {}
+
+func (x *Overview) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_change_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Overview.ProtoReflect.Descriptor instead.
+func (*Overview) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_change_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Overview) GetSummary() []*FieldChange {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
+func (x *Overview) GetDefaults() []string {
+	if x != nil {
+		return x.Defaults
+	}
+	return nil
+}
+
+func (x *Overview) GetOffers() []string {
+	if x != nil {
+		return x.Offers
+	}
+	return nil
+}
+
+func (x *Overview) GetInterruptions() []string {
+	if x != nil {
+		return x.Interruptions
+	}
+	return nil
+}
+
+func (x *Overview) GetBackups() []string {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *Overview) GetDetails() []string {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
 // FieldChange is a change to one spec field, identified by its path in the manifest.
 type FieldChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -208,7 +309,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_provisionr_v1_change_proto_msgTypes[1]
+	mi := &file_provisionr_v1_change_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -220,7 +321,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_change_proto_msgTypes[1]
+	mi := &file_provisionr_v1_change_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -233,7 +334,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_change_proto_rawDescGZIP(), []int{1}
+	return file_provisionr_v1_change_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *FieldChange) GetPath() string {
@@ -268,7 +369,7 @@ var File_provisionr_v1_change_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_change_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/change.proto\x12\rprovisionr.v1\"\xac\x03\n" +
+	"\x1aprovisionr/v1/change.proto\x12\rprovisionr.v1\x1a\x18provisionr/v1/meta.proto\"\xe7\x03\n" +
 	"\x06Change\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -289,7 +390,15 @@ const file_provisionr_v1_change_proto_rawDesc = "" +
 	"generation\x12\x18\n" +
 	"\aeffects\x18\x1e \x03(\tR\aeffects\x12\x14\n" +
 	"\x05moves\x18# \x03(\tR\x05moves\x12 \n" +
-	"\vfingerprint\x18$ \x01(\tR\vfingerprint\"c\n" +
+	"\vfingerprint\x18$ \x01(\tR\vfingerprint\x129\n" +
+	"\boverview\x18% \x01(\v2\x17.provisionr.v1.OverviewB\x04\xb0\xed\x18\bR\boverview\"\xce\x01\n" +
+	"\bOverview\x124\n" +
+	"\asummary\x18\x01 \x03(\v2\x1a.provisionr.v1.FieldChangeR\asummary\x12\x1a\n" +
+	"\bdefaults\x18\x02 \x03(\tR\bdefaults\x12\x16\n" +
+	"\x06offers\x18\x03 \x03(\tR\x06offers\x12$\n" +
+	"\rinterruptions\x18\x04 \x03(\tR\rinterruptions\x12\x18\n" +
+	"\abackups\x18\x05 \x03(\tR\abackups\x12\x18\n" +
+	"\adetails\x18\x06 \x03(\tR\adetails\"c\n" +
 	"\vFieldChange\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
@@ -308,18 +417,21 @@ func file_provisionr_v1_change_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_change_proto_rawDescData
 }
 
-var file_provisionr_v1_change_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_provisionr_v1_change_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_provisionr_v1_change_proto_goTypes = []any{
 	(*Change)(nil),      // 0: provisionr.v1.Change
-	(*FieldChange)(nil), // 1: provisionr.v1.FieldChange
+	(*Overview)(nil),    // 1: provisionr.v1.Overview
+	(*FieldChange)(nil), // 2: provisionr.v1.FieldChange
 }
 var file_provisionr_v1_change_proto_depIdxs = []int32{
-	1, // 0: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 0: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
+	1, // 1: provisionr.v1.Change.overview:type_name -> provisionr.v1.Overview
+	2, // 2: provisionr.v1.Overview.summary:type_name -> provisionr.v1.FieldChange
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_change_proto_init() }
@@ -327,13 +439,14 @@ func file_provisionr_v1_change_proto_init() {
 	if File_provisionr_v1_change_proto != nil {
 		return
 	}
+	file_provisionr_v1_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_change_proto_rawDesc), len(file_provisionr_v1_change_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -55,6 +55,8 @@ const (
 	FailureKind_FAILURE_KIND_NOTICE FailureKind = 13
 	// A key or certificate that Provisionr does not renew expires soon, or has expired. The machine stays in service.
 	FailureKind_FAILURE_KIND_EXPIRY FailureKind = 14
+	// A port in the pool's endpoints listens only on other addresses than the published one. The machine stays in service.
+	FailureKind_FAILURE_KIND_ENDPOINT FailureKind = 20
 )
 
 // Enum value maps for FailureKind.
@@ -75,6 +77,7 @@ var (
 		12: "FAILURE_KIND_BOOT",
 		13: "FAILURE_KIND_NOTICE",
 		14: "FAILURE_KIND_EXPIRY",
+		20: "FAILURE_KIND_ENDPOINT",
 	}
 	FailureKind_value = map[string]int32{
 		"FAILURE_KIND_UNSPECIFIED": 0,
@@ -92,6 +95,7 @@ var (
 		"FAILURE_KIND_BOOT":        12,
 		"FAILURE_KIND_NOTICE":      13,
 		"FAILURE_KIND_EXPIRY":      14,
+		"FAILURE_KIND_ENDPOINT":    20,
 	}
 )
 
@@ -255,7 +259,7 @@ const file_provisionr_v1_failure_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\b \x01(\x04R\n" +
 	"generation\x12+\n" +
-	"\x0einstance_state\x18\t \x01(\tB\x04\xb0\xed\x18\bR\rinstanceState*\x86\x03\n" +
+	"\x0einstance_state\x18\t \x01(\tB\x04\xb0\xed\x18\bR\rinstanceState*\xa1\x03\n" +
 	"\vFailureKind\x12\x1c\n" +
 	"\x18FAILURE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11FAILURE_KIND_STEP\x10\x01\x12\x15\n" +
@@ -272,7 +276,8 @@ const file_provisionr_v1_failure_proto_rawDesc = "" +
 	"\x11FAILURE_KIND_DISK\x10\v\x12\x15\n" +
 	"\x11FAILURE_KIND_BOOT\x10\f\x12\x17\n" +
 	"\x13FAILURE_KIND_NOTICE\x10\r\x12\x17\n" +
-	"\x13FAILURE_KIND_EXPIRY\x10\x0eBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\x13FAILURE_KIND_EXPIRY\x10\x0e\x12\x19\n" +
+	"\x15FAILURE_KIND_ENDPOINT\x10\x14BCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_failure_proto_rawDescOnce sync.Once

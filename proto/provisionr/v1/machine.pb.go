@@ -2929,7 +2929,8 @@ type Proof struct {
 	DesiredHash string `protobuf:"bytes,9,opt,name=desired_hash,json=desiredHash,proto3" json:"desired_hash,omitempty"`
 	// Details of a failed proof, if the agent knows more than what it found.
 	Failure *Failure `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
-	// For a check that must pass on any machine or on one: whether it passes on this one.
+	// For a check that must pass on any machine or on one: whether it passes on this one. For an endpoint: whether its port is open at
+	// the machine's address.
 	Holds *bool `protobuf:"varint,11,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
 	// Set if the observer cannot repeat the proof now. The state is then unspecified, and found describes the past. Never stored.
 	Missing *MissingProof `protobuf:"bytes,12,opt,name=missing,proto3" json:"missing,omitempty"`

@@ -92,6 +92,159 @@ func (WaitKind) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{0}
 }
 
+// ConditionType names the question that a Condition answers.
+type ConditionType int32
+
+const (
+	ConditionType_CONDITION_TYPE_UNSPECIFIED ConditionType = 0
+	// The pool is usable: at least minSize machines are ready, whichever generation they run, and the pool's checks pass.
+	ConditionType_CONDITION_TYPE_AVAILABLE ConditionType = 1
+	// The pool is available and its machines have proven the generation. minSize excuses machines that have not come up, but never one
+	// that is behind.
+	ConditionType_CONDITION_TYPE_UP_TO_DATE ConditionType = 2
+	// The pool is up to date, and the old machines of a shrink, a replacement or a move are gone. This is what "done" means.
+	ConditionType_CONDITION_TYPE_SETTLED ConditionType = 3
+	// The pool is unlikely to settle unless somebody acts.
+	ConditionType_CONDITION_TYPE_STALLED ConditionType = 4
+)
+
+// Enum value maps for ConditionType.
+var (
+	ConditionType_name = map[int32]string{
+		0: "CONDITION_TYPE_UNSPECIFIED",
+		1: "CONDITION_TYPE_AVAILABLE",
+		2: "CONDITION_TYPE_UP_TO_DATE",
+		3: "CONDITION_TYPE_SETTLED",
+		4: "CONDITION_TYPE_STALLED",
+	}
+	ConditionType_value = map[string]int32{
+		"CONDITION_TYPE_UNSPECIFIED": 0,
+		"CONDITION_TYPE_AVAILABLE":   1,
+		"CONDITION_TYPE_UP_TO_DATE":  2,
+		"CONDITION_TYPE_SETTLED":     3,
+		"CONDITION_TYPE_STALLED":     4,
+	}
+)
+
+func (x ConditionType) Enum() *ConditionType {
+	p := new(ConditionType)
+	*p = x
+	return p
+}
+
+func (x ConditionType) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ConditionType) Descriptor() protoreflect.EnumDescriptor {
+	return file_provisionr_v1_pool_proto_enumTypes[1].Descriptor()
+}
+
+func (ConditionType) Type() protoreflect.EnumType {
+	return &file_provisionr_v1_pool_proto_enumTypes[1]
+}
+
+func (x ConditionType) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ConditionType.Descriptor instead.
+func (ConditionType) EnumDescriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{1}
+}
+
+// ConditionReason says why a Condition has its status. Later releases may add reasons.
+type ConditionReason int32
+
+const (
+	ConditionReason_CONDITION_REASON_UNSPECIFIED ConditionReason = 0
+	// Nothing is in the way: Available, UpToDate or Settled holds, or Stalled does not.
+	ConditionReason_CONDITION_REASON_AS_EXPECTED ConditionReason = 1
+	// The pool is being deleted.
+	ConditionReason_CONDITION_REASON_DELETING ConditionReason = 2
+	// Fewer machines are ready than minSize, or than the size if there is no minSize.
+	ConditionReason_CONDITION_REASON_TOO_FEW_MACHINES ConditionReason = 3
+	// A check of the whole pool does not pass.
+	ConditionReason_CONDITION_REASON_CHECKS_FAILING ConditionReason = 4
+	// Some machines have not proven the generation yet.
+	ConditionReason_CONDITION_REASON_MACHINES_BEHIND ConditionReason = 5
+	// A machine is restarting services or rebooting, or is being watched after it did.
+	ConditionReason_CONDITION_REASON_MACHINES_RESTARTING ConditionReason = 6
+	// The agent of a ready machine has just disconnected. Only Wait reports this.
+	ConditionReason_CONDITION_REASON_AGENT_SILENT ConditionReason = 7
+	// Machines have yet to be replaced, moved or deleted.
+	ConditionReason_CONDITION_REASON_OLD_MACHINES_REMAIN ConditionReason = 8
+	// The rollout is paused, or waits for approval after its first wave. A wait continues.
+	ConditionReason_CONDITION_REASON_PAUSED ConditionReason = 9
+	// A failure or an operator has halted the rollout.
+	ConditionReason_CONDITION_REASON_HALTED ConditionReason = 10
+	// Machines fail, none is still within its deadline, and nothing has progressed for a minute. The servers keep trying.
+	ConditionReason_CONDITION_REASON_MACHINES_FAILING ConditionReason = 11
+	// A machine cannot be deleted until somebody approves the loss or ends the pool's protection.
+	ConditionReason_CONDITION_REASON_LOSS_REFUSED ConditionReason = 12
+)
+
+// Enum value maps for ConditionReason.
+var (
+	ConditionReason_name = map[int32]string{
+		0:  "CONDITION_REASON_UNSPECIFIED",
+		1:  "CONDITION_REASON_AS_EXPECTED",
+		2:  "CONDITION_REASON_DELETING",
+		3:  "CONDITION_REASON_TOO_FEW_MACHINES",
+		4:  "CONDITION_REASON_CHECKS_FAILING",
+		5:  "CONDITION_REASON_MACHINES_BEHIND",
+		6:  "CONDITION_REASON_MACHINES_RESTARTING",
+		7:  "CONDITION_REASON_AGENT_SILENT",
+		8:  "CONDITION_REASON_OLD_MACHINES_REMAIN",
+		9:  "CONDITION_REASON_PAUSED",
+		10: "CONDITION_REASON_HALTED",
+		11: "CONDITION_REASON_MACHINES_FAILING",
+		12: "CONDITION_REASON_LOSS_REFUSED",
+	}
+	ConditionReason_value = map[string]int32{
+		"CONDITION_REASON_UNSPECIFIED":         0,
+		"CONDITION_REASON_AS_EXPECTED":         1,
+		"CONDITION_REASON_DELETING":            2,
+		"CONDITION_REASON_TOO_FEW_MACHINES":    3,
+		"CONDITION_REASON_CHECKS_FAILING":      4,
+		"CONDITION_REASON_MACHINES_BEHIND":     5,
+		"CONDITION_REASON_MACHINES_RESTARTING": 6,
+		"CONDITION_REASON_AGENT_SILENT":        7,
+		"CONDITION_REASON_OLD_MACHINES_REMAIN": 8,
+		"CONDITION_REASON_PAUSED":              9,
+		"CONDITION_REASON_HALTED":              10,
+		"CONDITION_REASON_MACHINES_FAILING":    11,
+		"CONDITION_REASON_LOSS_REFUSED":        12,
+	}
+)
+
+func (x ConditionReason) Enum() *ConditionReason {
+	p := new(ConditionReason)
+	*p = x
+	return p
+}
+
+func (x ConditionReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ConditionReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_provisionr_v1_pool_proto_enumTypes[2].Descriptor()
+}
+
+func (ConditionReason) Type() protoreflect.EnumType {
+	return &file_provisionr_v1_pool_proto_enumTypes[2]
+}
+
+func (x ConditionReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ConditionReason.Descriptor instead.
+func (ConditionReason) EnumDescriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
+}
+
 // Pool is a set of machines that all match one set of assumptions.
 type Pool struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -798,9 +951,13 @@ type Revision struct {
 	// The pool's slotProviders at this generation.
 	SlotProviders []uint32 `protobuf:"varint,29,rep,packed,name=slot_providers,json=slotProviders,proto3" json:"slot_providers,omitempty"`
 	// The losses that were agreed to. Unset if an earlier release stored the generation: it then allows all that follows from it.
-	Consents      *Consents `protobuf:"bytes,30,opt,name=consents,proto3" json:"consents,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Consents *Consents `protobuf:"bytes,30,opt,name=consents,proto3" json:"consents,omitempty"`
+	// The proofs of the endpoints that were open on all serving machines before this change. They must be open after it too.
+	OpenEndpoints []string `protobuf:"bytes,40,rep,name=open_endpoints,json=openEndpoints,proto3" json:"open_endpoints,omitempty"`
+	// The proofs of the endpoints that must not listen only on wrong addresses: all but those that may have done so before this change.
+	EnforcedEndpoints []string `protobuf:"bytes,41,rep,name=enforced_endpoints,json=enforcedEndpoints,proto3" json:"enforced_endpoints,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Revision) Reset() {
@@ -913,6 +1070,20 @@ func (x *Revision) GetSlotProviders() []uint32 {
 func (x *Revision) GetConsents() *Consents {
 	if x != nil {
 		return x.Consents
+	}
+	return nil
+}
+
+func (x *Revision) GetOpenEndpoints() []string {
+	if x != nil {
+		return x.OpenEndpoints
+	}
+	return nil
+}
+
+func (x *Revision) GetEnforcedEndpoints() []string {
+	if x != nil {
+		return x.EnforcedEndpoints
 	}
 	return nil
 }
@@ -1109,6 +1280,7 @@ type PoolSpec struct {
 	// Additional DNS records in the pool's zone. They are deleted with the pool.
 	Records []*StaticRecord `protobuf:"bytes,52,rep,name=records,proto3" json:"records,omitempty"`
 	// Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk.
+	// Each port is proven at the machine's address, as endpoint.PORT, and a change that breaks it halts.
 	Endpoints []*PoolEndpoint `protobuf:"bytes,53,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
 	// Set in a gRPC request to keep the pool's current size, because gRPC cannot tell an omitted size from 0. It is set for you when
 	// YAML or JSON omits size. It is never stored.
@@ -2523,7 +2695,9 @@ type PoolStatus struct {
 	// The state of the pool's baked image at each provider where it bakes, one sentence each. Set only when a single pool is requested.
 	Baking []string `protobuf:"bytes,25,rep,name=baking,proto3" json:"baking,omitempty"`
 	// Set if the pool has backups.
-	Backups       *BackupStatus `protobuf:"bytes,26,opt,name=backups,proto3" json:"backups,omitempty"`
+	Backups *BackupStatus `protobuf:"bytes,26,opt,name=backups,proto3" json:"backups,omitempty"`
+	// Available, UpToDate, Settled and Stalled, in this order. To wait for one of them, call Wait.
+	Conditions    []*Condition `protobuf:"bytes,30,rep,name=conditions,proto3" json:"conditions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2642,6 +2816,102 @@ func (x *PoolStatus) GetBackups() *BackupStatus {
 	return nil
 }
 
+func (x *PoolStatus) GetConditions() []*Condition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+// Condition answers one question about a pool. Programs should decide by its status and reason; its message may be reworded.
+type Condition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Type  ConditionType          `protobuf:"varint,1,opt,name=type,proto3,enum=provisionr.v1.ConditionType" json:"type,omitempty"`
+	// Whether the condition holds.
+	Status bool            `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"`
+	Reason ConditionReason `protobuf:"varint,3,opt,name=reason,proto3,enum=provisionr.v1.ConditionReason" json:"reason,omitempty"`
+	// One sentence for people.
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// The generation of the pool that the answer is about.
+	ObservedGeneration uint64 `protobuf:"varint,5,opt,name=observed_generation,json=observedGeneration,proto3" json:"observed_generation,omitempty"`
+	// A command that lets the pool continue or shows more, if there is one.
+	Command       string `protobuf:"bytes,6,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Condition) Reset() {
+	*x = Condition{}
+	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Condition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Condition) ProtoMessage() {}
+
+func (x *Condition) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Condition.ProtoReflect.Descriptor instead.
+func (*Condition) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Condition) GetType() ConditionType {
+	if x != nil {
+		return x.Type
+	}
+	return ConditionType_CONDITION_TYPE_UNSPECIFIED
+}
+
+func (x *Condition) GetStatus() bool {
+	if x != nil {
+		return x.Status
+	}
+	return false
+}
+
+func (x *Condition) GetReason() ConditionReason {
+	if x != nil {
+		return x.Reason
+	}
+	return ConditionReason_CONDITION_REASON_UNSPECIFIED
+}
+
+func (x *Condition) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *Condition) GetObservedGeneration() uint64 {
+	if x != nil {
+		return x.ObservedGeneration
+	}
+	return 0
+}
+
+func (x *Condition) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
 // PoolPlace is a provider and network of a pool.
 type PoolPlace struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -2655,7 +2925,7 @@ type PoolPlace struct {
 
 func (x *PoolPlace) Reset() {
 	*x = PoolPlace{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2937,7 @@ func (x *PoolPlace) String() string {
 func (*PoolPlace) ProtoMessage() {}
 
 func (x *PoolPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2950,7 @@ func (x *PoolPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolPlace.ProtoReflect.Descriptor instead.
 func (*PoolPlace) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PoolPlace) GetProvider() string {
@@ -2715,7 +2985,7 @@ type SlotFailure struct {
 
 func (x *SlotFailure) Reset() {
 	*x = SlotFailure{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2997,7 @@ func (x *SlotFailure) String() string {
 func (*SlotFailure) ProtoMessage() {}
 
 func (x *SlotFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +3010,7 @@ func (x *SlotFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotFailure.ProtoReflect.Descriptor instead.
 func (*SlotFailure) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SlotFailure) GetSlot() string {
@@ -2824,7 +3094,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +
 	"\amachine\x18\x03 \x01(\tR\amachine\x128\n" +
-	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xd3\x04\n" +
+	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xb5\x05\n" +
 	"\bRevision\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -2839,7 +3109,9 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\aresizes\x18\x15 \x01(\x04B\x04\xb0\xed\x18\x06R\aresizes\x12:\n" +
 	"\anetwork\x18\x16 \x01(\v2\x1a.provisionr.v1.NetworkSpecB\x04\xb0\xed\x18\x06R\anetwork\x12+\n" +
 	"\x0eslot_providers\x18\x1d \x03(\rB\x04\xb0\xed\x18\bR\rslotProviders\x129\n" +
-	"\bconsents\x18\x1e \x01(\v2\x17.provisionr.v1.ConsentsB\x04\xb0\xed\x18\bR\bconsents\x1a:\n" +
+	"\bconsents\x18\x1e \x01(\v2\x17.provisionr.v1.ConsentsB\x04\xb0\xed\x18\bR\bconsents\x12+\n" +
+	"\x0eopen_endpoints\x18( \x03(\tB\x04\xb0\xed\x18\bR\ropenEndpoints\x123\n" +
+	"\x12enforced_endpoints\x18) \x03(\tB\x04\xb0\xed\x18\bR\x11enforcedEndpoints\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"t\n" +
@@ -3031,7 +3303,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"r\bR\x06hadoop\xda\xf1\x18\r\n" +
 	"\vhadoop.fqdnR\bprofiles\x12B\n" +
 	"\rhadoop_config\x18\x03 \x01(\tB\x1d\xbaH\x05r\x03\x18\x80\b\xb0\xed\x18\x05\xda\xf1\x18\r\n" +
-	"\vhadoop.javaR\fhadoopConfig\"\x95\x03\n" +
+	"\vhadoop.javaR\fhadoopConfig\"\xcf\x03\n" +
 	"\n" +
 	"PoolStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\rR\x05ready\x12\x1a\n" +
@@ -3047,7 +3319,17 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\bfailures\x18\x0e \x03(\v2\x1a.provisionr.v1.SlotFailureR\bfailures\x120\n" +
 	"\x06places\x18\x14 \x03(\v2\x18.provisionr.v1.PoolPlaceR\x06places\x12\x16\n" +
 	"\x06baking\x18\x19 \x03(\tR\x06baking\x125\n" +
-	"\abackups\x18\x1a \x01(\v2\x1b.provisionr.v1.BackupStatusR\abackups\"]\n" +
+	"\abackups\x18\x1a \x01(\v2\x1b.provisionr.v1.BackupStatusR\abackups\x128\n" +
+	"\n" +
+	"conditions\x18\x1e \x03(\v2\x18.provisionr.v1.ConditionR\n" +
+	"conditions\"\xf2\x01\n" +
+	"\tCondition\x120\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x1c.provisionr.v1.ConditionTypeR\x04type\x12\x16\n" +
+	"\x06status\x18\x02 \x01(\bR\x06status\x126\n" +
+	"\x06reason\x18\x03 \x01(\x0e2\x1e.provisionr.v1.ConditionReasonR\x06reason\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12/\n" +
+	"\x13observed_generation\x18\x05 \x01(\x04R\x12observedGeneration\x12\x18\n" +
+	"\acommand\x18\x06 \x01(\tR\acommand\"]\n" +
 	"\tPoolPlace\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x18\n" +
 	"\anetwork\x18\x02 \x01(\tR\anetwork\x12\x1a\n" +
@@ -3062,7 +3344,28 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x10WAIT_KIND_CHECKS\x10\x03\x12\x14\n" +
 	"\x10WAIT_KIND_BUDGET\x10\x04\x12\x14\n" +
 	"\x10WAIT_KIND_WINDOW\x10\x05\x12\x15\n" +
-	"\x11WAIT_KIND_MACHINE\x10\x06BCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\x11WAIT_KIND_MACHINE\x10\x06*\xa4\x01\n" +
+	"\rConditionType\x12\x1e\n" +
+	"\x1aCONDITION_TYPE_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18CONDITION_TYPE_AVAILABLE\x10\x01\x12\x1d\n" +
+	"\x19CONDITION_TYPE_UP_TO_DATE\x10\x02\x12\x1a\n" +
+	"\x16CONDITION_TYPE_SETTLED\x10\x03\x12\x1a\n" +
+	"\x16CONDITION_TYPE_STALLED\x10\x04*\xe1\x03\n" +
+	"\x0fConditionReason\x12 \n" +
+	"\x1cCONDITION_REASON_UNSPECIFIED\x10\x00\x12 \n" +
+	"\x1cCONDITION_REASON_AS_EXPECTED\x10\x01\x12\x1d\n" +
+	"\x19CONDITION_REASON_DELETING\x10\x02\x12%\n" +
+	"!CONDITION_REASON_TOO_FEW_MACHINES\x10\x03\x12#\n" +
+	"\x1fCONDITION_REASON_CHECKS_FAILING\x10\x04\x12$\n" +
+	" CONDITION_REASON_MACHINES_BEHIND\x10\x05\x12(\n" +
+	"$CONDITION_REASON_MACHINES_RESTARTING\x10\x06\x12!\n" +
+	"\x1dCONDITION_REASON_AGENT_SILENT\x10\a\x12(\n" +
+	"$CONDITION_REASON_OLD_MACHINES_REMAIN\x10\b\x12\x1b\n" +
+	"\x17CONDITION_REASON_PAUSED\x10\t\x12\x1b\n" +
+	"\x17CONDITION_REASON_HALTED\x10\n" +
+	"\x12%\n" +
+	"!CONDITION_REASON_MACHINES_FAILING\x10\v\x12!\n" +
+	"\x1dCONDITION_REASON_LOSS_REFUSED\x10\fBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_pool_proto_rawDescOnce sync.Once
@@ -3076,163 +3379,169 @@ func file_provisionr_v1_pool_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_pool_proto_rawDescData
 }
 
-var file_provisionr_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_provisionr_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_provisionr_v1_pool_proto_goTypes = []any{
 	(WaitKind)(0),                 // 0: provisionr.v1.WaitKind
-	(*Pool)(nil),                  // 1: provisionr.v1.Pool
-	(*Origin)(nil),                // 2: provisionr.v1.Origin
-	(*PinnedImage)(nil),           // 3: provisionr.v1.PinnedImage
-	(*ImageSelector)(nil),         // 4: provisionr.v1.ImageSelector
-	(*Rollout)(nil),               // 5: provisionr.v1.Rollout
-	(*RolloutWait)(nil),           // 6: provisionr.v1.RolloutWait
-	(*Initialization)(nil),        // 7: provisionr.v1.Initialization
-	(*Revision)(nil),              // 8: provisionr.v1.Revision
-	(*Undo)(nil),                  // 9: provisionr.v1.Undo
-	(*PoolSpec)(nil),              // 10: provisionr.v1.PoolSpec
-	(*ProviderSettings)(nil),      // 11: provisionr.v1.ProviderSettings
-	(*PoolEndpoint)(nil),          // 12: provisionr.v1.PoolEndpoint
-	(*OperatingSystem)(nil),       // 13: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 14: provisionr.v1.Hardware
-	(*Disk)(nil),                  // 15: provisionr.v1.Disk
-	(*Image)(nil),                 // 16: provisionr.v1.Image
-	(*Placement)(nil),             // 17: provisionr.v1.Placement
-	(*Spot)(nil),                  // 18: provisionr.v1.Spot
-	(*Safety)(nil),                // 19: provisionr.v1.Safety
-	(*VerifyPolicy)(nil),          // 20: provisionr.v1.VerifyPolicy
-	(*PoolStatus)(nil),            // 21: provisionr.v1.PoolStatus
-	(*PoolPlace)(nil),             // 22: provisionr.v1.PoolPlace
-	(*SlotFailure)(nil),           // 23: provisionr.v1.SlotFailure
-	nil,                           // 24: provisionr.v1.Revision.SecretsEntry
-	nil,                           // 25: provisionr.v1.PoolSpec.PerProviderEntry
-	nil,                           // 26: provisionr.v1.PoolSpec.VariablesEntry
-	nil,                           // 27: provisionr.v1.PoolSpec.SysctlEntry
-	nil,                           // 28: provisionr.v1.PoolSpec.StructuredVariablesEntry
-	(*Metadata)(nil),              // 29: provisionr.v1.Metadata
-	(*FleetStatus)(nil),           // 30: provisionr.v1.FleetStatus
-	(*timestamppb.Timestamp)(nil), // 31: google.protobuf.Timestamp
-	(*Failure)(nil),               // 32: provisionr.v1.Failure
-	(*Caller)(nil),                // 33: provisionr.v1.Caller
-	(*NetworkSpec)(nil),           // 34: provisionr.v1.NetworkSpec
-	(*Consents)(nil),              // 35: provisionr.v1.Consents
-	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
-	(*LoadBalancer)(nil),          // 37: provisionr.v1.LoadBalancer
-	(*Repository)(nil),            // 38: provisionr.v1.Repository
-	(*Package)(nil),               // 39: provisionr.v1.Package
-	(*File)(nil),                  // 40: provisionr.v1.File
-	(*UserAccount)(nil),           // 41: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 42: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 43: provisionr.v1.Firewall
-	(*Service)(nil),               // 44: provisionr.v1.Service
-	(*Jobs)(nil),                  // 45: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 46: provisionr.v1.Scaling
-	(*Download)(nil),              // 47: provisionr.v1.Download
-	(*Group)(nil),                 // 48: provisionr.v1.Group
-	(*Ssh)(nil),                   // 49: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 50: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 51: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 52: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 53: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 54: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 55: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 56: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 57: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 58: provisionr.v1.Check
-	(*Command)(nil),               // 59: provisionr.v1.Command
-	(*Timer)(nil),                 // 60: provisionr.v1.Timer
-	(*Backups)(nil),               // 61: provisionr.v1.Backups
-	(*ServiceCertificate)(nil),    // 62: provisionr.v1.ServiceCertificate
-	(*BackupStatus)(nil),          // 63: provisionr.v1.BackupStatus
+	(ConditionType)(0),            // 1: provisionr.v1.ConditionType
+	(ConditionReason)(0),          // 2: provisionr.v1.ConditionReason
+	(*Pool)(nil),                  // 3: provisionr.v1.Pool
+	(*Origin)(nil),                // 4: provisionr.v1.Origin
+	(*PinnedImage)(nil),           // 5: provisionr.v1.PinnedImage
+	(*ImageSelector)(nil),         // 6: provisionr.v1.ImageSelector
+	(*Rollout)(nil),               // 7: provisionr.v1.Rollout
+	(*RolloutWait)(nil),           // 8: provisionr.v1.RolloutWait
+	(*Initialization)(nil),        // 9: provisionr.v1.Initialization
+	(*Revision)(nil),              // 10: provisionr.v1.Revision
+	(*Undo)(nil),                  // 11: provisionr.v1.Undo
+	(*PoolSpec)(nil),              // 12: provisionr.v1.PoolSpec
+	(*ProviderSettings)(nil),      // 13: provisionr.v1.ProviderSettings
+	(*PoolEndpoint)(nil),          // 14: provisionr.v1.PoolEndpoint
+	(*OperatingSystem)(nil),       // 15: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 16: provisionr.v1.Hardware
+	(*Disk)(nil),                  // 17: provisionr.v1.Disk
+	(*Image)(nil),                 // 18: provisionr.v1.Image
+	(*Placement)(nil),             // 19: provisionr.v1.Placement
+	(*Spot)(nil),                  // 20: provisionr.v1.Spot
+	(*Safety)(nil),                // 21: provisionr.v1.Safety
+	(*VerifyPolicy)(nil),          // 22: provisionr.v1.VerifyPolicy
+	(*PoolStatus)(nil),            // 23: provisionr.v1.PoolStatus
+	(*Condition)(nil),             // 24: provisionr.v1.Condition
+	(*PoolPlace)(nil),             // 25: provisionr.v1.PoolPlace
+	(*SlotFailure)(nil),           // 26: provisionr.v1.SlotFailure
+	nil,                           // 27: provisionr.v1.Revision.SecretsEntry
+	nil,                           // 28: provisionr.v1.PoolSpec.PerProviderEntry
+	nil,                           // 29: provisionr.v1.PoolSpec.VariablesEntry
+	nil,                           // 30: provisionr.v1.PoolSpec.SysctlEntry
+	nil,                           // 31: provisionr.v1.PoolSpec.StructuredVariablesEntry
+	(*Metadata)(nil),              // 32: provisionr.v1.Metadata
+	(*FleetStatus)(nil),           // 33: provisionr.v1.FleetStatus
+	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
+	(*Failure)(nil),               // 35: provisionr.v1.Failure
+	(*Caller)(nil),                // 36: provisionr.v1.Caller
+	(*NetworkSpec)(nil),           // 37: provisionr.v1.NetworkSpec
+	(*Consents)(nil),              // 38: provisionr.v1.Consents
+	(*durationpb.Duration)(nil),   // 39: google.protobuf.Duration
+	(*LoadBalancer)(nil),          // 40: provisionr.v1.LoadBalancer
+	(*Repository)(nil),            // 41: provisionr.v1.Repository
+	(*Package)(nil),               // 42: provisionr.v1.Package
+	(*File)(nil),                  // 43: provisionr.v1.File
+	(*UserAccount)(nil),           // 44: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 45: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 46: provisionr.v1.Firewall
+	(*Service)(nil),               // 47: provisionr.v1.Service
+	(*Jobs)(nil),                  // 48: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 49: provisionr.v1.Scaling
+	(*Download)(nil),              // 50: provisionr.v1.Download
+	(*Group)(nil),                 // 51: provisionr.v1.Group
+	(*Ssh)(nil),                   // 52: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 53: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 54: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 55: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 56: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 57: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 58: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 59: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 60: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 61: provisionr.v1.Check
+	(*Command)(nil),               // 62: provisionr.v1.Command
+	(*Timer)(nil),                 // 63: provisionr.v1.Timer
+	(*Backups)(nil),               // 64: provisionr.v1.Backups
+	(*ServiceCertificate)(nil),    // 65: provisionr.v1.ServiceCertificate
+	(*BackupStatus)(nil),          // 66: provisionr.v1.BackupStatus
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
-	29, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
-	10, // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
-	7,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
-	21, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
-	5,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
-	30, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
-	3,  // 6: provisionr.v1.Pool.images:type_name -> provisionr.v1.PinnedImage
-	2,  // 7: provisionr.v1.Pool.origin:type_name -> provisionr.v1.Origin
-	31, // 8: provisionr.v1.Origin.at:type_name -> google.protobuf.Timestamp
-	4,  // 9: provisionr.v1.PinnedImage.selector:type_name -> provisionr.v1.ImageSelector
-	13, // 10: provisionr.v1.ImageSelector.os:type_name -> provisionr.v1.OperatingSystem
-	16, // 11: provisionr.v1.ImageSelector.image:type_name -> provisionr.v1.Image
-	31, // 12: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	32, // 13: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
-	6,  // 14: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
+	32, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
+	12, // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
+	9,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
+	23, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
+	7,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
+	33, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
+	5,  // 6: provisionr.v1.Pool.images:type_name -> provisionr.v1.PinnedImage
+	4,  // 7: provisionr.v1.Pool.origin:type_name -> provisionr.v1.Origin
+	34, // 8: provisionr.v1.Origin.at:type_name -> google.protobuf.Timestamp
+	6,  // 9: provisionr.v1.PinnedImage.selector:type_name -> provisionr.v1.ImageSelector
+	15, // 10: provisionr.v1.ImageSelector.os:type_name -> provisionr.v1.OperatingSystem
+	18, // 11: provisionr.v1.ImageSelector.image:type_name -> provisionr.v1.Image
+	34, // 12: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	35, // 13: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
+	8,  // 14: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
 	0,  // 15: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
-	31, // 16: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
-	31, // 17: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
-	31, // 18: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
-	10, // 19: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	31, // 20: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	33, // 21: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
-	9,  // 22: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
-	24, // 23: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
-	34, // 24: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
-	35, // 25: provisionr.v1.Revision.consents:type_name -> provisionr.v1.Consents
-	32, // 26: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
-	25, // 27: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
-	13, // 28: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	14, // 29: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	16, // 30: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	36, // 31: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
-	17, // 32: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	37, // 33: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	38, // 34: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	39, // 35: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	40, // 36: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	41, // 37: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	42, // 38: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	43, // 39: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	44, // 40: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	26, // 41: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	18, // 42: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	36, // 43: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	36, // 44: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	45, // 45: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	46, // 46: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	19, // 47: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	20, // 48: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	47, // 49: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	48, // 50: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	49, // 51: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	27, // 52: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	50, // 53: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	51, // 54: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	52, // 55: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	53, // 56: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	54, // 57: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	55, // 58: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	56, // 59: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	12, // 60: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	57, // 61: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	58, // 62: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	59, // 63: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
-	60, // 64: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
-	61, // 65: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
-	62, // 66: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
-	28, // 67: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
-	16, // 68: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
-	17, // 69: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
-	18, // 70: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
-	37, // 71: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	15, // 72: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	15, // 73: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	36, // 74: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
-	36, // 75: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	36, // 76: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	36, // 77: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	23, // 78: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	22, // 79: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
-	63, // 80: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
-	32, // 81: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	11, // 82: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
-	83, // [83:83] is the sub-list for method output_type
-	83, // [83:83] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	34, // 16: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	34, // 17: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
+	34, // 18: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
+	12, // 19: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
+	34, // 20: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	36, // 21: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	11, // 22: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
+	27, // 23: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
+	37, // 24: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
+	38, // 25: provisionr.v1.Revision.consents:type_name -> provisionr.v1.Consents
+	35, // 26: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	28, // 27: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
+	15, // 28: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	16, // 29: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	18, // 30: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	39, // 31: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
+	19, // 32: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	40, // 33: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	41, // 34: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	42, // 35: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	43, // 36: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	44, // 37: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	45, // 38: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	46, // 39: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	47, // 40: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	29, // 41: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	20, // 42: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	39, // 43: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	39, // 44: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	48, // 45: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	49, // 46: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	21, // 47: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	22, // 48: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	50, // 49: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	51, // 50: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	52, // 51: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	30, // 52: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	53, // 53: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	54, // 54: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	55, // 55: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	56, // 56: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	57, // 57: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	58, // 58: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	59, // 59: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	14, // 60: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	60, // 61: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	61, // 62: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	62, // 63: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
+	63, // 64: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
+	64, // 65: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
+	65, // 66: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
+	31, // 67: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
+	18, // 68: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
+	19, // 69: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
+	20, // 70: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
+	40, // 71: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	17, // 72: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	17, // 73: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	39, // 74: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
+	39, // 75: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	39, // 76: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	39, // 77: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	26, // 78: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	25, // 79: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
+	66, // 80: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
+	24, // 81: provisionr.v1.PoolStatus.conditions:type_name -> provisionr.v1.Condition
+	1,  // 82: provisionr.v1.Condition.type:type_name -> provisionr.v1.ConditionType
+	2,  // 83: provisionr.v1.Condition.reason:type_name -> provisionr.v1.ConditionReason
+	35, // 84: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	13, // 85: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
+	86, // [86:86] is the sub-list for method output_type
+	86, // [86:86] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -3258,8 +3567,8 @@ func file_provisionr_v1_pool_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_pool_proto_rawDesc), len(file_provisionr_v1_pool_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   28,
+			NumEnums:      3,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

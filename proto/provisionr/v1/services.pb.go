@@ -25,6 +25,72 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// WaitResult says how a wait ended. Only reached is a success.
+type WaitResult int32
+
+const (
+	WaitResult_WAIT_RESULT_UNSPECIFIED WaitResult = 0
+	WaitResult_WAIT_RESULT_REACHED     WaitResult = 1
+	// The pool needs somebody to act. The reason of its condition Stalled says why.
+	WaitResult_WAIT_RESULT_HALTED      WaitResult = 2
+	WaitResult_WAIT_RESULT_ROLLED_BACK WaitResult = 3
+	// Another change replaced the generation before it was proven on all machines.
+	WaitResult_WAIT_RESULT_SUPERSEDED WaitResult = 4
+	// The pool is gone or is being deleted.
+	WaitResult_WAIT_RESULT_DELETED WaitResult = 5
+	// Nothing is decided yet. Call again to keep waiting.
+	WaitResult_WAIT_RESULT_TIMED_OUT WaitResult = 6
+)
+
+// Enum value maps for WaitResult.
+var (
+	WaitResult_name = map[int32]string{
+		0: "WAIT_RESULT_UNSPECIFIED",
+		1: "WAIT_RESULT_REACHED",
+		2: "WAIT_RESULT_HALTED",
+		3: "WAIT_RESULT_ROLLED_BACK",
+		4: "WAIT_RESULT_SUPERSEDED",
+		5: "WAIT_RESULT_DELETED",
+		6: "WAIT_RESULT_TIMED_OUT",
+	}
+	WaitResult_value = map[string]int32{
+		"WAIT_RESULT_UNSPECIFIED": 0,
+		"WAIT_RESULT_REACHED":     1,
+		"WAIT_RESULT_HALTED":      2,
+		"WAIT_RESULT_ROLLED_BACK": 3,
+		"WAIT_RESULT_SUPERSEDED":  4,
+		"WAIT_RESULT_DELETED":     5,
+		"WAIT_RESULT_TIMED_OUT":   6,
+	}
+)
+
+func (x WaitResult) Enum() *WaitResult {
+	p := new(WaitResult)
+	*p = x
+	return p
+}
+
+func (x WaitResult) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WaitResult) Descriptor() protoreflect.EnumDescriptor {
+	return file_provisionr_v1_services_proto_enumTypes[0].Descriptor()
+}
+
+func (WaitResult) Type() protoreflect.EnumType {
+	return &file_provisionr_v1_services_proto_enumTypes[0]
+}
+
+func (x WaitResult) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WaitResult.Descriptor instead.
+func (WaitResult) EnumDescriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{0}
+}
+
 // OutcomeState is the state of a GenerationOutcome.
 type OutcomeState int32
 
@@ -71,11 +137,11 @@ func (x OutcomeState) String() string {
 }
 
 func (OutcomeState) Descriptor() protoreflect.EnumDescriptor {
-	return file_provisionr_v1_services_proto_enumTypes[0].Descriptor()
+	return file_provisionr_v1_services_proto_enumTypes[1].Descriptor()
 }
 
 func (OutcomeState) Type() protoreflect.EnumType {
-	return &file_provisionr_v1_services_proto_enumTypes[0]
+	return &file_provisionr_v1_services_proto_enumTypes[1]
 }
 
 func (x OutcomeState) Number() protoreflect.EnumNumber {
@@ -84,7 +150,7 @@ func (x OutcomeState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OutcomeState.Descriptor instead.
 func (OutcomeState) EnumDescriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{0}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{1}
 }
 
 type PlanMachinesRequest struct {
@@ -1454,6 +1520,210 @@ func (x *ScalePoolRequest) GetFingerprint() string {
 	return ""
 }
 
+type WaitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The pool's metadata.uid. If it is set and no such pool exists, the result is deleted. Without it, an unknown pool is an error.
+	Uid string `protobuf:"bytes,2,opt,name=uid,proto3" json:"uid,omitempty"`
+	// The generation to wait for, as Apply returns it. Later generations that only resize the pool continue it. Default: the current one.
+	Generation uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Available, UpToDate or Settled. Default: Settled.
+	Condition ConditionType `protobuf:"varint,4,opt,name=condition,proto3,enum=provisionr.v1.ConditionType" json:"condition,omitempty"`
+	// How long to wait. Maximum: 3600s. Default: 0s, which returns the present verdict at once.
+	Timeout *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// To continue a wait that timed out, send the uid, generation and started of its response. Failing machines end a wait only once it has
+	// lasted for a minute. Default: now.
+	Started       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started,proto3" json:"started,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitRequest) Reset() {
+	*x = WaitRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitRequest) ProtoMessage() {}
+
+func (x *WaitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
+func (*WaitRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *WaitRequest) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *WaitRequest) GetUid() string {
+	if x != nil {
+		return x.Uid
+	}
+	return ""
+}
+
+func (x *WaitRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *WaitRequest) GetCondition() ConditionType {
+	if x != nil {
+		return x.Condition
+	}
+	return ConditionType_CONDITION_TYPE_UNSPECIFIED
+}
+
+func (x *WaitRequest) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+func (x *WaitRequest) GetStarted() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Started
+	}
+	return nil
+}
+
+type WaitResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Result WaitResult             `protobuf:"varint,1,opt,name=result,proto3,enum=provisionr.v1.WaitResult" json:"result,omitempty"`
+	// One sentence for people, which names the pool: how the wait ended, or what the pool still waits for.
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// The pool that was waited for. The next two fields are the generation, and when the wait began.
+	Uid        string                 `protobuf:"bytes,3,opt,name=uid,proto3" json:"uid,omitempty"`
+	Generation uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	Started    *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=started,proto3" json:"started,omitempty"`
+	// The pool's conditions at the end of the call. Empty if the pool no longer exists.
+	Conditions []*Condition `protobuf:"bytes,6,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	// The failure that halted the generation, rolled it back or holds it up, if any.
+	Failure *SlotFailure `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The generation that rolled it back or superseded it. Wait for that one to follow a rollback.
+	EndedBy uint64 `protobuf:"varint,8,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`
+	// Commands that let a halted pool continue, or that show what happened.
+	Remedies      []*Remedy `protobuf:"bytes,9,rep,name=remedies,proto3" json:"remedies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitResponse) Reset() {
+	*x = WaitResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitResponse) ProtoMessage() {}
+
+func (x *WaitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
+func (*WaitResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *WaitResponse) GetResult() WaitResult {
+	if x != nil {
+		return x.Result
+	}
+	return WaitResult_WAIT_RESULT_UNSPECIFIED
+}
+
+func (x *WaitResponse) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *WaitResponse) GetUid() string {
+	if x != nil {
+		return x.Uid
+	}
+	return ""
+}
+
+func (x *WaitResponse) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *WaitResponse) GetStarted() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Started
+	}
+	return nil
+}
+
+func (x *WaitResponse) GetConditions() []*Condition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+func (x *WaitResponse) GetFailure() *SlotFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *WaitResponse) GetEndedBy() uint64 {
+	if x != nil {
+		return x.EndedBy
+	}
+	return 0
+}
+
+func (x *WaitResponse) GetRemedies() []*Remedy {
+	if x != nil {
+		return x.Remedies
+	}
+	return nil
+}
+
 // WriteResponse reports the version at which a write was committed.
 type WriteResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1468,7 +1738,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[20]
+	mi := &file_provisionr_v1_services_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1750,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[20]
+	mi := &file_provisionr_v1_services_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1763,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WriteResponse) GetVersion() *Version {
@@ -1529,7 +1799,7 @@ type ListProofsRequest struct {
 
 func (x *ListProofsRequest) Reset() {
 	*x = ListProofsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[21]
+	mi := &file_provisionr_v1_services_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +1811,7 @@ func (x *ListProofsRequest) String() string {
 func (*ListProofsRequest) ProtoMessage() {}
 
 func (x *ListProofsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[21]
+	mi := &file_provisionr_v1_services_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +1824,7 @@ func (x *ListProofsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProofsRequest.ProtoReflect.Descriptor instead.
 func (*ListProofsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListProofsRequest) GetPool() string {
@@ -1589,7 +1859,7 @@ type VerifyPoolRequest struct {
 
 func (x *VerifyPoolRequest) Reset() {
 	*x = VerifyPoolRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[22]
+	mi := &file_provisionr_v1_services_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1871,7 @@ func (x *VerifyPoolRequest) String() string {
 func (*VerifyPoolRequest) ProtoMessage() {}
 
 func (x *VerifyPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[22]
+	mi := &file_provisionr_v1_services_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1884,7 @@ func (x *VerifyPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyPoolRequest.ProtoReflect.Descriptor instead.
 func (*VerifyPoolRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *VerifyPoolRequest) GetPool() string {
@@ -1642,7 +1912,7 @@ type ListProofsResponse struct {
 
 func (x *ListProofsResponse) Reset() {
 	*x = ListProofsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[23]
+	mi := &file_provisionr_v1_services_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1924,7 @@ func (x *ListProofsResponse) String() string {
 func (*ListProofsResponse) ProtoMessage() {}
 
 func (x *ListProofsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[23]
+	mi := &file_provisionr_v1_services_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1937,7 @@ func (x *ListProofsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProofsResponse.ProtoReflect.Descriptor instead.
 func (*ListProofsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListProofsResponse) GetProofs() []*Proof {
@@ -1708,7 +1978,7 @@ type ListRolloutsRequest struct {
 
 func (x *ListRolloutsRequest) Reset() {
 	*x = ListRolloutsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[24]
+	mi := &file_provisionr_v1_services_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1990,7 @@ func (x *ListRolloutsRequest) String() string {
 func (*ListRolloutsRequest) ProtoMessage() {}
 
 func (x *ListRolloutsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[24]
+	mi := &file_provisionr_v1_services_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +2003,7 @@ func (x *ListRolloutsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRolloutsRequest.ProtoReflect.Descriptor instead.
 func (*ListRolloutsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{24}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListRolloutsRequest) GetConsistency() Consistency {
@@ -1783,7 +2053,7 @@ type ListRolloutsResponse struct {
 
 func (x *ListRolloutsResponse) Reset() {
 	*x = ListRolloutsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[25]
+	mi := &file_provisionr_v1_services_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +2065,7 @@ func (x *ListRolloutsResponse) String() string {
 func (*ListRolloutsResponse) ProtoMessage() {}
 
 func (x *ListRolloutsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[25]
+	mi := &file_provisionr_v1_services_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +2078,7 @@ func (x *ListRolloutsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRolloutsResponse.ProtoReflect.Descriptor instead.
 func (*ListRolloutsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{25}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListRolloutsResponse) GetRollouts() []*RolloutStatus {
@@ -1844,7 +2114,7 @@ type GetRolloutRequest struct {
 
 func (x *GetRolloutRequest) Reset() {
 	*x = GetRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[26]
+	mi := &file_provisionr_v1_services_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +2126,7 @@ func (x *GetRolloutRequest) String() string {
 func (*GetRolloutRequest) ProtoMessage() {}
 
 func (x *GetRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[26]
+	mi := &file_provisionr_v1_services_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +2139,7 @@ func (x *GetRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRolloutRequest.ProtoReflect.Descriptor instead.
 func (*GetRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{26}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetRolloutRequest) GetPool() string {
@@ -1942,7 +2212,7 @@ type RolloutStatus struct {
 
 func (x *RolloutStatus) Reset() {
 	*x = RolloutStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[27]
+	mi := &file_provisionr_v1_services_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2224,7 @@ func (x *RolloutStatus) String() string {
 func (*RolloutStatus) ProtoMessage() {}
 
 func (x *RolloutStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[27]
+	mi := &file_provisionr_v1_services_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2237,7 @@ func (x *RolloutStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutStatus.ProtoReflect.Descriptor instead.
 func (*RolloutStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{27}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RolloutStatus) GetPool() string {
@@ -2142,7 +2412,7 @@ type GenerationOutcome struct {
 
 func (x *GenerationOutcome) Reset() {
 	*x = GenerationOutcome{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[28]
+	mi := &file_provisionr_v1_services_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2154,7 +2424,7 @@ func (x *GenerationOutcome) String() string {
 func (*GenerationOutcome) ProtoMessage() {}
 
 func (x *GenerationOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[28]
+	mi := &file_provisionr_v1_services_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2167,7 +2437,7 @@ func (x *GenerationOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerationOutcome.ProtoReflect.Descriptor instead.
 func (*GenerationOutcome) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{28}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GenerationOutcome) GetGeneration() uint64 {
@@ -2217,7 +2487,7 @@ type Remedy struct {
 
 func (x *Remedy) Reset() {
 	*x = Remedy{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	mi := &file_provisionr_v1_services_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2499,7 @@ func (x *Remedy) String() string {
 func (*Remedy) ProtoMessage() {}
 
 func (x *Remedy) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	mi := &file_provisionr_v1_services_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2512,7 @@ func (x *Remedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remedy.ProtoReflect.Descriptor instead.
 func (*Remedy) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{29}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Remedy) GetCommand() string {
@@ -2284,7 +2554,7 @@ type RolloutMachine struct {
 
 func (x *RolloutMachine) Reset() {
 	*x = RolloutMachine{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[30]
+	mi := &file_provisionr_v1_services_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2566,7 @@ func (x *RolloutMachine) String() string {
 func (*RolloutMachine) ProtoMessage() {}
 
 func (x *RolloutMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[30]
+	mi := &file_provisionr_v1_services_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2579,7 @@ func (x *RolloutMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutMachine.ProtoReflect.Descriptor instead.
 func (*RolloutMachine) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{30}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RolloutMachine) GetMachine() string {
@@ -2387,7 +2657,7 @@ type PauseRolloutRequest struct {
 
 func (x *PauseRolloutRequest) Reset() {
 	*x = PauseRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[31]
+	mi := &file_provisionr_v1_services_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2399,7 +2669,7 @@ func (x *PauseRolloutRequest) String() string {
 func (*PauseRolloutRequest) ProtoMessage() {}
 
 func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[31]
+	mi := &file_provisionr_v1_services_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2412,7 +2682,7 @@ func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRolloutRequest.ProtoReflect.Descriptor instead.
 func (*PauseRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{31}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PauseRolloutRequest) GetPool() string {
@@ -2452,7 +2722,7 @@ type ResumeRolloutRequest struct {
 
 func (x *ResumeRolloutRequest) Reset() {
 	*x = ResumeRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[32]
+	mi := &file_provisionr_v1_services_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2734,7 @@ func (x *ResumeRolloutRequest) String() string {
 func (*ResumeRolloutRequest) ProtoMessage() {}
 
 func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[32]
+	mi := &file_provisionr_v1_services_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2747,7 @@ func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRolloutRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{32}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ResumeRolloutRequest) GetPool() string {
@@ -2519,7 +2789,7 @@ type AbortRolloutRequest struct {
 
 func (x *AbortRolloutRequest) Reset() {
 	*x = AbortRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[33]
+	mi := &file_provisionr_v1_services_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2801,7 @@ func (x *AbortRolloutRequest) String() string {
 func (*AbortRolloutRequest) ProtoMessage() {}
 
 func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[33]
+	mi := &file_provisionr_v1_services_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2814,7 @@ func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortRolloutRequest.ProtoReflect.Descriptor instead.
 func (*AbortRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{33}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AbortRolloutRequest) GetPool() string {
@@ -2582,7 +2852,7 @@ type AdoptImageRequest struct {
 
 func (x *AdoptImageRequest) Reset() {
 	*x = AdoptImageRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[34]
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2864,7 @@ func (x *AdoptImageRequest) String() string {
 func (*AdoptImageRequest) ProtoMessage() {}
 
 func (x *AdoptImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[34]
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2877,7 @@ func (x *AdoptImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptImageRequest.ProtoReflect.Descriptor instead.
 func (*AdoptImageRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{34}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AdoptImageRequest) GetPool() string {
@@ -2651,7 +2921,7 @@ type SteerRolloutResponse struct {
 
 func (x *SteerRolloutResponse) Reset() {
 	*x = SteerRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[35]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2663,7 +2933,7 @@ func (x *SteerRolloutResponse) String() string {
 func (*SteerRolloutResponse) ProtoMessage() {}
 
 func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[35]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2676,7 +2946,7 @@ func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRolloutResponse.ProtoReflect.Descriptor instead.
 func (*SteerRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{35}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SteerRolloutResponse) GetChanged() bool {
@@ -2718,7 +2988,7 @@ type UndoRolloutRequest struct {
 
 func (x *UndoRolloutRequest) Reset() {
 	*x = UndoRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +3000,7 @@ func (x *UndoRolloutRequest) String() string {
 func (*UndoRolloutRequest) ProtoMessage() {}
 
 func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +3013,7 @@ func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutRequest.ProtoReflect.Descriptor instead.
 func (*UndoRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UndoRolloutRequest) GetPool() string {
@@ -2804,7 +3074,7 @@ type UndoRolloutResponse struct {
 
 func (x *UndoRolloutResponse) Reset() {
 	*x = UndoRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2816,7 +3086,7 @@ func (x *UndoRolloutResponse) String() string {
 func (*UndoRolloutResponse) ProtoMessage() {}
 
 func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2829,7 +3099,7 @@ func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutResponse.ProtoReflect.Descriptor instead.
 func (*UndoRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UndoRolloutResponse) GetTo() uint64 {
@@ -2877,7 +3147,7 @@ type ListRevisionsRequest struct {
 
 func (x *ListRevisionsRequest) Reset() {
 	*x = ListRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +3159,7 @@ func (x *ListRevisionsRequest) String() string {
 func (*ListRevisionsRequest) ProtoMessage() {}
 
 func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2902,7 +3172,7 @@ func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListRevisionsRequest) GetPool() string {
@@ -2929,7 +3199,7 @@ type ListRevisionsResponse struct {
 
 func (x *ListRevisionsResponse) Reset() {
 	*x = ListRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3211,7 @@ func (x *ListRevisionsResponse) String() string {
 func (*ListRevisionsResponse) ProtoMessage() {}
 
 func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3224,7 @@ func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListRevisionsResponse) GetRevisions() []*RevisionInfo {
@@ -2994,7 +3264,7 @@ type RevisionInfo struct {
 
 func (x *RevisionInfo) Reset() {
 	*x = RevisionInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3006,7 +3276,7 @@ func (x *RevisionInfo) String() string {
 func (*RevisionInfo) ProtoMessage() {}
 
 func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3019,7 +3289,7 @@ func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionInfo.ProtoReflect.Descriptor instead.
 func (*RevisionInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RevisionInfo) GetGeneration() uint64 {
@@ -3092,7 +3362,7 @@ type DiffRevisionsRequest struct {
 
 func (x *DiffRevisionsRequest) Reset() {
 	*x = DiffRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3104,7 +3374,7 @@ func (x *DiffRevisionsRequest) String() string {
 func (*DiffRevisionsRequest) ProtoMessage() {}
 
 func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3117,7 +3387,7 @@ func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DiffRevisionsRequest) GetPool() string {
@@ -3160,7 +3430,7 @@ type DiffRevisionsResponse struct {
 
 func (x *DiffRevisionsResponse) Reset() {
 	*x = DiffRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3442,7 @@ func (x *DiffRevisionsResponse) String() string {
 func (*DiffRevisionsResponse) ProtoMessage() {}
 
 func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3455,7 @@ func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DiffRevisionsResponse) GetFrom() uint64 {
@@ -3230,7 +3500,7 @@ type UpgradeAgentsRequest struct {
 
 func (x *UpgradeAgentsRequest) Reset() {
 	*x = UpgradeAgentsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3512,7 @@ func (x *UpgradeAgentsRequest) String() string {
 func (*UpgradeAgentsRequest) ProtoMessage() {}
 
 func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3525,7 @@ func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UpgradeAgentsRequest) GetSelector() string {
@@ -3294,7 +3564,7 @@ type UpgradeAgentsResponse struct {
 
 func (x *UpgradeAgentsResponse) Reset() {
 	*x = UpgradeAgentsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3306,7 +3576,7 @@ func (x *UpgradeAgentsResponse) String() string {
 func (*UpgradeAgentsResponse) ProtoMessage() {}
 
 func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3319,7 +3589,7 @@ func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UpgradeAgentsResponse) GetMachine() string {
@@ -3361,7 +3631,7 @@ type RebootMachineRequest struct {
 
 func (x *RebootMachineRequest) Reset() {
 	*x = RebootMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3373,7 +3643,7 @@ func (x *RebootMachineRequest) String() string {
 func (*RebootMachineRequest) ProtoMessage() {}
 
 func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3386,7 +3656,7 @@ func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootMachineRequest.ProtoReflect.Descriptor instead.
 func (*RebootMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RebootMachineRequest) GetName() string {
@@ -3423,7 +3693,7 @@ type ReplaceMachineRequest struct {
 
 func (x *ReplaceMachineRequest) Reset() {
 	*x = ReplaceMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3435,7 +3705,7 @@ func (x *ReplaceMachineRequest) String() string {
 func (*ReplaceMachineRequest) ProtoMessage() {}
 
 func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3448,7 +3718,7 @@ func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachineRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReplaceMachineRequest) GetName() string {
@@ -3491,7 +3761,7 @@ type ListSnapshotsResponse struct {
 
 func (x *ListSnapshotsResponse) Reset() {
 	*x = ListSnapshotsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3503,7 +3773,7 @@ func (x *ListSnapshotsResponse) String() string {
 func (*ListSnapshotsResponse) ProtoMessage() {}
 
 func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3516,7 +3786,7 @@ func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListSnapshotsResponse) GetSnapshots() []*Snapshot {
@@ -3551,7 +3821,7 @@ type HoldMachineRequest struct {
 
 func (x *HoldMachineRequest) Reset() {
 	*x = HoldMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3563,7 +3833,7 @@ func (x *HoldMachineRequest) String() string {
 func (*HoldMachineRequest) ProtoMessage() {}
 
 func (x *HoldMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3576,7 +3846,7 @@ func (x *HoldMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldMachineRequest.ProtoReflect.Descriptor instead.
 func (*HoldMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *HoldMachineRequest) GetName() string {
@@ -3633,7 +3903,7 @@ type RemoveMachineRequest struct {
 
 func (x *RemoveMachineRequest) Reset() {
 	*x = RemoveMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3645,7 +3915,7 @@ func (x *RemoveMachineRequest) String() string {
 func (*RemoveMachineRequest) ProtoMessage() {}
 
 func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3658,7 +3928,7 @@ func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RemoveMachineRequest) GetName() string {
@@ -3696,7 +3966,7 @@ type RemoveMachineResponse struct {
 
 func (x *RemoveMachineResponse) Reset() {
 	*x = RemoveMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3708,7 +3978,7 @@ func (x *RemoveMachineResponse) String() string {
 func (*RemoveMachineResponse) ProtoMessage() {}
 
 func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3721,7 +3991,7 @@ func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RemoveMachineResponse) GetLosses() []string {
@@ -3769,7 +4039,7 @@ type AdoptMachineRequest struct {
 
 func (x *AdoptMachineRequest) Reset() {
 	*x = AdoptMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3781,7 +4051,7 @@ func (x *AdoptMachineRequest) String() string {
 func (*AdoptMachineRequest) ProtoMessage() {}
 
 func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3794,7 +4064,7 @@ func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineRequest.ProtoReflect.Descriptor instead.
 func (*AdoptMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AdoptMachineRequest) GetName() string {
@@ -3845,7 +4115,7 @@ type AdoptMachineResponse struct {
 
 func (x *AdoptMachineResponse) Reset() {
 	*x = AdoptMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3857,7 +4127,7 @@ func (x *AdoptMachineResponse) String() string {
 func (*AdoptMachineResponse) ProtoMessage() {}
 
 func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3870,7 +4140,7 @@ func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineResponse.ProtoReflect.Descriptor instead.
 func (*AdoptMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AdoptMachineResponse) GetCommand() string {
@@ -3907,7 +4177,7 @@ type EnforceMachineRequest struct {
 
 func (x *EnforceMachineRequest) Reset() {
 	*x = EnforceMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +4189,7 @@ func (x *EnforceMachineRequest) String() string {
 func (*EnforceMachineRequest) ProtoMessage() {}
 
 func (x *EnforceMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4202,7 @@ func (x *EnforceMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnforceMachineRequest.ProtoReflect.Descriptor instead.
 func (*EnforceMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *EnforceMachineRequest) GetName() string {
@@ -3966,7 +4236,7 @@ type EnforceMachineResponse struct {
 
 func (x *EnforceMachineResponse) Reset() {
 	*x = EnforceMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3978,7 +4248,7 @@ func (x *EnforceMachineResponse) String() string {
 func (*EnforceMachineResponse) ProtoMessage() {}
 
 func (x *EnforceMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3991,7 +4261,7 @@ func (x *EnforceMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnforceMachineResponse.ProtoReflect.Descriptor instead.
 func (*EnforceMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *EnforceMachineResponse) GetLosses() []string {
@@ -4011,7 +4281,7 @@ type LeaveMachineRequest struct {
 
 func (x *LeaveMachineRequest) Reset() {
 	*x = LeaveMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4023,7 +4293,7 @@ func (x *LeaveMachineRequest) String() string {
 func (*LeaveMachineRequest) ProtoMessage() {}
 
 func (x *LeaveMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4036,7 +4306,7 @@ func (x *LeaveMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMachineRequest.ProtoReflect.Descriptor instead.
 func (*LeaveMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LeaveMachineRequest) GetName() string {
@@ -4064,7 +4334,7 @@ type LeaveMachineResponse struct {
 
 func (x *LeaveMachineResponse) Reset() {
 	*x = LeaveMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4076,7 +4346,7 @@ func (x *LeaveMachineResponse) String() string {
 func (*LeaveMachineResponse) ProtoMessage() {}
 
 func (x *LeaveMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4089,7 +4359,7 @@ func (x *LeaveMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMachineResponse.ProtoReflect.Descriptor instead.
 func (*LeaveMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LeaveMachineResponse) GetNotes() []string {
@@ -4131,7 +4401,7 @@ type ListMachinesRequest struct {
 
 func (x *ListMachinesRequest) Reset() {
 	*x = ListMachinesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4143,7 +4413,7 @@ func (x *ListMachinesRequest) String() string {
 func (*ListMachinesRequest) ProtoMessage() {}
 
 func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4156,7 +4426,7 @@ func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesRequest.ProtoReflect.Descriptor instead.
 func (*ListMachinesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListMachinesRequest) GetPool() string {
@@ -4241,7 +4511,7 @@ type ListMachinesResponse struct {
 
 func (x *ListMachinesResponse) Reset() {
 	*x = ListMachinesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4523,7 @@ func (x *ListMachinesResponse) String() string {
 func (*ListMachinesResponse) ProtoMessage() {}
 
 func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4536,7 @@ func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesResponse.ProtoReflect.Descriptor instead.
 func (*ListMachinesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListMachinesResponse) GetMachines() []*Machine {
@@ -4300,7 +4570,7 @@ type GetMachineRequest struct {
 
 func (x *GetMachineRequest) Reset() {
 	*x = GetMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4312,7 +4582,7 @@ func (x *GetMachineRequest) String() string {
 func (*GetMachineRequest) ProtoMessage() {}
 
 func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4325,7 +4595,7 @@ func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMachineRequest.ProtoReflect.Descriptor instead.
 func (*GetMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetMachineRequest) GetName() string {
@@ -4363,7 +4633,7 @@ type MachineUsage struct {
 
 func (x *MachineUsage) Reset() {
 	*x = MachineUsage{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4375,7 +4645,7 @@ func (x *MachineUsage) String() string {
 func (*MachineUsage) ProtoMessage() {}
 
 func (x *MachineUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4388,7 +4658,7 @@ func (x *MachineUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineUsage.ProtoReflect.Descriptor instead.
 func (*MachineUsage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MachineUsage) GetCpuBusy() float64 {
@@ -4459,7 +4729,7 @@ type ServiceState struct {
 
 func (x *ServiceState) Reset() {
 	*x = ServiceState{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4471,7 +4741,7 @@ func (x *ServiceState) String() string {
 func (*ServiceState) ProtoMessage() {}
 
 func (x *ServiceState) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4484,7 +4754,7 @@ func (x *ServiceState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceState.ProtoReflect.Descriptor instead.
 func (*ServiceState) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ServiceState) GetUnit() string {
@@ -4532,7 +4802,7 @@ type ListResourcesResponse struct {
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4544,7 +4814,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4557,7 +4827,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListResourcesResponse) GetResources() []*ResourceStatus {
@@ -4588,7 +4858,7 @@ type ResourceStatus struct {
 
 func (x *ResourceStatus) Reset() {
 	*x = ResourceStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4600,7 +4870,7 @@ func (x *ResourceStatus) String() string {
 func (*ResourceStatus) ProtoMessage() {}
 
 func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4613,7 +4883,7 @@ func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceStatus.ProtoReflect.Descriptor instead.
 func (*ResourceStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ResourceStatus) GetResource() string {
@@ -4668,7 +4938,7 @@ type DeleteMachineRequest struct {
 
 func (x *DeleteMachineRequest) Reset() {
 	*x = DeleteMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4680,7 +4950,7 @@ func (x *DeleteMachineRequest) String() string {
 func (*DeleteMachineRequest) ProtoMessage() {}
 
 func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4693,7 +4963,7 @@ func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMachineRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DeleteMachineRequest) GetName() string {
@@ -4728,7 +4998,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +5010,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +5023,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ExecRequest) GetSelector() string {
@@ -4808,7 +5078,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4820,7 +5090,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4833,7 +5103,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ExecResponse) GetMachine() string {
@@ -4935,7 +5205,7 @@ type MachineExplanation struct {
 
 func (x *MachineExplanation) Reset() {
 	*x = MachineExplanation{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +5217,7 @@ func (x *MachineExplanation) String() string {
 func (*MachineExplanation) ProtoMessage() {}
 
 func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +5230,7 @@ func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineExplanation.ProtoReflect.Descriptor instead.
 func (*MachineExplanation) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *MachineExplanation) GetMachine() string {
@@ -5025,7 +5295,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5037,7 +5307,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5050,7 +5320,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ExplanationStep) GetStage() string {
@@ -5107,7 +5377,7 @@ type GetUserDataResponse struct {
 
 func (x *GetUserDataResponse) Reset() {
 	*x = GetUserDataResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5119,7 +5389,7 @@ func (x *GetUserDataResponse) String() string {
 func (*GetUserDataResponse) ProtoMessage() {}
 
 func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5132,7 +5402,7 @@ func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserDataResponse.ProtoReflect.Descriptor instead.
 func (*GetUserDataResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetUserDataResponse) GetUserData() string {
@@ -5158,7 +5428,7 @@ type GetConsoleRequest struct {
 
 func (x *GetConsoleRequest) Reset() {
 	*x = GetConsoleRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5170,7 +5440,7 @@ func (x *GetConsoleRequest) String() string {
 func (*GetConsoleRequest) ProtoMessage() {}
 
 func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5183,7 +5453,7 @@ func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleRequest.ProtoReflect.Descriptor instead.
 func (*GetConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetConsoleRequest) GetName() string {
@@ -5202,7 +5472,7 @@ type GetConsoleResponse struct {
 
 func (x *GetConsoleResponse) Reset() {
 	*x = GetConsoleResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5214,7 +5484,7 @@ func (x *GetConsoleResponse) String() string {
 func (*GetConsoleResponse) ProtoMessage() {}
 
 func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5227,7 +5497,7 @@ func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleResponse.ProtoReflect.Descriptor instead.
 func (*GetConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetConsoleResponse) GetConsole() string {
@@ -5248,7 +5518,7 @@ type ListZoneKeysRequest struct {
 
 func (x *ListZoneKeysRequest) Reset() {
 	*x = ListZoneKeysRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +5530,7 @@ func (x *ListZoneKeysRequest) String() string {
 func (*ListZoneKeysRequest) ProtoMessage() {}
 
 func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +5543,7 @@ func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListZoneKeysRequest) GetConsistency() Consistency {
@@ -5300,7 +5570,7 @@ type ListZoneKeysResponse struct {
 
 func (x *ListZoneKeysResponse) Reset() {
 	*x = ListZoneKeysResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5582,7 @@ func (x *ListZoneKeysResponse) String() string {
 func (*ListZoneKeysResponse) ProtoMessage() {}
 
 func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5595,7 @@ func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListZoneKeysResponse) GetKeys() []*ZoneKeyInfo {
@@ -5361,7 +5631,7 @@ type ZoneKeyInfo struct {
 
 func (x *ZoneKeyInfo) Reset() {
 	*x = ZoneKeyInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5373,7 +5643,7 @@ func (x *ZoneKeyInfo) String() string {
 func (*ZoneKeyInfo) ProtoMessage() {}
 
 func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5386,7 +5656,7 @@ func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKeyInfo.ProtoReflect.Descriptor instead.
 func (*ZoneKeyInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ZoneKeyInfo) GetOrigin() string {
@@ -5448,7 +5718,7 @@ type RollZoneKeyRequest struct {
 
 func (x *RollZoneKeyRequest) Reset() {
 	*x = RollZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5460,7 +5730,7 @@ func (x *RollZoneKeyRequest) String() string {
 func (*RollZoneKeyRequest) ProtoMessage() {}
 
 func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5473,7 +5743,7 @@ func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*RollZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RollZoneKeyRequest) GetOrigin() string {
@@ -5501,7 +5771,7 @@ type ActivateZoneKeyRequest struct {
 
 func (x *ActivateZoneKeyRequest) Reset() {
 	*x = ActivateZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5513,7 +5783,7 @@ func (x *ActivateZoneKeyRequest) String() string {
 func (*ActivateZoneKeyRequest) ProtoMessage() {}
 
 func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5526,7 +5796,7 @@ func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ActivateZoneKeyRequest) GetOrigin() string {
@@ -5559,7 +5829,7 @@ type AuditProviderRequest struct {
 
 func (x *AuditProviderRequest) Reset() {
 	*x = AuditProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5571,7 +5841,7 @@ func (x *AuditProviderRequest) String() string {
 func (*AuditProviderRequest) ProtoMessage() {}
 
 func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5584,7 +5854,7 @@ func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderRequest.ProtoReflect.Descriptor instead.
 func (*AuditProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *AuditProviderRequest) GetName() string {
@@ -5606,7 +5876,7 @@ type AuditProviderResponse struct {
 
 func (x *AuditProviderResponse) Reset() {
 	*x = AuditProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5618,7 +5888,7 @@ func (x *AuditProviderResponse) String() string {
 func (*AuditProviderResponse) ProtoMessage() {}
 
 func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5631,7 +5901,7 @@ func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderResponse.ProtoReflect.Descriptor instead.
 func (*AuditProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *AuditProviderResponse) GetEntries() []*AuditEntry {
@@ -5670,7 +5940,7 @@ type CheckProviderRequest struct {
 
 func (x *CheckProviderRequest) Reset() {
 	*x = CheckProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5682,7 +5952,7 @@ func (x *CheckProviderRequest) String() string {
 func (*CheckProviderRequest) ProtoMessage() {}
 
 func (x *CheckProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5695,7 +5965,7 @@ func (x *CheckProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckProviderRequest.ProtoReflect.Descriptor instead.
 func (*CheckProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CheckProviderRequest) GetName() string {
@@ -5741,7 +6011,7 @@ type CheckProviderResponse struct {
 
 func (x *CheckProviderResponse) Reset() {
 	*x = CheckProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5753,7 +6023,7 @@ func (x *CheckProviderResponse) String() string {
 func (*CheckProviderResponse) ProtoMessage() {}
 
 func (x *CheckProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5766,7 +6036,7 @@ func (x *CheckProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckProviderResponse.ProtoReflect.Descriptor instead.
 func (*CheckProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CheckProviderResponse) GetFindings() []*ProviderFinding {
@@ -5809,7 +6079,7 @@ type LoseProviderRequest struct {
 
 func (x *LoseProviderRequest) Reset() {
 	*x = LoseProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5821,7 +6091,7 @@ func (x *LoseProviderRequest) String() string {
 func (*LoseProviderRequest) ProtoMessage() {}
 
 func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5834,7 +6104,7 @@ func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderRequest.ProtoReflect.Descriptor instead.
 func (*LoseProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *LoseProviderRequest) GetName() string {
@@ -5871,7 +6141,7 @@ type LoseProviderResponse struct {
 
 func (x *LoseProviderResponse) Reset() {
 	*x = LoseProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5883,7 +6153,7 @@ func (x *LoseProviderResponse) String() string {
 func (*LoseProviderResponse) ProtoMessage() {}
 
 func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5896,7 +6166,7 @@ func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderResponse.ProtoReflect.Descriptor instead.
 func (*LoseProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *LoseProviderResponse) GetMachines() []string {
@@ -5947,7 +6217,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5959,7 +6229,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5972,7 +6242,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *AuditEntry) GetMachine() string {
@@ -6057,7 +6327,7 @@ type ListInfraRequest struct {
 
 func (x *ListInfraRequest) Reset() {
 	*x = ListInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6069,7 +6339,7 @@ func (x *ListInfraRequest) String() string {
 func (*ListInfraRequest) ProtoMessage() {}
 
 func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,7 +6352,7 @@ func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInfraRequest.ProtoReflect.Descriptor instead.
 func (*ListInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListInfraRequest) GetConsistency() Consistency {
@@ -6139,7 +6409,7 @@ type ListZonesResponse struct {
 
 func (x *ListZonesResponse) Reset() {
 	*x = ListZonesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6151,7 +6421,7 @@ func (x *ListZonesResponse) String() string {
 func (*ListZonesResponse) ProtoMessage() {}
 
 func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6164,7 +6434,7 @@ func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZonesResponse.ProtoReflect.Descriptor instead.
 func (*ListZonesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ListZonesResponse) GetZones() []*Zone {
@@ -6200,7 +6470,7 @@ type ListNetworksResponse struct {
 
 func (x *ListNetworksResponse) Reset() {
 	*x = ListNetworksResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6212,7 +6482,7 @@ func (x *ListNetworksResponse) String() string {
 func (*ListNetworksResponse) ProtoMessage() {}
 
 func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6225,7 +6495,7 @@ func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetworksResponse.ProtoReflect.Descriptor instead.
 func (*ListNetworksResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ListNetworksResponse) GetNetworks() []*Network {
@@ -6261,7 +6531,7 @@ type ListProvidersResponse struct {
 
 func (x *ListProvidersResponse) Reset() {
 	*x = ListProvidersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6273,7 +6543,7 @@ func (x *ListProvidersResponse) String() string {
 func (*ListProvidersResponse) ProtoMessage() {}
 
 func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6286,7 +6556,7 @@ func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersResponse.ProtoReflect.Descriptor instead.
 func (*ListProvidersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListProvidersResponse) GetProviders() []*Provider {
@@ -6326,7 +6596,7 @@ type DeleteInfraRequest struct {
 
 func (x *DeleteInfraRequest) Reset() {
 	*x = DeleteInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6338,7 +6608,7 @@ func (x *DeleteInfraRequest) String() string {
 func (*DeleteInfraRequest) ProtoMessage() {}
 
 func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6351,7 +6621,7 @@ func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInfraRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DeleteInfraRequest) GetKind() string {
@@ -6399,7 +6669,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6411,7 +6681,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6424,7 +6694,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetObjectRequest) GetName() string {
@@ -6453,7 +6723,7 @@ type PutRecordRequest struct {
 
 func (x *PutRecordRequest) Reset() {
 	*x = PutRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6465,7 +6735,7 @@ func (x *PutRecordRequest) String() string {
 func (*PutRecordRequest) ProtoMessage() {}
 
 func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6478,7 +6748,7 @@ func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRecordRequest.ProtoReflect.Descriptor instead.
 func (*PutRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PutRecordRequest) GetZone() string {
@@ -6515,7 +6785,7 @@ type DeleteRecordRequest struct {
 
 func (x *DeleteRecordRequest) Reset() {
 	*x = DeleteRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6527,7 +6797,7 @@ func (x *DeleteRecordRequest) String() string {
 func (*DeleteRecordRequest) ProtoMessage() {}
 
 func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6540,7 +6810,7 @@ func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeleteRecordRequest) GetZone() string {
@@ -6583,7 +6853,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6595,7 +6865,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6608,7 +6878,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -6665,7 +6935,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6677,7 +6947,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6690,7 +6960,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -6728,7 +6998,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6740,7 +7010,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6753,7 +7023,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Record) GetName() string {
@@ -6803,7 +7073,7 @@ type ListVpnsResponse struct {
 
 func (x *ListVpnsResponse) Reset() {
 	*x = ListVpnsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6815,7 +7085,7 @@ func (x *ListVpnsResponse) String() string {
 func (*ListVpnsResponse) ProtoMessage() {}
 
 func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6828,7 +7098,7 @@ func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnsResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ListVpnsResponse) GetVpns() []*Vpn {
@@ -6872,7 +7142,7 @@ type ListVpnPeersRequest struct {
 
 func (x *ListVpnPeersRequest) Reset() {
 	*x = ListVpnPeersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6884,7 +7154,7 @@ func (x *ListVpnPeersRequest) String() string {
 func (*ListVpnPeersRequest) ProtoMessage() {}
 
 func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6897,7 +7167,7 @@ func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ListVpnPeersRequest) GetVpn() string {
@@ -6961,7 +7231,7 @@ type ListVpnPeersResponse struct {
 
 func (x *ListVpnPeersResponse) Reset() {
 	*x = ListVpnPeersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6973,7 +7243,7 @@ func (x *ListVpnPeersResponse) String() string {
 func (*ListVpnPeersResponse) ProtoMessage() {}
 
 func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6986,7 +7256,7 @@ func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListVpnPeersResponse) GetPeers() []*VpnPeer {
@@ -7019,7 +7289,7 @@ type GetVpnPeerConfigRequest struct {
 
 func (x *GetVpnPeerConfigRequest) Reset() {
 	*x = GetVpnPeerConfigRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7031,7 +7301,7 @@ func (x *GetVpnPeerConfigRequest) String() string {
 func (*GetVpnPeerConfigRequest) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7044,7 +7314,7 @@ func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GetVpnPeerConfigRequest) GetName() string {
@@ -7064,7 +7334,7 @@ type GetVpnPeerConfigResponse struct {
 
 func (x *GetVpnPeerConfigResponse) Reset() {
 	*x = GetVpnPeerConfigResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7076,7 +7346,7 @@ func (x *GetVpnPeerConfigResponse) String() string {
 func (*GetVpnPeerConfigResponse) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7089,7 +7359,7 @@ func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetVpnPeerConfigResponse) GetConfig() string {
@@ -7116,7 +7386,7 @@ type ListSecretsRequest struct {
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7128,7 +7398,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7141,7 +7411,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListSecretsRequest) GetConsistency() Consistency {
@@ -7191,7 +7461,7 @@ type ListSecretsResponse struct {
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7203,7 +7473,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7216,7 +7486,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListSecretsResponse) GetSecrets() []*SecretInfo {
@@ -7261,7 +7531,7 @@ type SecretInfo struct {
 
 func (x *SecretInfo) Reset() {
 	*x = SecretInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7273,7 +7543,7 @@ func (x *SecretInfo) String() string {
 func (*SecretInfo) ProtoMessage() {}
 
 func (x *SecretInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7286,7 +7556,7 @@ func (x *SecretInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretInfo.ProtoReflect.Descriptor instead.
 func (*SecretInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SecretInfo) GetMetadata() *Metadata {
@@ -7354,7 +7624,7 @@ type EarlierSecretUse struct {
 
 func (x *EarlierSecretUse) Reset() {
 	*x = EarlierSecretUse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7366,7 +7636,7 @@ func (x *EarlierSecretUse) String() string {
 func (*EarlierSecretUse) ProtoMessage() {}
 
 func (x *EarlierSecretUse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7379,7 +7649,7 @@ func (x *EarlierSecretUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierSecretUse.ProtoReflect.Descriptor instead.
 func (*EarlierSecretUse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *EarlierSecretUse) GetPool() string {
@@ -7421,7 +7691,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7433,7 +7703,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7446,7 +7716,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PutSecretRequest) GetName() string {
@@ -7480,7 +7750,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7492,7 +7762,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7505,7 +7775,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *DeleteSecretRequest) GetName() string {
@@ -7541,7 +7811,7 @@ type ListWorkflowsRequest struct {
 
 func (x *ListWorkflowsRequest) Reset() {
 	*x = ListWorkflowsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7553,7 +7823,7 @@ func (x *ListWorkflowsRequest) String() string {
 func (*ListWorkflowsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7566,7 +7836,7 @@ func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListWorkflowsRequest) GetConsistency() Consistency {
@@ -7623,7 +7893,7 @@ type ListWorkflowsResponse struct {
 
 func (x *ListWorkflowsResponse) Reset() {
 	*x = ListWorkflowsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7635,7 +7905,7 @@ func (x *ListWorkflowsResponse) String() string {
 func (*ListWorkflowsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7648,7 +7918,7 @@ func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListWorkflowsResponse) GetWorkflows() []*WorkflowInfo {
@@ -7687,7 +7957,7 @@ type WorkflowInfo struct {
 
 func (x *WorkflowInfo) Reset() {
 	*x = WorkflowInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7699,7 +7969,7 @@ func (x *WorkflowInfo) String() string {
 func (*WorkflowInfo) ProtoMessage() {}
 
 func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7712,7 +7982,7 @@ func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowInfo.ProtoReflect.Descriptor instead.
 func (*WorkflowInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *WorkflowInfo) GetWorkflow() *Workflow {
@@ -7755,7 +8025,7 @@ type DeleteWorkflowRequest struct {
 
 func (x *DeleteWorkflowRequest) Reset() {
 	*x = DeleteWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7767,7 +8037,7 @@ func (x *DeleteWorkflowRequest) String() string {
 func (*DeleteWorkflowRequest) ProtoMessage() {}
 
 func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7780,7 +8050,7 @@ func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*DeleteWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DeleteWorkflowRequest) GetName() string {
@@ -7819,7 +8089,7 @@ type SteerWorkflowRequest struct {
 
 func (x *SteerWorkflowRequest) Reset() {
 	*x = SteerWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7831,7 +8101,7 @@ func (x *SteerWorkflowRequest) String() string {
 func (*SteerWorkflowRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7844,7 +8114,7 @@ func (x *SteerWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SteerWorkflowRequest) GetName() string {
@@ -7896,7 +8166,7 @@ type RunWorkflowRequest struct {
 
 func (x *RunWorkflowRequest) Reset() {
 	*x = RunWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7908,7 +8178,7 @@ func (x *RunWorkflowRequest) String() string {
 func (*RunWorkflowRequest) ProtoMessage() {}
 
 func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7921,7 +8191,7 @@ func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*RunWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RunWorkflowRequest) GetName() string {
@@ -7967,7 +8237,7 @@ type RunWorkflowResponse struct {
 
 func (x *RunWorkflowResponse) Reset() {
 	*x = RunWorkflowResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7979,7 +8249,7 @@ func (x *RunWorkflowResponse) String() string {
 func (*RunWorkflowResponse) ProtoMessage() {}
 
 func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7992,7 +8262,7 @@ func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowResponse.ProtoReflect.Descriptor instead.
 func (*RunWorkflowResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *RunWorkflowResponse) GetRun() *WorkflowRun {
@@ -8046,7 +8316,7 @@ type ListWorkflowRunsRequest struct {
 
 func (x *ListWorkflowRunsRequest) Reset() {
 	*x = ListWorkflowRunsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8058,7 +8328,7 @@ func (x *ListWorkflowRunsRequest) String() string {
 func (*ListWorkflowRunsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8071,7 +8341,7 @@ func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ListWorkflowRunsRequest) GetWorkflow() string {
@@ -8142,7 +8412,7 @@ type ListWorkflowRunsResponse struct {
 
 func (x *ListWorkflowRunsResponse) Reset() {
 	*x = ListWorkflowRunsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8154,7 +8424,7 @@ func (x *ListWorkflowRunsResponse) String() string {
 func (*ListWorkflowRunsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8167,7 +8437,7 @@ func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListWorkflowRunsResponse) GetRuns() []*WorkflowRun {
@@ -8207,7 +8477,7 @@ type GetWorkflowRunRequest struct {
 
 func (x *GetWorkflowRunRequest) Reset() {
 	*x = GetWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8219,7 +8489,7 @@ func (x *GetWorkflowRunRequest) String() string {
 func (*GetWorkflowRunRequest) ProtoMessage() {}
 
 func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8232,7 +8502,7 @@ func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *GetWorkflowRunRequest) GetName() string {
@@ -8290,7 +8560,7 @@ type GetWorkflowOutputRequest struct {
 
 func (x *GetWorkflowOutputRequest) Reset() {
 	*x = GetWorkflowOutputRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8302,7 +8572,7 @@ func (x *GetWorkflowOutputRequest) String() string {
 func (*GetWorkflowOutputRequest) ProtoMessage() {}
 
 func (x *GetWorkflowOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8315,7 +8585,7 @@ func (x *GetWorkflowOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowOutputRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowOutputRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *GetWorkflowOutputRequest) GetName() string {
@@ -8385,7 +8655,7 @@ type WorkflowOutput struct {
 
 func (x *WorkflowOutput) Reset() {
 	*x = WorkflowOutput{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8397,7 +8667,7 @@ func (x *WorkflowOutput) String() string {
 func (*WorkflowOutput) ProtoMessage() {}
 
 func (x *WorkflowOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8410,7 +8680,7 @@ func (x *WorkflowOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowOutput.ProtoReflect.Descriptor instead.
 func (*WorkflowOutput) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *WorkflowOutput) GetStep() string {
@@ -8492,7 +8762,7 @@ type GetWorkflowFilesRequest struct {
 
 func (x *GetWorkflowFilesRequest) Reset() {
 	*x = GetWorkflowFilesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8504,7 +8774,7 @@ func (x *GetWorkflowFilesRequest) String() string {
 func (*GetWorkflowFilesRequest) ProtoMessage() {}
 
 func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8517,7 +8787,7 @@ func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowFilesRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowFilesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *GetWorkflowFilesRequest) GetName() string {
@@ -8538,7 +8808,7 @@ type WorkflowFile struct {
 
 func (x *WorkflowFile) Reset() {
 	*x = WorkflowFile{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8550,7 +8820,7 @@ func (x *WorkflowFile) String() string {
 func (*WorkflowFile) ProtoMessage() {}
 
 func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8563,7 +8833,7 @@ func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowFile.ProtoReflect.Descriptor instead.
 func (*WorkflowFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *WorkflowFile) GetStep() string {
@@ -8601,7 +8871,7 @@ type AnswerApprovalRequest struct {
 
 func (x *AnswerApprovalRequest) Reset() {
 	*x = AnswerApprovalRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8613,7 +8883,7 @@ func (x *AnswerApprovalRequest) String() string {
 func (*AnswerApprovalRequest) ProtoMessage() {}
 
 func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8626,7 +8896,7 @@ func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerApprovalRequest.ProtoReflect.Descriptor instead.
 func (*AnswerApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *AnswerApprovalRequest) GetName() string {
@@ -8677,7 +8947,7 @@ type SteerWorkflowRunRequest struct {
 
 func (x *SteerWorkflowRunRequest) Reset() {
 	*x = SteerWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8689,7 +8959,7 @@ func (x *SteerWorkflowRunRequest) String() string {
 func (*SteerWorkflowRunRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8702,7 +8972,7 @@ func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *SteerWorkflowRunRequest) GetName() string {
@@ -8756,7 +9026,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8768,7 +9038,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8781,7 +9051,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ListEventsRequest) GetPool() string {
@@ -8852,7 +9122,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8864,7 +9134,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8877,7 +9147,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -8921,7 +9191,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8933,7 +9203,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8946,7 +9216,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *WatchRequest) GetKinds() []string {
@@ -9006,7 +9276,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9018,7 +9288,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9031,7 +9301,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *WatchResponse) GetDelta() isWatchResponse_Delta {
@@ -9122,7 +9392,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9134,7 +9404,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9147,7 +9417,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Removed) GetKind() string {
@@ -9183,7 +9453,7 @@ type CaptureProfileRequest struct {
 
 func (x *CaptureProfileRequest) Reset() {
 	*x = CaptureProfileRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9195,7 +9465,7 @@ func (x *CaptureProfileRequest) String() string {
 func (*CaptureProfileRequest) ProtoMessage() {}
 
 func (x *CaptureProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9208,7 +9478,7 @@ func (x *CaptureProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CaptureProfileRequest.ProtoReflect.Descriptor instead.
 func (*CaptureProfileRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CaptureProfileRequest) GetKind() string {
@@ -9234,7 +9504,7 @@ type ProfileChunk struct {
 
 func (x *ProfileChunk) Reset() {
 	*x = ProfileChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9246,7 +9516,7 @@ func (x *ProfileChunk) String() string {
 func (*ProfileChunk) ProtoMessage() {}
 
 func (x *ProfileChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9259,7 +9529,7 @@ func (x *ProfileChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileChunk.ProtoReflect.Descriptor instead.
 func (*ProfileChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ProfileChunk) GetData() []byte {
@@ -9279,7 +9549,7 @@ type ExportAuditTrailRequest struct {
 
 func (x *ExportAuditTrailRequest) Reset() {
 	*x = ExportAuditTrailRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9291,7 +9561,7 @@ func (x *ExportAuditTrailRequest) String() string {
 func (*ExportAuditTrailRequest) ProtoMessage() {}
 
 func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9304,7 +9574,7 @@ func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAuditTrailRequest.ProtoReflect.Descriptor instead.
 func (*ExportAuditTrailRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ExportAuditTrailRequest) GetSince() *timestamppb.Timestamp {
@@ -9323,7 +9593,7 @@ type AuditChunk struct {
 
 func (x *AuditChunk) Reset() {
 	*x = AuditChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9335,7 +9605,7 @@ func (x *AuditChunk) String() string {
 func (*AuditChunk) ProtoMessage() {}
 
 func (x *AuditChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9348,7 +9618,7 @@ func (x *AuditChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditChunk.ProtoReflect.Descriptor instead.
 func (*AuditChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *AuditChunk) GetData() []byte {
@@ -9366,7 +9636,7 @@ type SendTestNoticeRequest struct {
 
 func (x *SendTestNoticeRequest) Reset() {
 	*x = SendTestNoticeRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9378,7 +9648,7 @@ func (x *SendTestNoticeRequest) String() string {
 func (*SendTestNoticeRequest) ProtoMessage() {}
 
 func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9391,7 +9661,7 @@ func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeRequest.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 type SendTestNoticeResponse struct {
@@ -9405,7 +9675,7 @@ type SendTestNoticeResponse struct {
 
 func (x *SendTestNoticeResponse) Reset() {
 	*x = SendTestNoticeResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9417,7 +9687,7 @@ func (x *SendTestNoticeResponse) String() string {
 func (*SendTestNoticeResponse) ProtoMessage() {}
 
 func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9430,7 +9700,7 @@ func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeResponse.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SendTestNoticeResponse) GetServer() string {
@@ -9464,7 +9734,7 @@ type NoticeDelivery struct {
 
 func (x *NoticeDelivery) Reset() {
 	*x = NoticeDelivery{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9476,7 +9746,7 @@ func (x *NoticeDelivery) String() string {
 func (*NoticeDelivery) ProtoMessage() {}
 
 func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9489,7 +9759,7 @@ func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeDelivery.ProtoReflect.Descriptor instead.
 func (*NoticeDelivery) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *NoticeDelivery) GetTarget() string {
@@ -9530,7 +9800,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9542,7 +9812,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9555,7 +9825,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -9575,7 +9845,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9587,7 +9857,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9600,7 +9870,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -9632,7 +9902,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9644,7 +9914,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9657,7 +9927,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -9718,7 +9988,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9730,7 +10000,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9743,7 +10013,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -9762,7 +10032,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9774,7 +10044,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9787,7 +10057,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -9815,7 +10085,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9827,7 +10097,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9840,7 +10110,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -9915,7 +10185,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9927,7 +10197,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9940,7 +10210,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -10002,7 +10272,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10014,7 +10284,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10027,7 +10297,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -10047,7 +10317,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10059,7 +10329,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10072,7 +10342,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -10094,7 +10364,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10106,7 +10376,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10119,7 +10389,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -10146,7 +10416,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10158,7 +10428,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10171,7 +10441,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -10189,7 +10459,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10201,7 +10471,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10214,7 +10484,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
 }
 
 type ListMembersResponse struct {
@@ -10226,7 +10496,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10238,7 +10508,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10251,7 +10521,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -10269,7 +10539,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10281,7 +10551,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10294,7 +10564,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
 }
 
 type CreateJoinTokenResponse struct {
@@ -10307,7 +10577,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10319,7 +10589,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10332,7 +10602,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -10361,7 +10631,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10373,7 +10643,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10386,7 +10656,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -10411,7 +10681,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10423,7 +10693,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10436,7 +10706,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
 }
 
 type SnapshotChunk struct {
@@ -10448,7 +10718,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10460,7 +10730,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10473,7 +10743,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -10491,7 +10761,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10503,7 +10773,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10516,7 +10786,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
 }
 
 type GetSessionResponse struct {
@@ -10536,7 +10806,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10548,7 +10818,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10561,7 +10831,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -10607,7 +10877,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10619,7 +10889,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10632,7 +10902,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
 }
 
 type CreateSignInLinkRequest struct {
@@ -10645,7 +10915,7 @@ type CreateSignInLinkRequest struct {
 
 func (x *CreateSignInLinkRequest) Reset() {
 	*x = CreateSignInLinkRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10657,7 +10927,7 @@ func (x *CreateSignInLinkRequest) String() string {
 func (*CreateSignInLinkRequest) ProtoMessage() {}
 
 func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10670,7 +10940,7 @@ func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkRequest.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *CreateSignInLinkRequest) GetPage() string {
@@ -10694,7 +10964,7 @@ type CreateSignInLinkResponse struct {
 
 func (x *CreateSignInLinkResponse) Reset() {
 	*x = CreateSignInLinkResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10706,7 +10976,7 @@ func (x *CreateSignInLinkResponse) String() string {
 func (*CreateSignInLinkResponse) ProtoMessage() {}
 
 func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10719,7 +10989,7 @@ func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkResponse.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *CreateSignInLinkResponse) GetPath() string {
@@ -10754,7 +11024,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10766,7 +11036,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10779,7 +11049,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -10808,7 +11078,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10820,7 +11090,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10833,7 +11103,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -10862,7 +11132,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10874,7 +11144,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10887,7 +11157,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -10919,7 +11189,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10931,7 +11201,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10944,7 +11214,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{162}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -10958,7 +11228,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10970,7 +11240,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10983,7 +11253,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -11018,7 +11288,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[162]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11030,7 +11300,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[162]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11043,7 +11313,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{162}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -11092,7 +11362,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11104,7 +11374,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11117,7 +11387,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -11146,7 +11416,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11158,7 +11428,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11171,7 +11441,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -11208,7 +11478,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11220,7 +11490,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11233,7 +11503,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -11267,7 +11537,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11279,7 +11549,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11292,7 +11562,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -11318,7 +11588,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11330,7 +11600,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11343,7 +11613,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -11385,7 +11655,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[168]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11397,7 +11667,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[168]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11410,7 +11680,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{168}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -11445,7 +11715,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[169]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11457,7 +11727,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[169]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11470,7 +11740,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{169}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -11518,7 +11788,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[170]
+	mi := &file_provisionr_v1_services_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11530,7 +11800,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[170]
+	mi := &file_provisionr_v1_services_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11543,7 +11813,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{170}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -11571,7 +11841,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[171]
+	mi := &file_provisionr_v1_services_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11583,7 +11853,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[171]
+	mi := &file_provisionr_v1_services_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11596,7 +11866,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{171}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -11724,7 +11994,30 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04size\x18\x02 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x04size\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12*\n" +
-	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"\x8f\x01\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"\xfa\x01\n" +
+	"\vWaitRequest\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x10\n" +
+	"\x03uid\x18\x02 \x01(\tR\x03uid\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12:\n" +
+	"\tcondition\x18\x04 \x01(\x0e2\x1c.provisionr.v1.ConditionTypeR\tcondition\x123\n" +
+	"\atimeout\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x124\n" +
+	"\astarted\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\"\x81\x03\n" +
+	"\fWaitResponse\x121\n" +
+	"\x06result\x18\x01 \x01(\x0e2\x19.provisionr.v1.WaitResultR\x06result\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\x10\n" +
+	"\x03uid\x18\x03 \x01(\tR\x03uid\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generation\x124\n" +
+	"\astarted\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x128\n" +
+	"\n" +
+	"conditions\x18\x06 \x03(\v2\x18.provisionr.v1.ConditionR\n" +
+	"conditions\x124\n" +
+	"\afailure\x18\a \x01(\v2\x1a.provisionr.v1.SlotFailureR\afailure\x12\x19\n" +
+	"\bended_by\x18\b \x01(\x04R\aendedBy\x121\n" +
+	"\bremedies\x18\t \x03(\v2\x15.provisionr.v1.RemedyR\bremedies\"\x8f\x01\n" +
 	"\rWriteResponse\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x128\n" +
 	"\brollouts\x18\n" +
@@ -12513,7 +12806,16 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"request_id\x18\x0f \x01(\tR\trequestId\"Y\n" +
 	"\x13CreateTokenResponse\x12*\n" +
 	"\x05token\x18\x01 \x01(\v2\x14.provisionr.v1.TokenR\x05token\x12\x16\n" +
-	"\x06secret\x18\x02 \x01(\tR\x06secret*\xb9\x01\n" +
+	"\x06secret\x18\x02 \x01(\tR\x06secret*\xc7\x01\n" +
+	"\n" +
+	"WaitResult\x12\x1b\n" +
+	"\x17WAIT_RESULT_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13WAIT_RESULT_REACHED\x10\x01\x12\x16\n" +
+	"\x12WAIT_RESULT_HALTED\x10\x02\x12\x1b\n" +
+	"\x17WAIT_RESULT_ROLLED_BACK\x10\x03\x12\x1a\n" +
+	"\x16WAIT_RESULT_SUPERSEDED\x10\x04\x12\x17\n" +
+	"\x13WAIT_RESULT_DELETED\x10\x05\x12\x19\n" +
+	"\x15WAIT_RESULT_TIMED_OUT\x10\x06*\xb9\x01\n" +
 	"\fOutcomeState\x12\x1d\n" +
 	"\x19OUTCOME_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15OUTCOME_STATE_PENDING\x10\x01\x12\x18\n" +
@@ -12524,13 +12826,14 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x0fManifestService\x12\\\n" +
 	"\x04Plan\x12\x1a.provisionr.v1.PlanRequest\x1a\x1b.provisionr.v1.PlanResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\a\x82\xd3\xe4\x93\x02\r:\x01*\"\b/v1/plan\x12`\n" +
 	"\x05Apply\x12\x1b.provisionr.v1.ApplyRequest\x1a\x1c.provisionr.v1.ApplyResponse\"\x1c\xa8\xed\x18\x02\xe0\xf1\x18\a\x82\xd3\xe4\x93\x02\x0e:\x01*\"\t/v1/apply\x12}\n" +
-	"\fPlanMachines\x12\".provisionr.v1.PlanMachinesRequest\x1a#.provisionr.v1.PlanMachinesResponse\"$\xa8\xed\x18\x01\xe0\xf1\x18\a\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/plan:machines2\xa8\a\n" +
+	"\fPlanMachines\x12\".provisionr.v1.PlanMachinesRequest\x1a#.provisionr.v1.PlanMachinesResponse\"$\xa8\xed\x18\x01\xe0\xf1\x18\a\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/plan:machines2\x90\b\n" +
 	"\vPoolService\x12i\n" +
 	"\tListPools\x12\x1f.provisionr.v1.ListPoolsRequest\x1a .provisionr.v1.ListPoolsResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/pools\x12_\n" +
 	"\aGetPool\x12\x1d.provisionr.v1.GetPoolRequest\x1a\x13.provisionr.v1.Pool\" \xa8\xed\x18\x01\xe0\xf1\x18\x04\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/pools/{name}\x12n\n" +
 	"\n" +
 	"DeletePool\x12 .provisionr.v1.DeletePoolRequest\x1a\x1c.provisionr.v1.WriteResponse\" \xa8\xed\x18\x02\xe0\xf1\x18\x04\x82\xd3\xe4\x93\x02\x12*\x10/v1/pools/{name}\x12u\n" +
-	"\tScalePool\x12\x1f.provisionr.v1.ScalePoolRequest\x1a\x1c.provisionr.v1.WriteResponse\")\xa8\xed\x18\x02\xe0\xf1\x18\x04\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/v1/pools/{name}:scale\x12z\n" +
+	"\tScalePool\x12\x1f.provisionr.v1.ScalePoolRequest\x1a\x1c.provisionr.v1.WriteResponse\")\xa8\xed\x18\x02\xe0\xf1\x18\x04\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/v1/pools/{name}:scale\x12f\n" +
+	"\x04Wait\x12\x1a.provisionr.v1.WaitRequest\x1a\x1b.provisionr.v1.WaitResponse\"%\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x17\x12\x15/v1/pools/{pool}/wait\x12z\n" +
 	"\n" +
 	"ListProofs\x12 .provisionr.v1.ListProofsRequest\x1a!.provisionr.v1.ListProofsResponse\"'\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/pools/{pool}/proofs\x12}\n" +
 	"\n" +
@@ -12668,609 +12971,624 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_services_proto_rawDescData
 }
 
-var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 175)
+var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 177)
 var file_provisionr_v1_services_proto_goTypes = []any{
-	(OutcomeState)(0),                  // 0: provisionr.v1.OutcomeState
-	(*PlanMachinesRequest)(nil),        // 1: provisionr.v1.PlanMachinesRequest
-	(*PlanMachinesResponse)(nil),       // 2: provisionr.v1.PlanMachinesResponse
-	(*MachinePlan)(nil),                // 3: provisionr.v1.MachinePlan
-	(*ResourcePlan)(nil),               // 4: provisionr.v1.ResourcePlan
-	(*PlanRequest)(nil),                // 5: provisionr.v1.PlanRequest
-	(*Deletion)(nil),                   // 6: provisionr.v1.Deletion
-	(*PlanResponse)(nil),               // 7: provisionr.v1.PlanResponse
-	(*ApplyRequest)(nil),               // 8: provisionr.v1.ApplyRequest
-	(*ApplyResponse)(nil),              // 9: provisionr.v1.ApplyResponse
-	(*MeasureClocksRequest)(nil),       // 10: provisionr.v1.MeasureClocksRequest
-	(*MeasureClocksResponse)(nil),      // 11: provisionr.v1.MeasureClocksResponse
-	(*ClockOffset)(nil),                // 12: provisionr.v1.ClockOffset
-	(*ListReachRequest)(nil),           // 13: provisionr.v1.ListReachRequest
-	(*ListReachResponse)(nil),          // 14: provisionr.v1.ListReachResponse
-	(*Reach)(nil),                      // 15: provisionr.v1.Reach
-	(*ListPoolsRequest)(nil),           // 16: provisionr.v1.ListPoolsRequest
-	(*ListPoolsResponse)(nil),          // 17: provisionr.v1.ListPoolsResponse
-	(*GetPoolRequest)(nil),             // 18: provisionr.v1.GetPoolRequest
-	(*DeletePoolRequest)(nil),          // 19: provisionr.v1.DeletePoolRequest
-	(*ScalePoolRequest)(nil),           // 20: provisionr.v1.ScalePoolRequest
-	(*WriteResponse)(nil),              // 21: provisionr.v1.WriteResponse
-	(*ListProofsRequest)(nil),          // 22: provisionr.v1.ListProofsRequest
-	(*VerifyPoolRequest)(nil),          // 23: provisionr.v1.VerifyPoolRequest
-	(*ListProofsResponse)(nil),         // 24: provisionr.v1.ListProofsResponse
-	(*ListRolloutsRequest)(nil),        // 25: provisionr.v1.ListRolloutsRequest
-	(*ListRolloutsResponse)(nil),       // 26: provisionr.v1.ListRolloutsResponse
-	(*GetRolloutRequest)(nil),          // 27: provisionr.v1.GetRolloutRequest
-	(*RolloutStatus)(nil),              // 28: provisionr.v1.RolloutStatus
-	(*GenerationOutcome)(nil),          // 29: provisionr.v1.GenerationOutcome
-	(*Remedy)(nil),                     // 30: provisionr.v1.Remedy
-	(*RolloutMachine)(nil),             // 31: provisionr.v1.RolloutMachine
-	(*PauseRolloutRequest)(nil),        // 32: provisionr.v1.PauseRolloutRequest
-	(*ResumeRolloutRequest)(nil),       // 33: provisionr.v1.ResumeRolloutRequest
-	(*AbortRolloutRequest)(nil),        // 34: provisionr.v1.AbortRolloutRequest
-	(*AdoptImageRequest)(nil),          // 35: provisionr.v1.AdoptImageRequest
-	(*SteerRolloutResponse)(nil),       // 36: provisionr.v1.SteerRolloutResponse
-	(*UndoRolloutRequest)(nil),         // 37: provisionr.v1.UndoRolloutRequest
-	(*UndoRolloutResponse)(nil),        // 38: provisionr.v1.UndoRolloutResponse
-	(*ListRevisionsRequest)(nil),       // 39: provisionr.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil),      // 40: provisionr.v1.ListRevisionsResponse
-	(*RevisionInfo)(nil),               // 41: provisionr.v1.RevisionInfo
-	(*DiffRevisionsRequest)(nil),       // 42: provisionr.v1.DiffRevisionsRequest
-	(*DiffRevisionsResponse)(nil),      // 43: provisionr.v1.DiffRevisionsResponse
-	(*UpgradeAgentsRequest)(nil),       // 44: provisionr.v1.UpgradeAgentsRequest
-	(*UpgradeAgentsResponse)(nil),      // 45: provisionr.v1.UpgradeAgentsResponse
-	(*RebootMachineRequest)(nil),       // 46: provisionr.v1.RebootMachineRequest
-	(*ReplaceMachineRequest)(nil),      // 47: provisionr.v1.ReplaceMachineRequest
-	(*ListSnapshotsResponse)(nil),      // 48: provisionr.v1.ListSnapshotsResponse
-	(*HoldMachineRequest)(nil),         // 49: provisionr.v1.HoldMachineRequest
-	(*RemoveMachineRequest)(nil),       // 50: provisionr.v1.RemoveMachineRequest
-	(*RemoveMachineResponse)(nil),      // 51: provisionr.v1.RemoveMachineResponse
-	(*AdoptMachineRequest)(nil),        // 52: provisionr.v1.AdoptMachineRequest
-	(*AdoptMachineResponse)(nil),       // 53: provisionr.v1.AdoptMachineResponse
-	(*EnforceMachineRequest)(nil),      // 54: provisionr.v1.EnforceMachineRequest
-	(*EnforceMachineResponse)(nil),     // 55: provisionr.v1.EnforceMachineResponse
-	(*LeaveMachineRequest)(nil),        // 56: provisionr.v1.LeaveMachineRequest
-	(*LeaveMachineResponse)(nil),       // 57: provisionr.v1.LeaveMachineResponse
-	(*ListMachinesRequest)(nil),        // 58: provisionr.v1.ListMachinesRequest
-	(*ListMachinesResponse)(nil),       // 59: provisionr.v1.ListMachinesResponse
-	(*GetMachineRequest)(nil),          // 60: provisionr.v1.GetMachineRequest
-	(*MachineUsage)(nil),               // 61: provisionr.v1.MachineUsage
-	(*ServiceState)(nil),               // 62: provisionr.v1.ServiceState
-	(*ListResourcesResponse)(nil),      // 63: provisionr.v1.ListResourcesResponse
-	(*ResourceStatus)(nil),             // 64: provisionr.v1.ResourceStatus
-	(*DeleteMachineRequest)(nil),       // 65: provisionr.v1.DeleteMachineRequest
-	(*ExecRequest)(nil),                // 66: provisionr.v1.ExecRequest
-	(*ExecResponse)(nil),               // 67: provisionr.v1.ExecResponse
-	(*MachineExplanation)(nil),         // 68: provisionr.v1.MachineExplanation
-	(*ExplanationStep)(nil),            // 69: provisionr.v1.ExplanationStep
-	(*GetUserDataResponse)(nil),        // 70: provisionr.v1.GetUserDataResponse
-	(*GetConsoleRequest)(nil),          // 71: provisionr.v1.GetConsoleRequest
-	(*GetConsoleResponse)(nil),         // 72: provisionr.v1.GetConsoleResponse
-	(*ListZoneKeysRequest)(nil),        // 73: provisionr.v1.ListZoneKeysRequest
-	(*ListZoneKeysResponse)(nil),       // 74: provisionr.v1.ListZoneKeysResponse
-	(*ZoneKeyInfo)(nil),                // 75: provisionr.v1.ZoneKeyInfo
-	(*RollZoneKeyRequest)(nil),         // 76: provisionr.v1.RollZoneKeyRequest
-	(*ActivateZoneKeyRequest)(nil),     // 77: provisionr.v1.ActivateZoneKeyRequest
-	(*AuditProviderRequest)(nil),       // 78: provisionr.v1.AuditProviderRequest
-	(*AuditProviderResponse)(nil),      // 79: provisionr.v1.AuditProviderResponse
-	(*CheckProviderRequest)(nil),       // 80: provisionr.v1.CheckProviderRequest
-	(*CheckProviderResponse)(nil),      // 81: provisionr.v1.CheckProviderResponse
-	(*LoseProviderRequest)(nil),        // 82: provisionr.v1.LoseProviderRequest
-	(*LoseProviderResponse)(nil),       // 83: provisionr.v1.LoseProviderResponse
-	(*AuditEntry)(nil),                 // 84: provisionr.v1.AuditEntry
-	(*ListInfraRequest)(nil),           // 85: provisionr.v1.ListInfraRequest
-	(*ListZonesResponse)(nil),          // 86: provisionr.v1.ListZonesResponse
-	(*ListNetworksResponse)(nil),       // 87: provisionr.v1.ListNetworksResponse
-	(*ListProvidersResponse)(nil),      // 88: provisionr.v1.ListProvidersResponse
-	(*DeleteInfraRequest)(nil),         // 89: provisionr.v1.DeleteInfraRequest
-	(*GetObjectRequest)(nil),           // 90: provisionr.v1.GetObjectRequest
-	(*PutRecordRequest)(nil),           // 91: provisionr.v1.PutRecordRequest
-	(*DeleteRecordRequest)(nil),        // 92: provisionr.v1.DeleteRecordRequest
-	(*ListRecordsRequest)(nil),         // 93: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 94: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 95: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 96: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 97: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 98: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 99: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 100: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 101: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 102: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 103: provisionr.v1.SecretInfo
-	(*EarlierSecretUse)(nil),           // 104: provisionr.v1.EarlierSecretUse
-	(*PutSecretRequest)(nil),           // 105: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 106: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 107: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 108: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 109: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 110: provisionr.v1.DeleteWorkflowRequest
-	(*SteerWorkflowRequest)(nil),       // 111: provisionr.v1.SteerWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 112: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 113: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 114: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 115: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 116: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowOutputRequest)(nil),   // 117: provisionr.v1.GetWorkflowOutputRequest
-	(*WorkflowOutput)(nil),             // 118: provisionr.v1.WorkflowOutput
-	(*GetWorkflowFilesRequest)(nil),    // 119: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 120: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 121: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 122: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 123: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 124: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 125: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 126: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 127: provisionr.v1.Removed
-	(*CaptureProfileRequest)(nil),      // 128: provisionr.v1.CaptureProfileRequest
-	(*ProfileChunk)(nil),               // 129: provisionr.v1.ProfileChunk
-	(*ExportAuditTrailRequest)(nil),    // 130: provisionr.v1.ExportAuditTrailRequest
-	(*AuditChunk)(nil),                 // 131: provisionr.v1.AuditChunk
-	(*SendTestNoticeRequest)(nil),      // 132: provisionr.v1.SendTestNoticeRequest
-	(*SendTestNoticeResponse)(nil),     // 133: provisionr.v1.SendTestNoticeResponse
-	(*NoticeDelivery)(nil),             // 134: provisionr.v1.NoticeDelivery
-	(*SetLogLevelRequest)(nil),         // 135: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 136: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 137: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 138: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 139: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 140: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 141: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 142: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 143: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 144: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 145: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 146: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 147: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 148: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 149: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 150: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 151: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 152: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),          // 153: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 154: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),          // 155: provisionr.v1.EndSessionRequest
-	(*CreateSignInLinkRequest)(nil),    // 156: provisionr.v1.CreateSignInLinkRequest
-	(*CreateSignInLinkResponse)(nil),   // 157: provisionr.v1.CreateSignInLinkResponse
-	(*RevokeCertificateRequest)(nil),   // 158: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 159: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 160: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 161: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 162: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 163: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 164: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 165: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 166: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 167: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 168: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 169: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 170: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 171: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 172: provisionr.v1.CreateTokenResponse
-	nil,                                // 173: provisionr.v1.ApplyRequest.OriginsEntry
-	nil,                                // 174: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	nil,                                // 175: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	(*Object)(nil),                     // 176: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 177: google.protobuf.Duration
-	(*Version)(nil),                    // 178: provisionr.v1.Version
-	(*Change)(nil),                     // 179: provisionr.v1.Change
-	(*Machine)(nil),                    // 180: provisionr.v1.Machine
-	(Consistency)(0),                   // 181: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 182: provisionr.v1.Pool
-	(*Proof)(nil),                      // 183: provisionr.v1.Proof
-	(*timestamppb.Timestamp)(nil),      // 184: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 185: provisionr.v1.Caller
-	(*Undo)(nil),                       // 186: provisionr.v1.Undo
-	(*SlotFailure)(nil),                // 187: provisionr.v1.SlotFailure
-	(*Failure)(nil),                    // 188: provisionr.v1.Failure
-	(*FieldChange)(nil),                // 189: provisionr.v1.FieldChange
-	(*Snapshot)(nil),                   // 190: provisionr.v1.Snapshot
-	(*DiskUsage)(nil),                  // 191: provisionr.v1.DiskUsage
-	(*ProviderFinding)(nil),            // 192: provisionr.v1.ProviderFinding
-	(*Wish)(nil),                       // 193: provisionr.v1.Wish
-	(*Choice)(nil),                     // 194: provisionr.v1.Choice
-	(Phase)(0),                         // 195: provisionr.v1.Phase
-	(*BakedImage)(nil),                 // 196: provisionr.v1.BakedImage
-	(*Zone)(nil),                       // 197: provisionr.v1.Zone
-	(*Network)(nil),                    // 198: provisionr.v1.Network
-	(*Provider)(nil),                   // 199: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 200: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 201: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 202: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 203: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 204: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 205: provisionr.v1.WorkflowRun
-	(*StepPlan)(nil),                   // 206: provisionr.v1.StepPlan
-	(*CollectedFile)(nil),              // 207: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 208: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 209: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 210: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 211: provisionr.v1.MemberStatus
-	(*Grant)(nil),                      // 212: provisionr.v1.Grant
-	(*User)(nil),                       // 213: provisionr.v1.User
-	(*Token)(nil),                      // 214: provisionr.v1.Token
-	(Role)(0),                          // 215: provisionr.v1.Role
-	(*Origin)(nil),                     // 216: provisionr.v1.Origin
-	(*GetUpdatesRequest)(nil),          // 217: provisionr.v1.GetUpdatesRequest
-	(*GetUpdatesResponse)(nil),         // 218: provisionr.v1.GetUpdatesResponse
+	(WaitResult)(0),                    // 0: provisionr.v1.WaitResult
+	(OutcomeState)(0),                  // 1: provisionr.v1.OutcomeState
+	(*PlanMachinesRequest)(nil),        // 2: provisionr.v1.PlanMachinesRequest
+	(*PlanMachinesResponse)(nil),       // 3: provisionr.v1.PlanMachinesResponse
+	(*MachinePlan)(nil),                // 4: provisionr.v1.MachinePlan
+	(*ResourcePlan)(nil),               // 5: provisionr.v1.ResourcePlan
+	(*PlanRequest)(nil),                // 6: provisionr.v1.PlanRequest
+	(*Deletion)(nil),                   // 7: provisionr.v1.Deletion
+	(*PlanResponse)(nil),               // 8: provisionr.v1.PlanResponse
+	(*ApplyRequest)(nil),               // 9: provisionr.v1.ApplyRequest
+	(*ApplyResponse)(nil),              // 10: provisionr.v1.ApplyResponse
+	(*MeasureClocksRequest)(nil),       // 11: provisionr.v1.MeasureClocksRequest
+	(*MeasureClocksResponse)(nil),      // 12: provisionr.v1.MeasureClocksResponse
+	(*ClockOffset)(nil),                // 13: provisionr.v1.ClockOffset
+	(*ListReachRequest)(nil),           // 14: provisionr.v1.ListReachRequest
+	(*ListReachResponse)(nil),          // 15: provisionr.v1.ListReachResponse
+	(*Reach)(nil),                      // 16: provisionr.v1.Reach
+	(*ListPoolsRequest)(nil),           // 17: provisionr.v1.ListPoolsRequest
+	(*ListPoolsResponse)(nil),          // 18: provisionr.v1.ListPoolsResponse
+	(*GetPoolRequest)(nil),             // 19: provisionr.v1.GetPoolRequest
+	(*DeletePoolRequest)(nil),          // 20: provisionr.v1.DeletePoolRequest
+	(*ScalePoolRequest)(nil),           // 21: provisionr.v1.ScalePoolRequest
+	(*WaitRequest)(nil),                // 22: provisionr.v1.WaitRequest
+	(*WaitResponse)(nil),               // 23: provisionr.v1.WaitResponse
+	(*WriteResponse)(nil),              // 24: provisionr.v1.WriteResponse
+	(*ListProofsRequest)(nil),          // 25: provisionr.v1.ListProofsRequest
+	(*VerifyPoolRequest)(nil),          // 26: provisionr.v1.VerifyPoolRequest
+	(*ListProofsResponse)(nil),         // 27: provisionr.v1.ListProofsResponse
+	(*ListRolloutsRequest)(nil),        // 28: provisionr.v1.ListRolloutsRequest
+	(*ListRolloutsResponse)(nil),       // 29: provisionr.v1.ListRolloutsResponse
+	(*GetRolloutRequest)(nil),          // 30: provisionr.v1.GetRolloutRequest
+	(*RolloutStatus)(nil),              // 31: provisionr.v1.RolloutStatus
+	(*GenerationOutcome)(nil),          // 32: provisionr.v1.GenerationOutcome
+	(*Remedy)(nil),                     // 33: provisionr.v1.Remedy
+	(*RolloutMachine)(nil),             // 34: provisionr.v1.RolloutMachine
+	(*PauseRolloutRequest)(nil),        // 35: provisionr.v1.PauseRolloutRequest
+	(*ResumeRolloutRequest)(nil),       // 36: provisionr.v1.ResumeRolloutRequest
+	(*AbortRolloutRequest)(nil),        // 37: provisionr.v1.AbortRolloutRequest
+	(*AdoptImageRequest)(nil),          // 38: provisionr.v1.AdoptImageRequest
+	(*SteerRolloutResponse)(nil),       // 39: provisionr.v1.SteerRolloutResponse
+	(*UndoRolloutRequest)(nil),         // 40: provisionr.v1.UndoRolloutRequest
+	(*UndoRolloutResponse)(nil),        // 41: provisionr.v1.UndoRolloutResponse
+	(*ListRevisionsRequest)(nil),       // 42: provisionr.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil),      // 43: provisionr.v1.ListRevisionsResponse
+	(*RevisionInfo)(nil),               // 44: provisionr.v1.RevisionInfo
+	(*DiffRevisionsRequest)(nil),       // 45: provisionr.v1.DiffRevisionsRequest
+	(*DiffRevisionsResponse)(nil),      // 46: provisionr.v1.DiffRevisionsResponse
+	(*UpgradeAgentsRequest)(nil),       // 47: provisionr.v1.UpgradeAgentsRequest
+	(*UpgradeAgentsResponse)(nil),      // 48: provisionr.v1.UpgradeAgentsResponse
+	(*RebootMachineRequest)(nil),       // 49: provisionr.v1.RebootMachineRequest
+	(*ReplaceMachineRequest)(nil),      // 50: provisionr.v1.ReplaceMachineRequest
+	(*ListSnapshotsResponse)(nil),      // 51: provisionr.v1.ListSnapshotsResponse
+	(*HoldMachineRequest)(nil),         // 52: provisionr.v1.HoldMachineRequest
+	(*RemoveMachineRequest)(nil),       // 53: provisionr.v1.RemoveMachineRequest
+	(*RemoveMachineResponse)(nil),      // 54: provisionr.v1.RemoveMachineResponse
+	(*AdoptMachineRequest)(nil),        // 55: provisionr.v1.AdoptMachineRequest
+	(*AdoptMachineResponse)(nil),       // 56: provisionr.v1.AdoptMachineResponse
+	(*EnforceMachineRequest)(nil),      // 57: provisionr.v1.EnforceMachineRequest
+	(*EnforceMachineResponse)(nil),     // 58: provisionr.v1.EnforceMachineResponse
+	(*LeaveMachineRequest)(nil),        // 59: provisionr.v1.LeaveMachineRequest
+	(*LeaveMachineResponse)(nil),       // 60: provisionr.v1.LeaveMachineResponse
+	(*ListMachinesRequest)(nil),        // 61: provisionr.v1.ListMachinesRequest
+	(*ListMachinesResponse)(nil),       // 62: provisionr.v1.ListMachinesResponse
+	(*GetMachineRequest)(nil),          // 63: provisionr.v1.GetMachineRequest
+	(*MachineUsage)(nil),               // 64: provisionr.v1.MachineUsage
+	(*ServiceState)(nil),               // 65: provisionr.v1.ServiceState
+	(*ListResourcesResponse)(nil),      // 66: provisionr.v1.ListResourcesResponse
+	(*ResourceStatus)(nil),             // 67: provisionr.v1.ResourceStatus
+	(*DeleteMachineRequest)(nil),       // 68: provisionr.v1.DeleteMachineRequest
+	(*ExecRequest)(nil),                // 69: provisionr.v1.ExecRequest
+	(*ExecResponse)(nil),               // 70: provisionr.v1.ExecResponse
+	(*MachineExplanation)(nil),         // 71: provisionr.v1.MachineExplanation
+	(*ExplanationStep)(nil),            // 72: provisionr.v1.ExplanationStep
+	(*GetUserDataResponse)(nil),        // 73: provisionr.v1.GetUserDataResponse
+	(*GetConsoleRequest)(nil),          // 74: provisionr.v1.GetConsoleRequest
+	(*GetConsoleResponse)(nil),         // 75: provisionr.v1.GetConsoleResponse
+	(*ListZoneKeysRequest)(nil),        // 76: provisionr.v1.ListZoneKeysRequest
+	(*ListZoneKeysResponse)(nil),       // 77: provisionr.v1.ListZoneKeysResponse
+	(*ZoneKeyInfo)(nil),                // 78: provisionr.v1.ZoneKeyInfo
+	(*RollZoneKeyRequest)(nil),         // 79: provisionr.v1.RollZoneKeyRequest
+	(*ActivateZoneKeyRequest)(nil),     // 80: provisionr.v1.ActivateZoneKeyRequest
+	(*AuditProviderRequest)(nil),       // 81: provisionr.v1.AuditProviderRequest
+	(*AuditProviderResponse)(nil),      // 82: provisionr.v1.AuditProviderResponse
+	(*CheckProviderRequest)(nil),       // 83: provisionr.v1.CheckProviderRequest
+	(*CheckProviderResponse)(nil),      // 84: provisionr.v1.CheckProviderResponse
+	(*LoseProviderRequest)(nil),        // 85: provisionr.v1.LoseProviderRequest
+	(*LoseProviderResponse)(nil),       // 86: provisionr.v1.LoseProviderResponse
+	(*AuditEntry)(nil),                 // 87: provisionr.v1.AuditEntry
+	(*ListInfraRequest)(nil),           // 88: provisionr.v1.ListInfraRequest
+	(*ListZonesResponse)(nil),          // 89: provisionr.v1.ListZonesResponse
+	(*ListNetworksResponse)(nil),       // 90: provisionr.v1.ListNetworksResponse
+	(*ListProvidersResponse)(nil),      // 91: provisionr.v1.ListProvidersResponse
+	(*DeleteInfraRequest)(nil),         // 92: provisionr.v1.DeleteInfraRequest
+	(*GetObjectRequest)(nil),           // 93: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),           // 94: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),        // 95: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),         // 96: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),        // 97: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                     // 98: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),           // 99: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),        // 100: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),       // 101: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),    // 102: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),   // 103: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),         // 104: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),        // 105: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                 // 106: provisionr.v1.SecretInfo
+	(*EarlierSecretUse)(nil),           // 107: provisionr.v1.EarlierSecretUse
+	(*PutSecretRequest)(nil),           // 108: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),        // 109: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),       // 110: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),      // 111: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),               // 112: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),      // 113: provisionr.v1.DeleteWorkflowRequest
+	(*SteerWorkflowRequest)(nil),       // 114: provisionr.v1.SteerWorkflowRequest
+	(*RunWorkflowRequest)(nil),         // 115: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),        // 116: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),    // 117: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),   // 118: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),      // 119: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowOutputRequest)(nil),   // 120: provisionr.v1.GetWorkflowOutputRequest
+	(*WorkflowOutput)(nil),             // 121: provisionr.v1.WorkflowOutput
+	(*GetWorkflowFilesRequest)(nil),    // 122: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),               // 123: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),      // 124: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),    // 125: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),          // 126: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 127: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),               // 128: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),              // 129: provisionr.v1.WatchResponse
+	(*Removed)(nil),                    // 130: provisionr.v1.Removed
+	(*CaptureProfileRequest)(nil),      // 131: provisionr.v1.CaptureProfileRequest
+	(*ProfileChunk)(nil),               // 132: provisionr.v1.ProfileChunk
+	(*ExportAuditTrailRequest)(nil),    // 133: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                 // 134: provisionr.v1.AuditChunk
+	(*SendTestNoticeRequest)(nil),      // 135: provisionr.v1.SendTestNoticeRequest
+	(*SendTestNoticeResponse)(nil),     // 136: provisionr.v1.SendTestNoticeResponse
+	(*NoticeDelivery)(nil),             // 137: provisionr.v1.NoticeDelivery
+	(*SetLogLevelRequest)(nil),         // 138: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 139: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 140: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 141: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 142: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 143: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 144: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 145: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 146: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 147: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 148: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 149: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 150: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 151: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 152: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 153: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 154: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 155: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),          // 156: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 157: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),          // 158: provisionr.v1.EndSessionRequest
+	(*CreateSignInLinkRequest)(nil),    // 159: provisionr.v1.CreateSignInLinkRequest
+	(*CreateSignInLinkResponse)(nil),   // 160: provisionr.v1.CreateSignInLinkResponse
+	(*RevokeCertificateRequest)(nil),   // 161: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 162: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 163: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 164: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 165: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 166: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 167: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 168: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 169: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 170: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 171: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 172: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 173: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 174: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 175: provisionr.v1.CreateTokenResponse
+	nil,                                // 176: provisionr.v1.ApplyRequest.OriginsEntry
+	nil,                                // 177: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	nil,                                // 178: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	(*Object)(nil),                     // 179: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 180: google.protobuf.Duration
+	(*Version)(nil),                    // 181: provisionr.v1.Version
+	(*Change)(nil),                     // 182: provisionr.v1.Change
+	(*Machine)(nil),                    // 183: provisionr.v1.Machine
+	(Consistency)(0),                   // 184: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 185: provisionr.v1.Pool
+	(ConditionType)(0),                 // 186: provisionr.v1.ConditionType
+	(*timestamppb.Timestamp)(nil),      // 187: google.protobuf.Timestamp
+	(*Condition)(nil),                  // 188: provisionr.v1.Condition
+	(*SlotFailure)(nil),                // 189: provisionr.v1.SlotFailure
+	(*Proof)(nil),                      // 190: provisionr.v1.Proof
+	(*Caller)(nil),                     // 191: provisionr.v1.Caller
+	(*Undo)(nil),                       // 192: provisionr.v1.Undo
+	(*Failure)(nil),                    // 193: provisionr.v1.Failure
+	(*FieldChange)(nil),                // 194: provisionr.v1.FieldChange
+	(*Snapshot)(nil),                   // 195: provisionr.v1.Snapshot
+	(*DiskUsage)(nil),                  // 196: provisionr.v1.DiskUsage
+	(*ProviderFinding)(nil),            // 197: provisionr.v1.ProviderFinding
+	(*Wish)(nil),                       // 198: provisionr.v1.Wish
+	(*Choice)(nil),                     // 199: provisionr.v1.Choice
+	(Phase)(0),                         // 200: provisionr.v1.Phase
+	(*BakedImage)(nil),                 // 201: provisionr.v1.BakedImage
+	(*Zone)(nil),                       // 202: provisionr.v1.Zone
+	(*Network)(nil),                    // 203: provisionr.v1.Network
+	(*Provider)(nil),                   // 204: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 205: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 206: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 207: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 208: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 209: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 210: provisionr.v1.WorkflowRun
+	(*StepPlan)(nil),                   // 211: provisionr.v1.StepPlan
+	(*CollectedFile)(nil),              // 212: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 213: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 214: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 215: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 216: provisionr.v1.MemberStatus
+	(*Grant)(nil),                      // 217: provisionr.v1.Grant
+	(*User)(nil),                       // 218: provisionr.v1.User
+	(*Token)(nil),                      // 219: provisionr.v1.Token
+	(Role)(0),                          // 220: provisionr.v1.Role
+	(*Origin)(nil),                     // 221: provisionr.v1.Origin
+	(*GetUpdatesRequest)(nil),          // 222: provisionr.v1.GetUpdatesRequest
+	(*GetUpdatesResponse)(nil),         // 223: provisionr.v1.GetUpdatesResponse
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	176, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	177, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
-	3,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	178, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
-	4,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	176, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
-	6,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
-	179, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	178, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
-	176, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	177, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
-	173, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
-	179, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	178, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	180, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
-	12,  // 15: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	177, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	177, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	181, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
-	15,  // 19: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	178, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	181, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	177, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	182, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	178, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	181, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	177, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	178, // 27: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
-	28,  // 28: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	181, // 29: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	177, // 30: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	183, // 31: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	180, // 32: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	178, // 33: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	181, // 34: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
-	28,  // 35: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	178, // 36: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	181, // 37: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	184, // 38: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	185, // 39: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
-	30,  // 40: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
-	31,  // 41: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	178, // 42: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	184, // 43: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	29,  // 44: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	186, // 45: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	187, // 46: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
-	0,   // 47: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	187, // 48: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	184, // 49: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	184, // 50: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	188, // 51: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	178, // 52: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	179, // 53: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	178, // 54: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	181, // 55: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	41,  // 56: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	178, // 57: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	184, // 58: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	185, // 59: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	186, // 60: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	181, // 61: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	189, // 62: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	178, // 63: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	177, // 64: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	190, // 65: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
-	177, // 66: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
-	178, // 67: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	180, // 68: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	178, // 69: provisionr.v1.LeaveMachineResponse.version:type_name -> provisionr.v1.Version
-	181, // 70: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	177, // 71: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	180, // 72: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	178, // 73: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	181, // 74: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	191, // 75: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
-	177, // 76: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
-	62,  // 77: provisionr.v1.MachineUsage.services:type_name -> provisionr.v1.ServiceState
-	184, // 78: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
-	64,  // 79: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	184, // 80: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	177, // 81: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	69,  // 82: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
-	30,  // 83: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	178, // 84: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	184, // 85: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	181, // 86: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	75,  // 87: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	178, // 88: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	184, // 89: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	84,  // 90: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	178, // 91: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	192, // 92: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
-	193, // 93: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
-	194, // 94: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
-	178, // 95: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	195, // 96: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	196, // 97: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
-	181, // 98: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	197, // 99: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	178, // 100: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	198, // 101: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	178, // 102: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	199, // 103: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	178, // 104: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	181, // 105: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	200, // 106: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	181, // 107: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	95,  // 108: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	178, // 109: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	201, // 110: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	178, // 111: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	181, // 112: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	202, // 113: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	178, // 114: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	181, // 115: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	103, // 116: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	178, // 117: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	203, // 118: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	184, // 119: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
-	104, // 120: provisionr.v1.SecretInfo.earlier:type_name -> provisionr.v1.EarlierSecretUse
-	181, // 121: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	109, // 122: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	178, // 123: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	204, // 124: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	184, // 125: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	177, // 126: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
-	174, // 127: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	205, // 128: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	206, // 129: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
-	181, // 130: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	205, // 131: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	178, // 132: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	177, // 133: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	181, // 134: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	175, // 135: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	207, // 136: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	208, // 137: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	178, // 138: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	176, // 139: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	127, // 140: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	178, // 141: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	177, // 142: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
-	184, // 143: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	134, // 144: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
-	184, // 145: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	184, // 146: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	209, // 147: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	181, // 148: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	210, // 149: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	178, // 150: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	185, // 151: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	141, // 152: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	184, // 153: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	184, // 154: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	177, // 155: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	184, // 156: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	211, // 157: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	184, // 158: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	185, // 159: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	212, // 160: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	184, // 161: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	184, // 162: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
-	177, // 163: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	184, // 164: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	213, // 165: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	177, // 166: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	214, // 167: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	215, // 168: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	177, // 169: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	214, // 170: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	216, // 171: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	5,   // 172: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	8,   // 173: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	1,   // 174: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	16,  // 175: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	18,  // 176: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	19,  // 177: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	20,  // 178: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	22,  // 179: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	23,  // 180: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	10,  // 181: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	13,  // 182: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	25,  // 183: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	27,  // 184: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	32,  // 185: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	33,  // 186: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	34,  // 187: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	37,  // 188: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	35,  // 189: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
-	39,  // 190: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	42,  // 191: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	58,  // 192: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	60,  // 193: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	60,  // 194: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	60,  // 195: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
-	217, // 196: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
-	65,  // 197: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	66,  // 198: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	52,  // 199: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	54,  // 200: provisionr.v1.MachineService.EnforceMachine:input_type -> provisionr.v1.EnforceMachineRequest
-	56,  // 201: provisionr.v1.MachineService.LeaveMachine:input_type -> provisionr.v1.LeaveMachineRequest
-	44,  // 202: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	46,  // 203: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	47,  // 204: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	49,  // 205: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
-	60,  // 206: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
-	50,  // 207: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	60,  // 208: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	60,  // 209: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	71,  // 210: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	85,  // 211: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	85,  // 212: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	85,  // 213: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	90,  // 214: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	90,  // 215: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	90,  // 216: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	89,  // 217: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	78,  // 218: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	80,  // 219: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
-	82,  // 220: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	93,  // 221: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	91,  // 222: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	92,  // 223: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	73,  // 224: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	76,  // 225: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	77,  // 226: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	85,  // 227: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	97,  // 228: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	99,  // 229: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	89,  // 230: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	101, // 231: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	105, // 232: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	106, // 233: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	107, // 234: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	90,  // 235: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	110, // 236: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	112, // 237: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	111, // 238: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
-	114, // 239: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	116, // 240: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	117, // 241: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
-	119, // 242: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	121, // 243: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	122, // 244: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	123, // 245: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	123, // 246: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	125, // 247: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	139, // 248: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	146, // 249: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	148, // 250: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	150, // 251: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	142, // 252: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	144, // 253: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	151, // 254: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	152, // 255: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	135, // 256: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	132, // 257: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
-	137, // 258: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	130, // 259: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	128, // 260: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
-	163, // 261: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	165, // 262: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	166, // 263: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	158, // 264: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	159, // 265: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	161, // 266: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	168, // 267: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	170, // 268: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	171, // 269: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	153, // 270: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	155, // 271: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	156, // 272: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
-	7,   // 273: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 274: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	2,   // 275: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	17,  // 276: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	182, // 277: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	21,  // 278: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 279: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 280: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	24,  // 281: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 282: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	14,  // 283: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	26,  // 284: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	28,  // 285: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	36,  // 286: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 287: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 288: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	38,  // 289: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	36,  // 290: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
-	40,  // 291: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	43,  // 292: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	59,  // 293: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	180, // 294: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	63,  // 295: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	61,  // 296: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
-	218, // 297: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
-	21,  // 298: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	67,  // 299: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	53,  // 300: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	55,  // 301: provisionr.v1.MachineService.EnforceMachine:output_type -> provisionr.v1.EnforceMachineResponse
-	57,  // 302: provisionr.v1.MachineService.LeaveMachine:output_type -> provisionr.v1.LeaveMachineResponse
-	45,  // 303: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	21,  // 304: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	36,  // 305: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	180, // 306: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
-	48,  // 307: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
-	51,  // 308: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	68,  // 309: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	70,  // 310: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	72,  // 311: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	86,  // 312: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	87,  // 313: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	88,  // 314: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	197, // 315: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	198, // 316: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	199, // 317: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	21,  // 318: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	79,  // 319: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	81,  // 320: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
-	83,  // 321: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	94,  // 322: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	21,  // 323: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	21,  // 324: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	74,  // 325: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	21,  // 326: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	21,  // 327: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	96,  // 328: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	98,  // 329: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	100, // 330: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	21,  // 331: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	102, // 332: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	21,  // 333: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	21,  // 334: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	108, // 335: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	204, // 336: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	21,  // 337: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	113, // 338: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	204, // 339: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
-	115, // 340: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	205, // 341: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	118, // 342: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
-	120, // 343: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	205, // 344: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	205, // 345: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	124, // 346: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	208, // 347: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	126, // 348: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	140, // 349: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	147, // 350: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	149, // 351: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	21,  // 352: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	143, // 353: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	145, // 354: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	152, // 355: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	21,  // 356: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	136, // 357: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	133, // 358: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
-	138, // 359: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	131, // 360: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	129, // 361: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
-	164, // 362: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	21,  // 363: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	167, // 364: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	21,  // 365: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	160, // 366: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	162, // 367: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	169, // 368: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	172, // 369: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	21,  // 370: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	154, // 371: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	21,  // 372: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	157, // 373: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
-	273, // [273:374] is the sub-list for method output_type
-	172, // [172:273] is the sub-list for method input_type
-	172, // [172:172] is the sub-list for extension type_name
-	172, // [172:172] is the sub-list for extension extendee
-	0,   // [0:172] is the sub-list for field type_name
+	179, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	180, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	4,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
+	181, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	5,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
+	179, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	7,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
+	182, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
+	181, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	179, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	180, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	176, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
+	182, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	181, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	183, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	13,  // 15: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
+	180, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	180, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	184, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	16,  // 19: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
+	181, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	184, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	180, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	185, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	181, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	184, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	180, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	186, // 27: provisionr.v1.WaitRequest.condition:type_name -> provisionr.v1.ConditionType
+	180, // 28: provisionr.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
+	187, // 29: provisionr.v1.WaitRequest.started:type_name -> google.protobuf.Timestamp
+	0,   // 30: provisionr.v1.WaitResponse.result:type_name -> provisionr.v1.WaitResult
+	187, // 31: provisionr.v1.WaitResponse.started:type_name -> google.protobuf.Timestamp
+	188, // 32: provisionr.v1.WaitResponse.conditions:type_name -> provisionr.v1.Condition
+	189, // 33: provisionr.v1.WaitResponse.failure:type_name -> provisionr.v1.SlotFailure
+	33,  // 34: provisionr.v1.WaitResponse.remedies:type_name -> provisionr.v1.Remedy
+	181, // 35: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	31,  // 36: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	184, // 37: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	180, // 38: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	190, // 39: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	183, // 40: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	181, // 41: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	184, // 42: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	31,  // 43: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	181, // 44: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	184, // 45: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	187, // 46: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	191, // 47: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	33,  // 48: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
+	34,  // 49: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
+	181, // 50: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	187, // 51: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	32,  // 52: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
+	192, // 53: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	189, // 54: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	1,   // 55: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
+	189, // 56: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	187, // 57: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	187, // 58: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	193, // 59: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	181, // 60: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	182, // 61: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	181, // 62: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	184, // 63: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	44,  // 64: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
+	181, // 65: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	187, // 66: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	191, // 67: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	192, // 68: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	184, // 69: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	194, // 70: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	181, // 71: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	180, // 72: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	195, // 73: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
+	180, // 74: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
+	181, // 75: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	183, // 76: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	181, // 77: provisionr.v1.LeaveMachineResponse.version:type_name -> provisionr.v1.Version
+	184, // 78: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	180, // 79: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	183, // 80: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	181, // 81: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	184, // 82: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	196, // 83: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
+	180, // 84: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
+	65,  // 85: provisionr.v1.MachineUsage.services:type_name -> provisionr.v1.ServiceState
+	187, // 86: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
+	67,  // 87: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
+	187, // 88: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	180, // 89: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	72,  // 90: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	33,  // 91: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
+	181, // 92: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	187, // 93: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	184, // 94: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	78,  // 95: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	181, // 96: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	187, // 97: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	87,  // 98: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	181, // 99: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	197, // 100: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
+	198, // 101: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
+	199, // 102: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
+	181, // 103: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	200, // 104: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	201, // 105: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
+	184, // 106: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	202, // 107: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	181, // 108: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	203, // 109: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	181, // 110: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	204, // 111: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	181, // 112: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	184, // 113: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	205, // 114: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	184, // 115: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	98,  // 116: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	181, // 117: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	206, // 118: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	181, // 119: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	184, // 120: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	207, // 121: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	181, // 122: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	184, // 123: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	106, // 124: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	181, // 125: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	208, // 126: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	187, // 127: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
+	107, // 128: provisionr.v1.SecretInfo.earlier:type_name -> provisionr.v1.EarlierSecretUse
+	184, // 129: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	112, // 130: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	181, // 131: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	209, // 132: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	187, // 133: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	180, // 134: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
+	177, // 135: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	210, // 136: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	211, // 137: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
+	184, // 138: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	210, // 139: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	181, // 140: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	180, // 141: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	184, // 142: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	178, // 143: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	212, // 144: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	213, // 145: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	181, // 146: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	179, // 147: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	130, // 148: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	181, // 149: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	180, // 150: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
+	187, // 151: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	137, // 152: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
+	187, // 153: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	187, // 154: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	214, // 155: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	184, // 156: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	215, // 157: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	181, // 158: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	191, // 159: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	144, // 160: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	187, // 161: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	187, // 162: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	180, // 163: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	187, // 164: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	216, // 165: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	187, // 166: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	191, // 167: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	217, // 168: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	187, // 169: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	187, // 170: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
+	180, // 171: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	187, // 172: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	218, // 173: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	180, // 174: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	219, // 175: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	220, // 176: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	180, // 177: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	219, // 178: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	221, // 179: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	6,   // 180: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	9,   // 181: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	2,   // 182: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	17,  // 183: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	19,  // 184: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	20,  // 185: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	21,  // 186: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	22,  // 187: provisionr.v1.PoolService.Wait:input_type -> provisionr.v1.WaitRequest
+	25,  // 188: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	26,  // 189: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	11,  // 190: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	14,  // 191: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	28,  // 192: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	30,  // 193: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	35,  // 194: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	36,  // 195: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	37,  // 196: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	40,  // 197: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	38,  // 198: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
+	42,  // 199: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	45,  // 200: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	61,  // 201: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	63,  // 202: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	63,  // 203: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	63,  // 204: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
+	222, // 205: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
+	68,  // 206: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	69,  // 207: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	55,  // 208: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	57,  // 209: provisionr.v1.MachineService.EnforceMachine:input_type -> provisionr.v1.EnforceMachineRequest
+	59,  // 210: provisionr.v1.MachineService.LeaveMachine:input_type -> provisionr.v1.LeaveMachineRequest
+	47,  // 211: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	49,  // 212: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	50,  // 213: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	52,  // 214: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
+	63,  // 215: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
+	53,  // 216: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	63,  // 217: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	63,  // 218: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	74,  // 219: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	88,  // 220: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	88,  // 221: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	88,  // 222: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	93,  // 223: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	93,  // 224: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	93,  // 225: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	92,  // 226: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	81,  // 227: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	83,  // 228: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
+	85,  // 229: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	96,  // 230: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	94,  // 231: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	95,  // 232: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	76,  // 233: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	79,  // 234: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	80,  // 235: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	88,  // 236: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	100, // 237: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	102, // 238: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	92,  // 239: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	104, // 240: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	108, // 241: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	109, // 242: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	110, // 243: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	93,  // 244: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	113, // 245: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	115, // 246: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	114, // 247: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
+	117, // 248: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	119, // 249: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	120, // 250: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
+	122, // 251: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	124, // 252: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	125, // 253: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	126, // 254: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	126, // 255: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	128, // 256: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	142, // 257: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	149, // 258: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	151, // 259: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	153, // 260: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	145, // 261: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	147, // 262: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	154, // 263: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	155, // 264: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	138, // 265: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	135, // 266: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
+	140, // 267: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	133, // 268: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	131, // 269: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
+	166, // 270: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	168, // 271: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	169, // 272: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	161, // 273: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	162, // 274: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	164, // 275: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	171, // 276: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	173, // 277: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	174, // 278: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	156, // 279: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	158, // 280: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	159, // 281: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
+	8,   // 282: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	10,  // 283: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	3,   // 284: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	18,  // 285: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	185, // 286: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	24,  // 287: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 288: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	23,  // 289: provisionr.v1.PoolService.Wait:output_type -> provisionr.v1.WaitResponse
+	27,  // 290: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	27,  // 291: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	12,  // 292: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	15,  // 293: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	29,  // 294: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	31,  // 295: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	39,  // 296: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	39,  // 297: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	39,  // 298: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	41,  // 299: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	39,  // 300: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
+	43,  // 301: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	46,  // 302: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	62,  // 303: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	183, // 304: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	66,  // 305: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	64,  // 306: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
+	223, // 307: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
+	24,  // 308: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	70,  // 309: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	56,  // 310: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	58,  // 311: provisionr.v1.MachineService.EnforceMachine:output_type -> provisionr.v1.EnforceMachineResponse
+	60,  // 312: provisionr.v1.MachineService.LeaveMachine:output_type -> provisionr.v1.LeaveMachineResponse
+	48,  // 313: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	24,  // 314: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	39,  // 315: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	183, // 316: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
+	51,  // 317: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
+	54,  // 318: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	71,  // 319: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	73,  // 320: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	75,  // 321: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	89,  // 322: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	90,  // 323: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	91,  // 324: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	202, // 325: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	203, // 326: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	204, // 327: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	24,  // 328: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	82,  // 329: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	84,  // 330: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
+	86,  // 331: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	97,  // 332: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	24,  // 333: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	24,  // 334: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	77,  // 335: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	24,  // 336: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	24,  // 337: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	99,  // 338: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	101, // 339: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	103, // 340: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	24,  // 341: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	105, // 342: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	24,  // 343: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	24,  // 344: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	111, // 345: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	209, // 346: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	24,  // 347: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	116, // 348: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	209, // 349: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
+	118, // 350: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	210, // 351: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	121, // 352: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
+	123, // 353: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	210, // 354: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	210, // 355: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	127, // 356: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	213, // 357: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	129, // 358: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	143, // 359: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	150, // 360: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	152, // 361: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	24,  // 362: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	146, // 363: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	148, // 364: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	155, // 365: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	24,  // 366: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	139, // 367: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	136, // 368: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
+	141, // 369: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	134, // 370: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	132, // 371: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
+	167, // 372: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	24,  // 373: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	170, // 374: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	24,  // 375: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	163, // 376: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	165, // 377: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	172, // 378: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	175, // 379: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	24,  // 380: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	157, // 381: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	24,  // 382: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	160, // 383: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
+	282, // [282:384] is the sub-list for method output_type
+	180, // [180:282] is the sub-list for method input_type
+	180, // [180:180] is the sub-list for extension type_name
+	180, // [180:180] is the sub-list for extension extendee
+	0,   // [0:180] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -13294,40 +13612,40 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_workflow_proto_init()
 	file_provisionr_v1_services_proto_msgTypes[4].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[16].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[25].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[58].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[27].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[60].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[66].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[62].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[68].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
 		(*ExecResponse_Error)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[85].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[86].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[87].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[93].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[88].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[89].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[95].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[97].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[101].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[107].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[114].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[123].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[125].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[99].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[103].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[109].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[116].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[125].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[127].OneofWrappers = []any{
 		(*WatchResponse_Put)(nil),
 		(*WatchResponse_Removed)(nil),
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[163].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[168].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[165].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[170].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   175,
+			NumEnums:      2,
+			NumMessages:   177,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

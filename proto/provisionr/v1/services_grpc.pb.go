@@ -215,6 +215,7 @@ const (
 	PoolService_GetPool_FullMethodName       = "/provisionr.v1.PoolService/GetPool"
 	PoolService_DeletePool_FullMethodName    = "/provisionr.v1.PoolService/DeletePool"
 	PoolService_ScalePool_FullMethodName     = "/provisionr.v1.PoolService/ScalePool"
+	PoolService_Wait_FullMethodName          = "/provisionr.v1.PoolService/Wait"
 	PoolService_ListProofs_FullMethodName    = "/provisionr.v1.PoolService/ListProofs"
 	PoolService_VerifyPool_FullMethodName    = "/provisionr.v1.PoolService/VerifyPool"
 	PoolService_MeasureClocks_FullMethodName = "/provisionr.v1.PoolService/MeasureClocks"
@@ -232,6 +233,9 @@ type PoolServiceClient interface {
 	// DeletePool marks a pool for deletion. The pool disappears once its last machine is gone.
 	DeletePool(ctx context.Context, in *DeletePoolRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	ScalePool(ctx context.Context, in *ScalePoolRequest, opts ...grpc.CallOption) (*WriteResponse, error)
+	// Wait returns when a pool has reached a condition with a generation, when it cannot reach it, or when the timeout has passed. Each of
+	// these is a successful call, so check the result.
+	Wait(ctx context.Context, in *WaitRequest, opts ...grpc.CallOption) (*WaitResponse, error)
 	// ListProofs returns the last reported result for each machine and assumption. Those of a disconnected agent are marked as missing.
 	ListProofs(ctx context.Context, in *ListProofsRequest, opts ...grpc.CallOption) (*ListProofsResponse, error)
 	// VerifyPool reruns all proofs on the pool's machines and returns the results. Those that cannot be rerun are marked as missing.
@@ -290,6 +294,16 @@ func (c *poolServiceClient) ScalePool(ctx context.Context, in *ScalePoolRequest,
 	return out, nil
 }
 
+func (c *poolServiceClient) Wait(ctx context.Context, in *WaitRequest, opts ...grpc.CallOption) (*WaitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WaitResponse)
+	err := c.cc.Invoke(ctx, PoolService_Wait_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *poolServiceClient) ListProofs(ctx context.Context, in *ListProofsRequest, opts ...grpc.CallOption) (*ListProofsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListProofsResponse)
@@ -341,6 +355,9 @@ type PoolServiceServer interface {
 	// DeletePool marks a pool for deletion. The pool disappears once its last machine is gone.
 	DeletePool(context.Context, *DeletePoolRequest) (*WriteResponse, error)
 	ScalePool(context.Context, *ScalePoolRequest) (*WriteResponse, error)
+	// Wait returns when a pool has reached a condition with a generation, when it cannot reach it, or when the timeout has passed. Each of
+	// these is a successful call, so check the result.
+	Wait(context.Context, *WaitRequest) (*WaitResponse, error)
 	// ListProofs returns the last reported result for each machine and assumption. Those of a disconnected agent are marked as missing.
 	ListProofs(context.Context, *ListProofsRequest) (*ListProofsResponse, error)
 	// VerifyPool reruns all proofs on the pool's machines and returns the results. Those that cannot be rerun are marked as missing.
@@ -370,6 +387,9 @@ func (UnimplementedPoolServiceServer) DeletePool(context.Context, *DeletePoolReq
 }
 func (UnimplementedPoolServiceServer) ScalePool(context.Context, *ScalePoolRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ScalePool not implemented")
+}
+func (UnimplementedPoolServiceServer) Wait(context.Context, *WaitRequest) (*WaitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Wait not implemented")
 }
 func (UnimplementedPoolServiceServer) ListProofs(context.Context, *ListProofsRequest) (*ListProofsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListProofs not implemented")
@@ -476,6 +496,24 @@ func _PoolService_ScalePool_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PoolService_Wait_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WaitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PoolServiceServer).Wait(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PoolService_Wait_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PoolServiceServer).Wait(ctx, req.(*WaitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _PoolService_ListProofs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListProofsRequest)
 	if err := dec(in); err != nil {
@@ -572,6 +610,10 @@ var PoolService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _PoolService_ScalePool_Handler,
 		},
 		{
+			MethodName: "Wait",
+			Handler:    _PoolService_Wait_Handler,
+		},
+		{
 			MethodName: "ListProofs",
 			Handler:    _PoolService_ListProofs_Handler,
 		},
@@ -613,8 +655,8 @@ type RolloutServiceClient interface {
 	// ListRollouts returns the rollout status of every pool.
 	ListRollouts(ctx context.Context, in *ListRolloutsRequest, opts ...grpc.CallOption) (*ListRolloutsResponse, error)
 	GetRollout(ctx context.Context, in *GetRolloutRequest, opts ...grpc.CallOption) (*RolloutStatus, error)
-	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish, and failed machines
-	// are still repaired.
+	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and silent
+	// machines are neither started nor replaced.
 	PauseRollout(ctx context.Context, in *PauseRolloutRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
 	// ResumeRollout ends a pause, retries a halted generation, or approves a generation that is waiting after its first wave.
 	ResumeRollout(ctx context.Context, in *ResumeRolloutRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
@@ -737,8 +779,8 @@ type RolloutServiceServer interface {
 	// ListRollouts returns the rollout status of every pool.
 	ListRollouts(context.Context, *ListRolloutsRequest) (*ListRolloutsResponse, error)
 	GetRollout(context.Context, *GetRolloutRequest) (*RolloutStatus, error)
-	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish, and failed machines
-	// are still repaired.
+	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and silent
+	// machines are neither started nor replaced.
 	PauseRollout(context.Context, *PauseRolloutRequest) (*SteerRolloutResponse, error)
 	// ResumeRollout ends a pause, retries a halted generation, or approves a generation that is waiting after its first wave.
 	ResumeRollout(context.Context, *ResumeRolloutRequest) (*SteerRolloutResponse, error)

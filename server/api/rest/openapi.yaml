@@ -1609,6 +1609,62 @@ paths:
       tags:
         - Pool
       x-role: viewer
+  /v1/pools/{pool}/wait:
+    get:
+      description: Wait returns when a pool has reached a condition with a generation, when it cannot reach it, or when the timeout has passed. Each of these is a successful call, so check the result.
+      operationId: Wait
+      parameters:
+        - example: web
+          in: path
+          name: pool
+          required: true
+          schema:
+            type: string
+        - description: The pool's metadata.uid. If it is set and no such pool exists, the result is deleted. Without it, an unknown pool is an error.
+          in: query
+          name: uid
+          schema:
+            type: string
+        - description: 'The generation to wait for, as Apply returns it. Later generations that only resize the pool continue it. Default: the current one.'
+          in: query
+          name: generation
+          schema:
+            pattern: ^-?[0-9]+$
+            type: string
+        - description: 'Available, UpToDate or Settled. Default: Settled.'
+          in: query
+          name: condition
+          schema:
+            anyOf:
+              - $ref: '#/components/schemas/ConditionType'
+              - type: integer
+        - description: 'How long to wait. Maximum: 3600s. Default: 0s, which returns the present verdict at once.'
+          in: query
+          name: timeout
+          schema:
+            examples:
+              - 30s
+            type: string
+        - description: 'To continue a wait that timed out, send the uid, generation and started of its response. Failing machines end a wait only once it has lasted for a minute. Default: now.'
+          in: query
+          name: started
+          schema:
+            format: date-time
+            type: string
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/WaitResponse'
+          description: Success.
+      tags:
+        - Pool
+      x-role: viewer
   /v1/pools/{pool}:verify:
     post:
       description: VerifyPool reruns all proofs on the pool's machines and returns the results. Those that cannot be rerun are marked as missing.
@@ -2145,7 +2201,7 @@ paths:
       x-role: operator
   /v1/rollouts/{pool}:pause:
     post:
-      description: PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish, and failed machines are still repaired.
+      description: PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and silent machines are neither started nor replaced.
       operationId: PauseRollout
       parameters:
         - description: If empty, all pools are paused.
@@ -2249,7 +2305,7 @@ paths:
       x-role: operator
   /v1/rollouts:pause:
     post:
-      description: PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish, and failed machines are still repaired.
+      description: PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and silent machines are neither started nor replaced.
       operationId: PauseRollouts
       parameters:
         - $ref: '#/components/parameters/IdempotencyKey'
@@ -5297,7 +5353,7 @@ components:
         kind:
           type: string
         losses:
-          description: What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show these first.
+          description: What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show all of these next to the question.
           items:
             type: string
           type: array
@@ -5318,6 +5374,9 @@ components:
           items:
             type: string
           type: array
+        overview:
+          $ref: '#/components/schemas/Overview'
+          description: What a person needs besides the other fields to judge the change quickly. Older servers do not send it.
         provider:
           description: 'What the provider would use or change, one item per line: image, instance type, price class, subnet and firewall groups.'
           items:
@@ -5398,7 +5457,7 @@ components:
             - string
             - "null"
         losses:
-          description: What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show these first.
+          description: What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show all of these next to the question.
           items:
             type: string
           type:
@@ -5429,6 +5488,11 @@ components:
           type:
             - array
             - "null"
+        overview:
+          anyOf:
+            - $ref: '#/components/schemas/OverviewInput'
+            - type: "null"
+          description: What a person needs besides the other fields to judge the change quickly. Older servers do not send it.
         provider:
           description: 'What the provider would use or change, one item per line: image, instance type, price class, subnet and firewall groups.'
           items:
@@ -6148,6 +6212,97 @@ components:
             - type: "null"
           description: How many bytes of standard output precede that end.
       type: object
+    Condition:
+      description: Condition answers one question about a pool. Programs should decide by its status and reason; its message may be reworded.
+      properties:
+        command:
+          description: A command that lets the pool continue or shows more, if there is one.
+          type: string
+        message:
+          description: One sentence for people.
+          type: string
+        observedGeneration:
+          description: The generation of the pool that the answer is about.
+          pattern: ^-?[0-9]+$
+          type: string
+        reason:
+          $ref: '#/components/schemas/ConditionReason'
+        status:
+          description: Whether the condition holds.
+          type: boolean
+        type:
+          $ref: '#/components/schemas/ConditionType'
+      required:
+        - type
+        - status
+        - reason
+        - message
+        - observedGeneration
+        - command
+      type: object
+    ConditionInput:
+      additionalProperties: false
+      description: Condition answers one question about a pool. Programs should decide by its status and reason; its message may be reworded.
+      properties:
+        command:
+          description: A command that lets the pool continue or shows more, if there is one.
+          type:
+            - string
+            - "null"
+        message:
+          description: One sentence for people.
+          type:
+            - string
+            - "null"
+        observedGeneration:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: The generation of the pool that the answer is about.
+        reason:
+          anyOf:
+            - $ref: '#/components/schemas/ConditionReason'
+            - type: integer
+            - type: "null"
+        status:
+          description: Whether the condition holds.
+          type:
+            - boolean
+            - "null"
+        type:
+          anyOf:
+            - $ref: '#/components/schemas/ConditionType'
+            - type: integer
+            - type: "null"
+      type: object
+    ConditionReason:
+      description: ConditionReason says why a Condition has its status. Later releases may add reasons.
+      enum:
+        - CONDITION_REASON_UNSPECIFIED
+        - CONDITION_REASON_AS_EXPECTED
+        - CONDITION_REASON_DELETING
+        - CONDITION_REASON_TOO_FEW_MACHINES
+        - CONDITION_REASON_CHECKS_FAILING
+        - CONDITION_REASON_MACHINES_BEHIND
+        - CONDITION_REASON_MACHINES_RESTARTING
+        - CONDITION_REASON_AGENT_SILENT
+        - CONDITION_REASON_OLD_MACHINES_REMAIN
+        - CONDITION_REASON_PAUSED
+        - CONDITION_REASON_HALTED
+        - CONDITION_REASON_MACHINES_FAILING
+        - CONDITION_REASON_LOSS_REFUSED
+      type: string
+    ConditionType:
+      description: ConditionType names the question that a Condition answers.
+      enum:
+        - CONDITION_TYPE_UNSPECIFIED
+        - CONDITION_TYPE_AVAILABLE
+        - CONDITION_TYPE_UP_TO_DATE
+        - CONDITION_TYPE_SETTLED
+        - CONDITION_TYPE_STALLED
+      type: string
     Consent:
       description: Consent allows one kind of loss in some slots of a pool.
       properties:
@@ -7495,6 +7650,7 @@ components:
         - FAILURE_KIND_BOOT
         - FAILURE_KIND_NOTICE
         - FAILURE_KIND_EXPIRY
+        - FAILURE_KIND_ENDPOINT
       type: string
     FieldChange:
       description: FieldChange is a change to one spec field, identified by its path in the manifest.
@@ -11940,6 +12096,94 @@ components:
         - OUTCOME_STATE_ROLLED_BACK
         - OUTCOME_STATE_SUPERSEDED
       type: string
+    Overview:
+      description: Overview helps clients to show a change briefly. It never stands in for a loss or an error.
+      properties:
+        backups:
+          description: The state of the backups of the data that is lost, to show with the losses. The change's warnings may repeat these sentences.
+          items:
+            type: string
+          type: array
+        defaults:
+          description: The paths of the changed fields whose new value is the default.
+          items:
+            type: string
+          type: array
+        details:
+          description: Those of the change's moves and warnings that only repeat a loss or give background. A brief plan leaves them out.
+          items:
+            type: string
+          type: array
+        interruptions:
+          description: Which services are interrupted, that none is, or why that is unknown, in whole sentences. They cover all that the change's interrupts say, and also the machines that are replaced or deleted.
+          items:
+            type: string
+          type: array
+        offers:
+          description: The type, image and price class of the machines that the change launches, in one sentence for each provider.
+          items:
+            type: string
+          type: array
+        summary:
+          description: 'For a new pool: its main settings and the names of what it contains, to show in place of all its fields.'
+          items:
+            $ref: '#/components/schemas/FieldChange'
+          type: array
+      required:
+        - summary
+        - defaults
+        - offers
+        - interruptions
+        - backups
+        - details
+      type: object
+    OverviewInput:
+      additionalProperties: false
+      description: Overview helps clients to show a change briefly. It never stands in for a loss or an error.
+      properties:
+        backups:
+          description: The state of the backups of the data that is lost, to show with the losses. The change's warnings may repeat these sentences.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        defaults:
+          description: The paths of the changed fields whose new value is the default.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        details:
+          description: Those of the change's moves and warnings that only repeat a loss or give background. A brief plan leaves them out.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        interruptions:
+          description: Which services are interrupted, that none is, or why that is unknown, in whole sentences. They cover all that the change's interrupts say, and also the machines that are replaced or deleted.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        offers:
+          description: The type, image and price class of the machines that the change launches, in one sentence for each provider.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        summary:
+          description: 'For a new pool: its main settings and the names of what it contains, to show in place of all its fields.'
+          items:
+            $ref: '#/components/schemas/FieldChangeInput'
+          type:
+            - array
+            - "null"
+      type: object
     Package:
       description: Package is an apt or dnf package.
       properties:
@@ -12759,7 +13003,7 @@ components:
             $ref: '#/components/schemas/Download'
           type: array
         endpoints:
-          description: Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk.
+          description: Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk. Each port is proven at the machine's address, as endpoint.PORT, and a change that breaks it halts.
           items:
             $ref: '#/components/schemas/PoolEndpoint'
           type: array
@@ -13054,7 +13298,7 @@ components:
             - array
             - "null"
         endpoints:
-          description: Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk.
+          description: Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk. Each port is proven at the machine's address, as endpoint.PORT, and a change that breaks it halts.
           items:
             $ref: '#/components/schemas/PoolEndpointInput'
           maxItems: 32
@@ -13430,6 +13674,11 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        conditions:
+          description: Available, UpToDate, Settled and Stalled, in this order. To wait for one of them, call Wait.
+          items:
+            $ref: '#/components/schemas/Condition'
+          type: array
         failures:
           description: The first machines that fail, then those with a warning; at most ten.
           items:
@@ -13481,6 +13730,7 @@ components:
         - failures
         - places
         - baking
+        - conditions
       type: object
     PoolStatusInput:
       additionalProperties: false
@@ -13513,6 +13763,13 @@ components:
           minimum: 0
           type:
             - integer
+            - "null"
+        conditions:
+          description: Available, UpToDate, Settled and Stalled, in this order. To wait for one of them, call Wait.
+          items:
+            $ref: '#/components/schemas/ConditionInput'
+          type:
+            - array
             - "null"
         failures:
           description: The first machines that fail, then those with a warning; at most ten.
@@ -13703,7 +13960,7 @@ components:
         found:
           type: string
         holds:
-          description: 'For a check that must pass on any machine or on one: whether it passes on this one.'
+          description: 'For a check that must pass on any machine or on one: whether it passes on this one. For an endpoint: whether its port is open at the machine''s address.'
           type: boolean
         machine:
           description: The ID of the machine that was checked.
@@ -14758,12 +15015,22 @@ components:
         consents:
           $ref: '#/components/schemas/Consents'
           description: 'The losses that were agreed to. Unset if an earlier release stored the generation: it then allows all that follows from it.'
+        enforcedEndpoints:
+          description: 'The proofs of the endpoints that must not listen only on wrong addresses: all but those that may have done so before this change.'
+          items:
+            type: string
+          type: array
         generation:
           pattern: ^-?[0-9]+$
           type: string
         network:
           $ref: '#/components/schemas/NetworkSpec'
           description: The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
+        openEndpoints:
+          description: The proofs of the endpoints that were open on all serving machines before this change. They must be open after it too.
+          items:
+            type: string
+          type: array
         pool:
           type: string
         proven:
@@ -14799,6 +15066,8 @@ components:
         - secrets
         - resizes
         - slotProviders
+        - openEndpoints
+        - enforcedEndpoints
       type: object
     RevisionInfo:
       description: RevisionInfo is one generation of a pool.
@@ -14858,6 +15127,13 @@ components:
             - $ref: '#/components/schemas/ConsentsInput'
             - type: "null"
           description: 'The losses that were agreed to. Unset if an earlier release stored the generation: it then allows all that follows from it.'
+        enforcedEndpoints:
+          description: 'The proofs of the endpoints that must not listen only on wrong addresses: all but those that may have done so before this change.'
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         generation:
           anyOf:
             - pattern: ^-?[0-9]+$
@@ -14869,6 +15145,13 @@ components:
             - $ref: '#/components/schemas/NetworkSpecInput'
             - type: "null"
           description: The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
+        openEndpoints:
+          description: The proofs of the endpoints that were open on all serving machines before this change. They must be open after it too.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         pool:
           type:
             - string
@@ -19071,6 +19354,59 @@ components:
         - WAIT_KIND_BUDGET
         - WAIT_KIND_WINDOW
         - WAIT_KIND_MACHINE
+      type: string
+    WaitResponse:
+      properties:
+        conditions:
+          description: The pool's conditions at the end of the call. Empty if the pool no longer exists.
+          items:
+            $ref: '#/components/schemas/Condition'
+          type: array
+        endedBy:
+          description: The generation that rolled it back or superseded it. Wait for that one to follow a rollback.
+          pattern: ^-?[0-9]+$
+          type: string
+        failure:
+          $ref: '#/components/schemas/SlotFailure'
+          description: The failure that halted the generation, rolled it back or holds it up, if any.
+        generation:
+          pattern: ^-?[0-9]+$
+          type: string
+        message:
+          description: 'One sentence for people, which names the pool: how the wait ended, or what the pool still waits for.'
+          type: string
+        remedies:
+          description: Commands that let a halted pool continue, or that show what happened.
+          items:
+            $ref: '#/components/schemas/Remedy'
+          type: array
+        result:
+          $ref: '#/components/schemas/WaitResult'
+        started:
+          format: date-time
+          type: string
+        uid:
+          description: The pool that was waited for. The next two fields are the generation, and when the wait began.
+          type: string
+      required:
+        - result
+        - message
+        - uid
+        - generation
+        - conditions
+        - endedBy
+        - remedies
+      type: object
+    WaitResult:
+      description: WaitResult says how a wait ended. Only reached is a success.
+      enum:
+        - WAIT_RESULT_UNSPECIFIED
+        - WAIT_RESULT_REACHED
+        - WAIT_RESULT_HALTED
+        - WAIT_RESULT_ROLLED_BACK
+        - WAIT_RESULT_SUPERSEDED
+        - WAIT_RESULT_DELETED
+        - WAIT_RESULT_TIMED_OUT
       type: string
     WatchResponse:
       properties:
