@@ -336,6 +336,7 @@ func TestLostHolderRecoversWhereItsDataIs(t *testing.T) {
 		m.steer(&raftlogv1.SteerRollout{Paused: new("by a user")})
 		old := m.Read().MachineNamed("web-1").GetMetadata().GetName()
 		m.clouds["a"].Remove(reconciletest.ClusterID, old)
+		m.Remove("machines", old) // The pause would keep it otherwise.
 		m.Until("web-1 is repaired", func(s *state.Snapshot) bool {
 			now := s.MachineNamed("web-1")
 			return now.GetMetadata().GetName() != old && now.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
