@@ -70,6 +70,9 @@ func (w *walk) settled(name string) bool {
 
 var quoted = regexp.MustCompile("`provisionr ([^`]+)`")
 
+// anyMachine is advised when many machines are dead at once: a person has to name those that are lost.
+const anyMachine = "delete machine NAME"
+
 // advice returns a pool's rollout, and the commands that `get pools`, `rollout status` and `why` name.
 func (w *walk) advice(name string) (rollout *provisionrv1.RolloutStatus, commands []string) {
 	rollout, _ = w.GetRollout(w.ctx, &provisionrv1.GetRolloutRequest{Pool: name})
@@ -79,6 +82,11 @@ func (w *walk) advice(name string) (rollout *provisionrv1.RolloutStatus, command
 		if m.Status.Phase != provisionrv1.Phase_PHASE_GONE {
 			why := must(w.ExplainMachine(w.ctx, &provisionrv1.GetMachineRequest{Name: m.Metadata.Name}))
 			remedies, text = append(remedies, why.Remedies...), text+why.Summary
+		}
+	}
+	for _, f := range pool.GetStatus().GetFailures() {
+		if strings.Contains(f.GetFailure().GetNext(), anyMachine) { // `status` shows it also while a halt fills the pool's message.
+			commands = append(commands, anyMachine)
 		}
 	}
 	for _, match := range quoted.FindAllStringSubmatch(text, -1) {
@@ -116,8 +124,6 @@ func (w *walk) attend(p *pool, tried map[string]int, late bool) {
 			order = []string{"machine release", "delete disk", "rollout undo", "rollout resume"}
 		}
 	}
-	// When many machines are dead at once, a person has to name those that are lost.
-	const anyMachine = "delete machine NAME"
 	outage := slices.Contains(commands, anyMachine)
 	commands = slices.DeleteFunc(commands, func(c string) bool { return c == anyMachine })
 	if late && (outage || p.spec.GetSafety().GetRepairDisabled() || p.spec.GetRollout().GetMustDrain()) {
