@@ -2,7 +2,10 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -116,19 +119,36 @@ func undoTarget(snapshot *state.Snapshot, p *provisionrv1.Pool, to uint64) (*pro
 		}
 		target = all[i]
 	}
+	current := snapshot.CurrentRevision(p)
+	differs := func(r *provisionrv1.Revision) bool { return snapshot.Differs(current, r) }
 	switch {
+	case generation == 1:
+		return nil, errs.New(errs.Conflict, "there is nothing to undo: pool %s has not changed since it was created", pool)
+	case !slices.ContainsFunc(snapshot.RevisionsOf(p), differs):
+		return nil, errs.New(errs.Conflict, "there is nothing to undo: %s, and the history of pool %s has no other change", undoLeavesAlone, pool).
+			WithHint(changeDirectly, pool)
 	case target == nil:
-		return nil, errs.New(errs.Conflict, "cannot undo generation %d of pool %s: every other stored spec was undone or never proven",
-			generation, pool).
+		return nil, errs.New(errs.Conflict, "cannot roll pool %s back: each earlier configuration was undone or never worked on all machines", pool).
 			WithHint("choose a generation with --to; `provisionr rollout history %s` lists them", pool)
-	case !snapshot.Differs(snapshot.CurrentRevision(p), target):
-		return nil, nothingToUndo(pool, generation, target)
+	case !differs(target):
+		return nil, nothingToUndo(pool, current, target)
 	}
 	return target, nil
 }
 
-func nothingToUndo(pool string, generation uint64, as *provisionrv1.Revision) error {
-	err := errs.New(errs.Conflict, "there is nothing to undo: generation %d of pool %s has the same spec as generation %d", generation, pool, as.GetGeneration())
+const (
+	// undoLeavesAlone names the main settings that [state.Reverted] keeps.
+	undoLeavesAlone = "an undo leaves size, protection, lifetimes, scaling, jobs and baking alone"
+	changeDirectly  = "change those with `provisionr scale %[1]s SIZE`, `provisionr unprotect %[1]s` or `provisionr edit pool %[1]s`"
+)
+
+// nothingToUndo explains why going back to a revision would not change the pool.
+func nothingToUndo(pool string, current, as *provisionrv1.Revision) error {
+	same := fmt.Sprintf("pool %s already has the configuration of generation %d", pool, as.GetGeneration())
+	if !proto.Equal(current.GetSpec(), as.GetSpec()) {
+		return errs.New(errs.Conflict, "there is nothing to undo: %s, and otherwise %s", undoLeavesAlone, same).WithHint(changeDirectly, pool)
+	}
+	err := errs.New(errs.Conflict, "there is nothing to undo: %s", same)
 	if !as.GetProven() {
 		return err
 	}

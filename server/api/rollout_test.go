@@ -110,11 +110,11 @@ func TestRolloutStatus(t *testing.T) {
 		do   func()
 		want string
 	}{
-		{"applied", func() {}, "progressing: 0 of 3 machines have generation 2"},
-		{"one tries it", func() { release(machines[0]) }, "progressing: zk-1: verifying generation 2"},
+		{"applied", func() {}, "progressing: 0 of 3 machines have the change"},
+		{"one tries it", func() { release(machines[0]) }, "progressing: zk-1: it is applying and checking the change"},
 		{"it needs a turn", func() {
 			c.says(machines[0], &provisionrv1.AgentStatus{Interrupts: []string{"restart zookeeper.service: /etc/zoo.cfg changes"}, TakesTurns: true})
-		}, "progressing: zk-1 waits for its turn: restart zookeeper.service: /etc/zoo.cfg changes"},
+		}, "progressing: zk-1 waits until it may be interrupted: restart zookeeper.service: /etc/zoo.cfg changes"},
 		{"the leader says why it gets none", func() { waits(provisionrv1.WaitKind_WAIT_KIND_CHECKS, "check leader holds on 0 machines") },
 			"waiting: check leader holds on 0 machines"},
 		{"it has it", func() {
@@ -122,14 +122,14 @@ func TestRolloutStatus(t *testing.T) {
 			c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
 				Id: machines[0], Reason: "restart zookeeper.service", Deadline: timestamppb.New(time.Now().Add(time.Minute)),
 			}}})
-		}, "progressing: zk-1 has its turn: restart zookeeper.service (provisionr rollout pause zk)"},
+		}, "progressing: zk-1 is being interrupted: restart zookeeper.service (provisionr rollout pause zk)"},
 		{"it fails", func() {
 			c.says(machines[0], &provisionrv1.AgentStatus{Message: "zookeeper.service: bad config", Failed: true, TakesTurns: true})
 		}, "waiting: zk-1 fails: zookeeper.service: bad config (provisionr describe machine zk-1)"},
 		{"it starts slowly", func() {
 			c.says(machines[0], &provisionrv1.AgentStatus{TakesTurns: true})
 			degrades(provisionrv1.FailureKind_FAILURE_KIND_CHECK, "nothing listens")
-		}, "progressing: zk-1 has its turn: restart zookeeper.service (provisionr rollout pause zk)"},
+		}, "progressing: zk-1 is being interrupted: restart zookeeper.service (provisionr rollout pause zk)"},
 		{"it crashes", func() { degrades(provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, "crash loop") },
 			"waiting: zk-1 fails: crash loop (provisionr describe machine zk-1)"},
 		{"halted", func() { c.steered(&raftlogv1.SteerRollout{Pool: "zk", Halted: text("zk-1 fails with it")}) },
@@ -141,7 +141,7 @@ func TestRolloutStatus(t *testing.T) {
 				Id: machines[0], Since: c.store.Read().Machine(machines[0]).GetStatus().GetTurn().GetSince(),
 			}}})
 			c.proves(machines[0], 2)
-		}, "waiting: generation 2 is proven on 1 machine and is waiting for approval (provisionr rollout resume zk)"},
+		}, "waiting: the change works on 1 machine and is waiting for approval (provisionr rollout resume zk)"},
 		{"paused", func() { c.steered(&raftlogv1.SteerRollout{Pool: "zk", Paused: text("asked for by ann")}) },
 			"paused: asked for by ann (provisionr rollout resume zk)"},
 		{"all paused", func() {
@@ -154,7 +154,7 @@ func TestRolloutStatus(t *testing.T) {
 			for _, id := range machines {
 				c.proves(id, 2)
 			}
-		}, "done: generation 2 is proven on all 3 machines"},
+		}, "done: every machine has the latest change and has passed its proofs"},
 		{"another machine takes a place", func() {
 			_, err := c.Do(t.Context(), nil, newID(), losstest.Replace(machines[1]))
 			c.ok(err)
@@ -263,6 +263,21 @@ func TestSecondUndoIsNoRedo(t *testing.T) {
 	}
 }
 
+func TestUndoAfterScalingSaysThatItLeavesTheSize(t *testing.T) {
+	c := newCluster(t)
+	pool := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{respecified("blue", false)}}
+	_, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), pool)
+	c.ok(err)
+	_, err = provisionrv1.NewPoolServiceClient(c.as(operator)).ScalePool(t.Context(), &provisionrv1.ScalePoolRequest{Name: "zk", Size: 4})
+	c.ok(err)
+	for _, to := range []uint64{0, 1} {
+		_, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk", To: to})
+		if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "an undo leaves size, protection") {
+			t.Errorf("to generation %d: got %v, want a refusal that says what an undo leaves alone", to, err)
+		}
+	}
+}
+
 // Safeguard: An undo keeps the pool's size.
 func TestUndoRollout(t *testing.T) {
 	c, _ := rolling(t, false)
@@ -284,7 +299,7 @@ func TestUndoRollout(t *testing.T) {
 	}
 	// Whoever types it twice does not get the bad one back.
 	_, err = api.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: "zk"})
-	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "has the same spec as generation 1") {
+	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "already has the configuration of generation 1") {
 		t.Errorf("undone twice: %v", err)
 	}
 	_, err = api.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: "zk", To: 9})

@@ -121,7 +121,7 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 	case findings.Audits(s.GetFailure()):
 		return "waiting", "only audits", ""
 	case s.GetAgent().GetFailed():
-		return "failing", "cannot converge", s.GetAgent().GetMessage()
+		return "failing", "cannot apply its configuration", s.GetAgent().GetMessage()
 	case phase == provisionrv1.Phase_PHASE_DEGRADED:
 		return "degraded", "fails a proof", s.GetReason()
 	case phase <= provisionrv1.Phase_PHASE_LAUNCHING && age > slowStep,

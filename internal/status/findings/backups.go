@@ -30,7 +30,7 @@ func Backups(s *provisionrv1.BackupStatus, now time.Time) string {
 	if s.Oldest == nil {
 		saved = "no backup yet"
 	} else if s.Without > 0 {
-		saved += fmt.Sprintf(", but %d of %d slots never", s.Without, s.Slots)
+		saved += fmt.Sprintf(", but there is no backup of %d of the %d machines", s.Without, s.Slots)
 	}
 	if s.Restored != nil {
 		restored = fmt.Sprintf("last restored successfully %s ago, in a drill of %s", Span(now.Sub(s.Restored.AsTime())), Span(s.Took.AsDuration()))

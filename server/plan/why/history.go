@@ -35,11 +35,7 @@ func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 			"the machine was created for generation %d of pool %s; its earliest events have expired", m.GetSpec().GetPoolGeneration(), m.GetSpec().GetPool())})
 	}
 	for _, e := range own {
-		message := e.GetMessage()
-		if e.GetReason() == "AuditDifference" && e.GetSubject() != "" {
-			message = e.GetSubject() + " differs from its desired state, and was left unchanged" // Without the diff.
-		}
-		steps = append(steps, eventStep(e, stageOf(e.GetReason()), message))
+		steps = append(steps, eventStep(e, stageOf(e.GetReason()), eventText(e)))
 	}
 	for _, more := range slices.Concat(generations(s, m, requests), launch(m), tasks(s, m)) {
 		at := slices.IndexFunc(steps, func(other *step) bool {
@@ -54,6 +50,20 @@ func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 		steps = slices.Insert(steps, at, more)
 	}
 	return steps
+}
+
+// eventText returns an event's message as an explanation shows it. Stored messages cannot be reworded, because servers of all
+// releases must derive the same state from the log.
+func eventText(e *provisionrv1.Event) string {
+	switch reason := e.GetReason(); {
+	case reason == "AuditDifference" && e.GetSubject() != "":
+		return e.GetSubject() + " differs from its desired state, and was left unchanged" // Without the diff.
+	case reason == "GenerationReleased":
+		return e.GetSlot() + " gets the change before the others"
+	case reason == "TurnBegun":
+		return strings.Replace(e.GetMessage(), "has its turn", "is being interrupted", 1)
+	}
+	return e.GetMessage()
 }
 
 func explainsDeparture(reason string) bool {

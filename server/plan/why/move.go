@@ -20,7 +20,7 @@ func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	case r.Block != nil:
 		return fmt.Sprintf("%s will be replaced, losing %s, but not yet: %s", slot, r.Loss(), r.Block)
 	}
-	return fmt.Sprintf("%s will be replaced in its turn, losing %s%s", slot, r.Loss(), r.Surprises())
+	return fmt.Sprintf("%s will be replaced as soon as its pool can spare it, losing %s%s", slot, r.Loss(), r.Surprises())
 }
 
 // replacingCosts is the effect of `machine replace` as a remedy.
@@ -30,7 +30,7 @@ func replacingCosts(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 		return "replaces it, and " + insteadOfRecovery(snapshot, m)
 	}
 	if r.Adopted {
-		return "frees its slot; " + findings.KeepsRunning
+		return "frees its name for another machine; " + findings.KeepsRunning
 	}
 	return "replaces it; its data is lost, except on kept disks" + r.Surprises()
 }

@@ -178,11 +178,11 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 	case interrupts != "":
 		out.State, out.Reason, out.Since = machineWaiting, interrupts, nil
 	case slot.Wanted != generation:
-		out.State, out.Reason, out.Since = machineHeld, fmt.Sprintf("it keeps generation %d for now", out.Wanted), nil
+		out.State, out.Reason, out.Since = machineHeld, "it keeps its previous configuration for now", nil
 	case slot.Unbalanced != nil:
 		out.State, out.Reason, out.Since = machineChanging, "it is ready", slot.Unbalanced.GetSince()
 	case !slot.UpToDate:
-		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, fmt.Sprintf("verifying generation %d", generation)), p.GetRollout().GetSince()
+		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, "it is applying and checking the change"), p.GetRollout().GetSince()
 	default:
 		out.State, out.Since = machineProven, s.GetProvenAt()
 	}
@@ -281,7 +281,7 @@ func (e *explainer) explain() {
 		e.Next = untilResumed
 		e.remedy("ends the cluster-wide pause", "provisionr rollout resume --all")
 	case whole:
-		e.is(RolloutDone, fmt.Sprintf("generation %d is proven on all %d machines", e.Generation, e.Size), nil)
+		e.is(RolloutDone, "every machine has the latest change and has passed its proofs", nil)
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_WATCH && broken == nil:
 		state := RolloutWaiting
 		if wait.GetSlot() != "" {
@@ -291,9 +291,9 @@ func (e *explainer) explain() {
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_CHECKS && broken == nil:
 		e.waits(RolloutWaiting, wait)
 	case turn != nil:
-		e.is(RolloutProgressing, fmt.Sprintf("%s has its turn: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
-		e.Next = "once it is proven again, " + following(waiting+held)
-		e.remedy("stops further turns from starting", "provisionr rollout pause %s", e.Pool)
+		e.is(RolloutProgressing, fmt.Sprintf("%s is being interrupted: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
+		e.Next = "once it passes its proofs again, " + following(waiting+held)
+		e.remedy("keeps further machines from being interrupted", "provisionr rollout pause %s", e.Pool)
 	case broken != nil:
 		e.is(RolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
 		e.Next = "the machine is repaired or replaced; then " + following(waiting+held)
@@ -306,14 +306,14 @@ func (e *explainer) explain() {
 			e.remedy(e.replacing, "provisionr machine replace %s", broken.GetMachine())
 		}
 	case AwaitsApproval(e.pool, e.RolloutStatus):
-		e.is(RolloutWaiting, fmt.Sprintf("generation %d is proven on %s and is waiting for approval", e.Generation, text.Count(int(e.Done), "machine")), e.provenLast())
+		e.is(RolloutWaiting, fmt.Sprintf("the change works on %s and is waiting for approval", text.Count(int(e.Done), "machine")), e.provenLast())
 		e.Asks = true
 		e.Next = "nothing until you act"
 		e.remedy("approves it for the remaining machines", "provisionr rollout resume %s", e.Pool)
 		e.remedy("leaves the remaining machines unchanged", "provisionr rollout abort %s", e.Pool)
 	case one != nil:
 		e.is(RolloutProgressing, fmt.Sprintf("%s: %s", one.GetMachine(), one.GetReason()), one.GetSince())
-		e.Next = "once it is proven, " + following(waiting+held)
+		e.Next = "once it passes its proofs, " + following(waiting+held)
 	case e.held.Hold != nil && (wait.GetSlot() == e.held.Name || wait == nil && !e.held.UpToDate):
 		e.is(RolloutWaiting, e.held.Name+" is "+findings.Held(e.held.Hold), e.held.Hold.GetSince())
 		e.Next = "the rollout continues when the hold ends"
@@ -325,10 +325,10 @@ func (e *explainer) explain() {
 		e.Next = "nothing until you act"
 		e.Remedies = append(e.Remedies, findings.AuditRemedies(waiter.GetMachine())...)
 	case waiter != nil:
-		e.is(RolloutProgressing, fmt.Sprintf("%s waits for its turn: %s", waiter.GetMachine(), waiter.GetReason()), nil)
-		e.Next = "it gets one as soon as the pool's safety, checks and windows allow"
+		e.is(RolloutProgressing, fmt.Sprintf("%s waits until it may be interrupted: %s", waiter.GetMachine(), waiter.GetReason()), nil)
+		e.Next = "that happens as soon as the pool's safety, checks and windows allow"
 	default:
-		e.is(RolloutProgressing, fmt.Sprintf("%d of %d machines have generation %d", e.Done, e.Size, e.Generation), nil)
+		e.is(RolloutProgressing, fmt.Sprintf("%d of %d machines have the change", e.Done, e.Size), nil)
 		e.Next = "the next machine follows in a moment"
 	}
 }
@@ -397,10 +397,10 @@ func (e *explainer) halted() {
 		e.Next = "nothing until you act: " + text.Few(others) + " will stay unchanged"
 	}
 	if e.back != 0 {
-		e.remedy(fmt.Sprintf("rolls back to generation %d, the last proven one", e.back), "provisionr rollout undo %s", e.Pool)
+		e.remedy(fmt.Sprintf("rolls back to the last configuration that worked (generation %d)", e.back), "provisionr rollout undo %s", e.Pool)
 	}
 	e.remedy("applies a corrected manifest, failing machines first", "provisionr apply -f FILE")
-	e.remedy("retries the same generation", "provisionr rollout resume %s", e.Pool)
+	e.remedy("tries the same change again", "provisionr rollout resume %s", e.Pool)
 	if e.broken != nil {
 		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", e.broken.GetMachine())
 	}

@@ -51,7 +51,7 @@ func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineSte
 	case status.GetHold() != nil:
 		return TurnWait{slot + " is " + findings.Held(status.GetHold()), findings.HoldRemedy(slot, status.GetHold())}
 	case rollout.HaltKeeps(s, m, steps):
-		cause := fmt.Sprintf("the rollout is halted, and a turn would apply generation %d to %s", state.Wanted(pool, m), slot)
+		cause := fmt.Sprintf("the rollout is halted, and interrupting %s would apply the halted change to it", slot)
 		if s.RollbackTarget(pool) == nil {
 			return turnWait(cause, "rollout resume "+name, "retries it")
 		}
@@ -59,7 +59,7 @@ func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineSte
 	case pool.GetRollout().GetPaused() != "":
 		effect := "ends the pause"
 		if pool.GetRollout().GetHalted() != "" {
-			effect += ", but also retries the halted generation unless you undo that first"
+			effect += ", but also retries the halted change unless you undo that first"
 		}
 		return turnWait("the pool's rollout is paused", "rollout resume "+name, effect)
 	case s.Cluster().GetPaused() != "":
@@ -105,7 +105,7 @@ func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
 	case view.Slot(t.Snapshot.Slot(wait.GetSlot()).GetIndex()).CannotDrain != nil:
 		return TurnWait{Cause: wait.GetMessage()}
 	case !view.Budget.MayInterrupt():
-		return TurnWait{Cause: limit + ", and other machines have their turns"}
+		return TurnWait{Cause: limit + ", and other machines are being interrupted"}
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_MACHINE && findings.Leaves(t.Snapshot.MachineNamed(wait.GetSlot())):
 		return TurnWait{Cause: wait.GetMessage()}
 	}
@@ -125,7 +125,7 @@ func (t *TurnWaits) describe(w state.Work, remedies *[]*provisionrv1.Remedy) str
 	if wait.Remedy != nil && !slices.ContainsFunc(*remedies, same) {
 		*remedies = append(*remedies, wait.Remedy)
 	}
-	return fmt.Sprintf("run %s waits for the turn of %s: %s", w.Run.GetMetadata().GetName(), w.Machine.GetName(), wait.Cause)
+	return fmt.Sprintf("run %s waits until it may interrupt %s: %s", w.Run.GetMetadata().GetName(), w.Machine.GetName(), wait.Cause)
 }
 
 // addRuns adds each run that waits for a turn to the status of a rollout, with the first machine that it waits for.

@@ -49,7 +49,7 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 		reason = findings.Line(status.GetFailure())
 	}
 	text := withReason(fmt.Sprintf("%s is %s (since %s)", m.GetSpec().GetSlot(), state.PhaseName(status.GetPhase()),
-		status.GetSince().AsTime().Format(time.RFC3339)), reason)
+		state.Moment(status.GetSince().AsTime())), reason)
 	switch agent := status.GetAgent(); {
 	case status.GetQuarantined() != "":
 		text += "; it is quarantined: " + status.GetQuarantined()
@@ -68,13 +68,15 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 		text += "; its boot script last reported: " + status.GetBootStage()
 	}
 	if status.GetStandby() != nil && status.GetPhase() <= provisionrv1.Phase_PHASE_DRAINING {
-		text += "; its services are stopped, because only one machine of a slot that moves may run them"
+		text += "; its services are stopped, because the old and the new machine of a move must not both run them"
 	}
 	if wait := poolview.BalancerWait(s, m); wait != "" {
 		text += "; " + wait
 	}
 	if hold := status.GetHold(); hold != nil {
 		text += "; it is " + findings.Held(hold)
+	} else if turn := status.GetTurn(); turn != nil {
+		text += withReason("; it is being interrupted", turn.GetReason())
 	}
 	return text
 }

@@ -67,7 +67,7 @@ func TestWholeChain(t *testing.T) {
 		"0 task [bob] workflow run patch-1, step upgrade: failed",
 		"0 proof [] proven at the last check: os",
 		"0 proof [] dns, checked by m-peer, fails: expected A, found B",
-		"web-1 is degraded (since 1970-01-01T00:00:08Z): a proof fails",
+		"web-1 is degraded (since 1970-01-01 00:00:08 UTC): a proof fails",
 		"provisionr logs m-new",
 	}, append(got, r.Summary, r.Remedies[0].Command)); diff != "" {
 		t.Error(diff)

@@ -263,7 +263,8 @@ func TestMoveWaitsAfterItsCanary(t *testing.T) {
 		approved := func(s *provisionrv1.PoolSpec) { s.Rollout.Pause = true }
 		m.to("b", approved)
 		time.Sleep(10 * time.Minute)
-		if got, want := m.status(), "moving to provider b: 1 of 3 slots are there, and provider a still has 2 machines"; got.GetMove() != want || !got.GetAsks() {
+		const want = "the pool is moving to provider b; it has 1 of 3 machines in place, and 2 must still leave provider a"
+		if got := m.status(); got.GetMove() != want || !got.GetAsks() {
 			t.Errorf("the status is %v, want %q and a question", got, want)
 		}
 		err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_DeleteObject{DeleteObject: &raftlogv1.DeleteObject{Kind: "networks", Name: "a"}}})

@@ -62,7 +62,7 @@ func lifetimeOutlook(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
 		}
 	}
 	if oldest != "" {
-		lines = append(lines, fmt.Sprintf("the oldest machine, %s, is replaced in its turn after %s%s", oldest, state.Moment(first), held))
+		lines = append(lines, fmt.Sprintf("the oldest machine, %s, is due to be replaced after %s%s", oldest, state.Moment(first), held))
 	}
 	return lines
 }

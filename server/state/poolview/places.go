@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -69,11 +70,26 @@ func Move(s *state.Snapshot, p *provisionrv1.Pool) string {
 			arrived++
 		}
 	}
-	return fmt.Sprintf("moving to %s: %d of %d slots are there, and %s still has %s",
-		Places(s.NamedPlaces(p)), arrived, p.GetSpec().GetSize(), Places(left), text.Count(remaining, "machine"))
+	return fmt.Sprintf("the pool is moving to %s; it has %d of %s in place, and %d must still leave %s",
+		placeList(s.NamedPlaces(p)), arrived, text.Count(int(p.GetSpec().GetSize()), "machine"), remaining, placeList(left))
 }
 
-// Places names places for people.
+// placeList names places as in "providers a, b and c".
+func placeList(places []state.Place) string {
+	var names, providers []string
+	for _, at := range places {
+		names = append(names, at.String())
+		if at.Network == "" || at.Network == at.Provider {
+			providers = append(providers, at.Provider)
+		}
+	}
+	if len(places) > 1 && len(providers) == len(places) {
+		return "providers " + wording.List(providers)
+	}
+	return wording.List(names)
+}
+
+// Places names places in stored events, so its wording must not change.
 func Places(places []state.Place) string {
 	names := make([]string, len(places))
 	for i, at := range places {

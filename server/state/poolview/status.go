@@ -68,16 +68,16 @@ func (v *Pool) status(c census) *provisionrv1.PoolStatus {
 
 // progress describes how far a pool has come.
 func (v *Pool) progress(c census) string {
-	generation, size := v.record.GetMetadata().GetGeneration(), v.record.GetSpec().GetSize()
+	size := v.record.GetSpec().GetSize()
 	if v.Available == v.UpToDate {
 		return fmt.Sprintf("%d of %d machines are ready", v.Available, size)
 	}
 	text := fmt.Sprintf("%d of %d machines are up to date", v.UpToDate, size)
 	if n := v.Available - v.UpToDate - c.held; n > 0 {
-		text += fmt.Sprintf(", %d converge to generation %d", n, generation)
+		text += fmt.Sprintf("; the change is under way on %d", n)
 	}
 	if c.held > 0 {
-		text += fmt.Sprintf(", %d get generation %d after them", c.held, generation)
+		text += fmt.Sprintf("; %d will get the change later", c.held)
 	}
 	return text
 }
@@ -86,7 +86,7 @@ func (v *Pool) progress(c census) string {
 func (v *Pool) delay(c census) string {
 	p := v.record
 	if halted := p.GetRollout().GetHalted(); halted != "" {
-		return fmt.Sprintf("generation %d is halted: %s", p.GetMetadata().GetGeneration(), halted)
+		return "the rollout is halted: " + halted
 	}
 	if c.delay == "" && c.free > 0 && p.GetMetadata().GetDeleted() == nil {
 		settled := v.snapshot.PoolAt(p, state.Wanted(p, nil))
