@@ -116,6 +116,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	if folded { // The pool's status has only the first few.
 		failures = render.FoldFailures(slices.Concat(failures, failuresOf(machines.Machines)), true)
 	}
+	writeAnswer(w, poolAnswer(p))
 	render.WriteFailures(w, failures...)
 	d.Field("pool", name)
 	d.Field("state", p.GetStatus().GetState())
@@ -200,6 +201,17 @@ func writeProofs(d render.Details, m matrix, shown ...*provisionrv1.Failure) {
 	}
 }
 
+// writeMachineProofs prints one machine's results that are not proven, and its totals.
+func writeMachineProofs(d render.Details, sheet findings.Sheet, m *provisionrv1.Machine) {
+	if len(sheet.Assumptions) == 0 {
+		return
+	}
+	sheet.Machines = []*provisionrv1.Machine{m}
+	d.Title("Proofs")
+	matrix{Sheet: sheet}.writeResults(d.Out, m.GetStatus().GetFailure())
+	fmt.Fprintf(d.Out, "machine %s: %s\n", findings.Name(m), sheet.Totals(m))
+}
+
 func describeMachine(ctx context.Context, c *session.Client, w io.Writer, name string) error {
 	m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
 	if err != nil {
@@ -219,12 +231,11 @@ func describeMachine(ctx context.Context, c *session.Client, w io.Writer, name s
 		return err
 	}
 	d := render.Details{Out: w}
+	writeAnswer(w, machineAnswer(m))
 	writeMachine(d, m)
 	if !findings.Leaves(m) {
 		writeUsage(ctx, c, d, id)
-		own := matrix{Sheet: findings.NewSheet(pool, proofs)}
-		own.Machines = []*provisionrv1.Machine{m}
-		writeProofs(d, own, m.GetStatus().GetFailure())
+		writeMachineProofs(d, findings.NewSheet(pool, proofs), m)
 	}
 	return writeRecent(d, events.Events)
 }
@@ -266,21 +277,19 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 	d.Field("boot stage", s.GetBootStage())
 	if a := s.GetAgent(); a != nil {
 		d.Field("agent", a.GetVersion())
-		d.Field("converged", fmt.Sprintf("%v, generation %d", a.GetConverged(), a.GetPoolGeneration()))
-		if s.GetProvenGeneration() > 0 {
-			d.Field("proven", "generation "+render.Decimal(s.GetProvenGeneration()))
-		}
+		d.Field("configuration", configurationText(s))
 		if a.GetFailure() == nil {
 			d.Field("agent says", a.GetMessage())
 		}
 	}
-	if g := s.GetRelease(); g > s.GetProvenGeneration() {
-		d.Field("early wave", fmt.Sprintf("generation %d", g))
+	if s.GetRelease() > s.GetProvenGeneration() {
+		d.Field("early wave", "it gets the change before the rest of its pool")
 	}
 	if t := s.GetTurn(); t != nil {
-		d.Field("has its turn", fmt.Sprintf("for %s, until %s at most: %s", render.Age(t.GetSince()), t.GetDeadline().AsTime().Local().Format("15:04:05"), t.GetReason()))
+		deadline := t.GetDeadline().AsTime().Local().Format(time.TimeOnly)
+		d.Field("interrupted", fmt.Sprintf("for %s, until %s at most: %s", render.Age(t.GetSince()), deadline, t.GetReason()))
 	} else if held := s.GetAgent().GetInterrupts(); len(held) > 0 {
-		d.Field("needs a turn for", strings.Join(held, ", "))
+		d.Field("to be interrupted", strings.Join(held, ", "))
 	}
 	d.Field("to be replaced", s.GetReplace())
 	if f := s.GetFacts(); f != nil {
@@ -297,6 +306,20 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 		d.Title("Console of the failed boot")
 		fmt.Fprintln(d.Out, strings.TrimRight(render.StripControls(e), "\n"))
 	}
+}
+
+// configurationText says how far an agent has come. The number lets a user look the configuration up with `diff` and `rollout history`.
+func configurationText(s *provisionrv1.MachineStatus) string {
+	applied, proven := s.GetAgent().GetPoolGeneration(), s.GetProvenGeneration()
+	switch {
+	case !s.GetAgent().GetConverged() && proven == 0:
+		return "it is not fully applied yet"
+	case !s.GetAgent().GetConverged():
+		return fmt.Sprintf("it is not fully applied; generation %d was the last to be proven", proven)
+	case proven < applied:
+		return fmt.Sprintf("generation %d is applied, but not proven yet", applied)
+	}
+	return fmt.Sprintf("generation %d is applied", applied)
 }
 
 // describeAny returns `describe`, which hands targets without a leading kind to the subcommand for the kind of the first.

@@ -131,7 +131,7 @@ func TestRolloutStatusFolds(t *testing.T) {
 	var out bytes.Buffer
 	r := rollingOut(60).fail(61, 190, "exit status 1").fail(7, 7, "exit status 137").rollouts[0]
 	writeRollout(&out, r, false)
-	wantShort(t, out.String(), `^web-\[1-6,8-60\] +59 +2 +proven.*\nweb-\[191-200\] +10 +1 +held.*\nweb-\[101-190\] +90 +1 +failing`,
+	wantShort(t, out.String(), `^web-\[1-6,8-60\] +59 +2 +proven.*\nweb-\[191-200\] +10 +1 +unchanged.*\nweb-\[101-190\] +90 +1 +failing`,
 		`^web-\[61-100\] +40 +2 +failing`, `^web-7 +1 +2 +failing .* exit status 137 on web-7$`)
 }
 

@@ -30,7 +30,7 @@ func newRolloutStatus(o *session.Options) *cobra.Command {
 		Long: `Show the progress of a pool's rollout, what it is waiting for, what happens next, and the commands
 you can use to intervene. With several pools or none, list their rollouts.
 
-With --wait, follow the current generation until it is proven on all machines. The exit code is 1 if
+With --wait, follow the current change until it is proven on all machines. The exit code is 1 if
 it is halted, rolled back or superseded.`,
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
@@ -80,45 +80,39 @@ func rolloutView() render.View {
 		})}
 }
 
+// rolloutCell colours the state of a rollout or of a machine in it, and replaces the API's names where they need explaining.
 func rolloutCell(state string) render.Cell {
 	switch state {
 	case "done", "proven":
 		return render.Cell{Text: state, Style: render.Green}
 	case "halted", "failing":
 		return render.Cell{Text: state, Style: render.Red}
+	case "turn":
+		state = "interrupted"
+	case "held":
+		state = "unchanged"
 	}
 	return render.Cell{Text: render.OrDash(state), Style: render.Yellow}
 }
 
 // writeRollout prints one pool's rollout status, its machines and the suggested commands.
 func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus, full bool) {
-	on := render.Colours(w)
+	writeAnswer(w, rolloutAnswer(r))
 	render.WriteFailures(w, r.GetFailure())
-	state := rolloutCell(r.GetState())
-	line := fmt.Sprintf("pool %s, generation %d: %s", r.GetPool(), r.GetGeneration(), state.Style.Paint(state.Text, on))
-	if r.GetStateSince() != nil {
-		line += " for " + render.Age(r.GetStateSince())
-	}
-	fmt.Fprintln(w, line)
 	d := render.Details{Out: w}
 	d.Field("why", r.GetReason())
 	d.Field("changes", strings.Join(r.GetChanges(), ", "))
 	d.Field("move", r.GetMove())
 	d.Field("rolls back", undoText(r))
 	d.Field("next", r.GetNext())
-	committed := render.Age(r.GetSince()) + " ago"
+	started := render.Age(r.GetSince()) + " ago"
 	if by := r.GetCaller().GetName(); by != "" {
-		committed += " by " + by
+		started += " by " + by
 	}
 	if r.GetSince() != nil {
-		d.Field("committed", committed)
+		d.Field("started", started)
 	}
 	d.Field("ready", fmt.Sprintf("%d of %d", findings.ReadyIn(r), r.GetSize()))
-	upToDate := fmt.Sprintf("%d of %d", r.GetDone(), r.GetSize())
-	if r.GetSettled() != r.GetGeneration() {
-		upToDate += fmt.Sprintf("; later waves stay on generation %d", r.GetSettled())
-	}
-	d.Field("up to date", upToDate)
 	if len(r.GetMachines()) > 0 {
 		fmt.Fprintln(w)
 		writeRolloutMachines(w, r.GetMachines(), render.Folds(len(r.GetMachines()), full))

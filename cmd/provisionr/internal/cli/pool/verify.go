@@ -158,6 +158,7 @@ const (
 )
 
 func (m matrix) write(w io.Writer) error {
+	writeAnswer(w, m.answer())
 	if err := m.writeTables(w); err != nil {
 		return err
 	}

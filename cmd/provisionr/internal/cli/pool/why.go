@@ -24,7 +24,7 @@ func NewWhy(o *session.Options) *cobra.Command {
 		Short: "Explain why a machine exists and how it reached its state",
 		Long: `Explain why a machine exists and how it reached its state: who asked for it and at which log index,
 what the provider was asked for, how it booted, which changes and workflow tasks reached it, and what
-is proven. If the machine is not healthy, the output ends with commands to try.
+is proven. The output begins with its present state and, if it is not healthy, with commands to try.
 
 A deleted machine can be explained by its ID for an hour.`,
 		Example:           `  provisionr why web-2`,
@@ -56,6 +56,11 @@ func writeExplanation(w io.Writer, r *provisionrv1.MachineExplanation) {
 		}
 		t.Add(when, index, step.GetStage(), render.OrDash(step.GetBy()), what)
 	}
-	fmt.Fprintf(w, "%s\n\n%s\n", strings.Join(t.Lines(render.Colours(w)), "\n"), render.Clean(r.GetSummary()))
-	writeRemedies(w, r.GetRemedies())
+	writeAnswer(w, r.GetSummary())
+	if len(r.GetRemedies()) > 0 {
+		fmt.Fprintln(w, "What you can do")
+		writeRemedies(w, r.GetRemedies())
+		fmt.Fprintln(w)
+	}
+	fmt.Fprintln(w, strings.Join(t.Lines(render.Colours(w)), "\n"))
 }

@@ -89,13 +89,13 @@ func OwnMessage(m *provisionrv1.Machine) string {
 func turnMessage(s *provisionrv1.MachineStatus) string {
 	switch {
 	case s.GetTurn() != nil:
-		return "in its turn: " + s.GetTurn().GetReason()
+		return "being interrupted: " + s.GetTurn().GetReason()
 	case s.GetReboot() != nil:
 		return "boots again: " + s.GetReboot().GetReason()
 	case s.GetReplace() != "":
 		return "to be replaced: " + s.GetReplace()
 	case len(s.GetAgent().GetInterrupts()) > 0:
-		return "waits for its turn: " + strings.Join(s.GetAgent().GetInterrupts(), ", ")
+		return "waits until it may be interrupted: " + strings.Join(s.GetAgent().GetInterrupts(), ", ")
 	}
 	return ""
 }

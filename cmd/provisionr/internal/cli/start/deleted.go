@@ -14,13 +14,13 @@ import (
 var deletedBy = map[provisionrv1.Permission]string{
 	provisionrv1.Permission_PERMISSION_REPAIR:   "by repair",
 	provisionrv1.Permission_PERMISSION_SCALING:  "by automatic scaling",
-	provisionrv1.Permission_PERMISSION_LIFETIME: "at the end of ttl or machineTtl",
+	provisionrv1.Permission_PERMISSION_LIFETIME: "on schedule",
 	provisionrv1.Permission_PERMISSION_JOB:      "after a job",
 	provisionrv1.Permission_PERMISSION_NOTICE:   "after the provider's notice",
 	provisionrv1.Permission_PERMISSION_SPOT:     "to return to spot capacity",
 	provisionrv1.Permission_PERMISSION_WORKFLOW: "by a workflow",
 	provisionrv1.Permission_PERMISSION_UNDO:     "by an automatic undo",
-	provisionrv1.Permission_PERMISSION_STRAY:    "because it was not on record",
+	provisionrv1.Permission_PERMISSION_STRAY:    "for not being on record",
 }
 
 // deleted returns an item for each pool and cause of automatic deletions, the latest first.
@@ -28,15 +28,26 @@ func deleted(all []*provisionrv1.AutomaticDeletion) []item {
 	items := []item{}
 	for _, d := range slices.Backward(all) {
 		names := slices.Compact(slices.Sorted(slices.Values(d.GetMachines())))
-		title := fold.Brief(names, namedRanges)
+		which, verb := fold.Brief(names, namedRanges), " was deleted "
+		if d.GetCount() > 1 {
+			verb = " were deleted "
+		}
 		if int(d.GetCount()) > len(names) {
-			title = fmt.Sprintf("%d machines since %s, most recently %s", d.GetCount(), timeOf(d.GetFirst()).Format(time.DateOnly), title)
+			which = fmt.Sprintf("%d machines since %s, most recently %s,", d.GetCount(), timeOf(d.GetFirst()).Format(time.DateOnly), which)
 		}
 		items = append(items, item{
 			State: strings.ToLower(strings.TrimPrefix(d.GetPermission().String(), "PERMISSION_")),
-			Title: title + ", " + deletedBy[d.GetPermission()], Detail: strings.TrimPrefix(d.GetReason(), "replaced: "),
+			Title: which + verb + deletedBy[d.GetPermission()], Detail: deletionReason(d),
 			Since: timeOf(d.GetLast()), Pool: d.GetPool(), Machines: names,
 		})
 	}
 	return items
+}
+
+// deletionReason returns the recorded reason. That of an expired pool does not say why the pool was deleted, so this adds it.
+func deletionReason(d *provisionrv1.AutomaticDeletion) string {
+	if d.GetPermission() == provisionrv1.Permission_PERMISSION_LIFETIME && d.GetReason() == "the pool was deleted" {
+		return "the ttl of pool " + d.GetPool() + " had passed, so the whole pool was deleted"
+	}
+	return strings.TrimPrefix(d.GetReason(), "replaced: ")
 }

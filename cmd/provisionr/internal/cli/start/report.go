@@ -114,7 +114,7 @@ func underWay(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus) []it
 		return nil
 	case rollout.GetProven() != rollout.GetGeneration():
 		change.State, change.Since, change.Next = rollout.GetState(), timeOf(rollout.GetSince()), rollout.GetNext()
-		change.Title += fmt.Sprintf(", generation %d, %d of %d done", rollout.GetGeneration(), rollout.GetDone(), rollout.GetSize())
+		change.Title += fmt.Sprintf(" has %d of %d machines up to date", rollout.GetDone(), rollout.GetSize())
 		change.Detail, change.Command = cmp.Or(rollout.GetMove(), rollout.GetReason()), "provisionr rollout status "+name
 	case change.State == "deleting":
 		change.Since = timeOf(pool.GetMetadata().GetDeleted())

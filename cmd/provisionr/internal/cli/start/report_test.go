@@ -63,7 +63,7 @@ func TestAStoppedRolloutNeedsAPersonAndIsNotChanging(t *testing.T) {
 	s.addPool("db", "progressing", 3, nil)
 	s.addPool("web", "degraded", 2, nil)
 	contains(t, s.text(false),
-		"The rollout of web is halted\n    run:  provisionr rollout undo web\n", "Changing\n  Pool db, generation 4, 1 of 3 done: wave 2\n\n")
+		"The rollout of web is halted\n    run:  provisionr rollout undo web\n", "Changing\n  Pool db has 1 of 3 machines up to date: wave 2\n\n")
 }
 
 func TestTheWorstCaseFitsAScreen(t *testing.T) {
@@ -91,6 +91,17 @@ func TestStatusShowsAutomaticDeletions(t *testing.T) {
 	s := survey{info: &provisionrv1.GetClusterResponse{Cluster: &provisionrv1.Cluster{AutomaticDeletions: []*provisionrv1.AutomaticDeletion{
 		{Permission: provisionrv1.Permission_PERMISSION_REPAIR, Machines: []string{"db-2"}, Count: 1, Last: at, Reason: "replaced: it is gone"},
 		{Permission: provisionrv1.Permission_PERMISSION_JOB, Machines: []string{"ci-2", "ci-1", "ci-2"}, Count: 40, First: at, Last: at},
+		{Permission: provisionrv1.Permission_PERMISSION_LIFETIME, Pool: "t", Machines: []string{"t-1"}, Last: at, Reason: "the pool was deleted"},
 	}}}}
-	contains(t, s.text(false), "Deleted automatically", "db-2, by repair (3h): it is gone", "40 machines since ")
+	contains(t, s.text(false), "Deleted automatically", "db-2 was deleted by repair (3h ago): it is gone", "40 machines since ",
+		"t-1 was deleted on schedule (3h ago): the ttl of pool t had passed")
+}
+
+func TestANarrowScreenCutsNoSentence(t *testing.T) {
+	const long = "the pool is deleted at 2030-01-31 12:00:00 UTC; to keep it, change or remove spec.ttl"
+	var out strings.Builder
+	s := screen{Writer: &out, width: 80}
+	s.concerns([]item{{Detail: long, Next: long}})
+	s.poolTable([]poolLine{{Name: "ci", Message: long}, {Name: "web", Message: "short"}})
+	contains(t, out.String(), "why:  "+long, "next: "+long, "\n    "+long+"\n  web ", " short\n")
 }

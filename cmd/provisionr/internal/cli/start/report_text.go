@@ -13,12 +13,8 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 )
 
-// These keep a report within 50 lines.
-const (
-	maxConcerns, maxChanges, maxPools = 5, 5, 12
-	// logWidth is the width of a screen that is not a terminal.
-	logWidth = 160
-)
+// These limits keep a report to about one screen. Only lists are cut: the end of a sentence often has the remedy or a deadline.
+const maxConcerns, maxChanges, maxPools = 5, 5, 12
 
 type screen struct {
 	io.Writer
@@ -27,10 +23,8 @@ type screen struct {
 }
 
 func (r report) write(w io.Writer, full bool) {
-	s := screen{Writer: w, full: full, colour: render.Colours(w), width: logWidth}
-	if width, _, ok := render.TerminalSize(w); full {
-		s.width = math.MaxInt
-	} else if ok {
+	s := screen{Writer: w, full: full, colour: render.Colours(w), width: math.MaxInt}
+	if width, _, ok := render.TerminalSize(w); ok {
 		s.width = width
 	}
 	var ready, size uint32
@@ -39,8 +33,8 @@ func (r report) write(w io.Writer, full bool) {
 	}
 	fmt.Fprintf(s, "Cluster %s: %d of %s ready in %s\n", r.Cluster, ready, text.Count(int(size), "machine"), text.Count(len(r.Pools), "pool"))
 	s.concerns(r.Concerns)
-	s.list("Changing", r.Changing)
-	s.list("Deleted automatically", r.Deleted)
+	s.list("Changing", r.Changing, item.age)
+	s.list("Deleted automatically", r.Deleted, item.ago)
 	s.pools(r.Pools, r.partial)
 }
 
@@ -55,16 +49,20 @@ func (s screen) section(title string, n, most int, show func(n int)) {
 	fmt.Fprintf(s, "  and %d more, which --full shows\n", n-most)
 }
 
-// fit cuts a text to the columns that are left of a line.
-func (s screen) fit(text string, used int) string {
-	return render.Short(render.Clean(text), max(s.width-used, 40))
-}
-
 func (i item) age() string {
 	if i.Since.IsZero() {
 		return ""
 	}
 	return " (" + render.Age(timestamppb.New(i.Since)) + ")"
+}
+
+// ago says when the last of an item's machines was deleted.
+func (i item) ago() string {
+	age := render.Age(timestamppb.New(i.Since))
+	if len(i.Machines) > 1 {
+		return " (the last one " + age + " ago)"
+	}
+	return " (" + age + " ago)"
 }
 
 func (s screen) concerns(items []item) {
@@ -81,21 +79,21 @@ func (s screen) concerns(items []item) {
 			fmt.Fprintf(s, "  %s%s\n", style.Paint(render.Clean(i.Title), s.colour), i.age())
 			for _, line := range [][2]string{{"why: ", i.Detail}, {"next:", i.Next}} {
 				if line[1] != "" {
-					fmt.Fprintf(s, "    %s %s\n", line[0], s.fit(line[1], 10))
+					fmt.Fprintf(s, "    %s %s\n", line[0], render.Clean(line[1]))
 				}
 			}
-			fmt.Fprintf(s, "    run:  %s\n", render.Clean(i.Command)) // A command is of use only whole.
+			fmt.Fprintf(s, "    run:  %s\n", render.Clean(i.Command))
 		}
 	})
 }
 
-func (s screen) list(title string, items []item) {
+func (s screen) list(title string, items []item, when func(item) string) {
 	if len(items) == 0 {
 		return
 	}
 	s.section(title, len(items), maxChanges, func(n int) {
 		for _, i := range items[:n] {
-			fmt.Fprintf(s, "  %s\n", s.fit(i.Title+i.age()+": "+cmp.Or(i.Detail, i.State), 2))
+			fmt.Fprintf(s, "  %s\n", render.Clean(i.Title+when(i)+": "+cmp.Or(i.Detail, i.State)))
 		}
 	})
 }
@@ -114,17 +112,7 @@ func (s screen) pools(pools []poolLine, partial bool) {
 		pools = slices.Clone(pools)
 		slices.SortStableFunc(pools, func(a, b poolLine) int { return slices.Index(order, a.State) - slices.Index(order, b.State) })
 	}
-	s.section("Pools", len(pools), maxPools, func(n int) {
-		const otherColumns = 46
-		longest := len(slices.MaxFunc(pools[:n], func(a, b poolLine) int { return len(a.Name) - len(b.Name) }).Name)
-		t := render.Table{Header: []string{"NAME", "STATE", "READY", "UP TO DATE", "MESSAGE"}}
-		for _, p := range pools[:n] {
-			t.Add(p.Name, render.PoolCell(p.State), fmt.Sprintf("%d/%d", p.Ready, p.Size), render.Decimal(p.UpToDate), s.fit(p.Message, longest+otherColumns))
-		}
-		for _, line := range t.Lines(s.colour) {
-			fmt.Fprintln(s, "  "+line)
-		}
-	})
+	s.section("Pools", len(pools), maxPools, func(n int) { s.poolTable(pools[:n]) })
 	backedUp := slices.DeleteFunc(slices.Clone(pools), func(p poolLine) bool { return p.Backups == "" })
 	if len(backedUp) == 0 {
 		return
@@ -134,4 +122,24 @@ func (s screen) pools(pools []poolLine, partial bool) {
 			fmt.Fprintf(s, "  %s: %s\n", p.Name, p.Backups)
 		}
 	})
+}
+
+// poolTable prints a row for each pool. A message that is too long for its column goes below the row.
+func (s screen) poolTable(pools []poolLine) {
+	const otherColumns = 46
+	longest := len(slices.MaxFunc(pools, func(a, b poolLine) int { return len(a.Name) - len(b.Name) }).Name)
+	t := render.Table{Header: []string{"NAME", "STATE", "READY", "UP TO DATE", "MESSAGE"}}
+	below := map[int]string{} // The keys are line numbers, and the header is line 0.
+	for i, p := range pools {
+		if len(p.Message) > s.width-longest-otherColumns {
+			below[i+1], p.Message = p.Message, ""
+		}
+		t.Add(p.Name, render.PoolCell(p.State), fmt.Sprintf("%d/%d", p.Ready, p.Size), render.Decimal(p.UpToDate), p.Message)
+	}
+	for i, line := range t.Lines(s.colour) {
+		fmt.Fprintln(s, "  "+line)
+		if below[i] != "" {
+			fmt.Fprintln(s, "    "+render.Clean(below[i]))
+		}
+	}
 }

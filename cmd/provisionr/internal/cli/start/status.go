@@ -57,7 +57,7 @@ Its fields are cluster, leader, and the lists concerns, changing, deleted and po
 		}),
 	}
 	output.Register(cmd, "text", "json")
-	cmd.Flags().BoolVar(&full, "full", false, "cut no list and no line")
+	cmd.Flags().BoolVar(&full, "full", false, "show every entry of long lists")
 	return cmd
 }
 

@@ -1,0 +1,120 @@
+package pool
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/text/fold"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// writeAnswer prints the sentences with which a command begins, before it gives the details. An empty answer prints nothing.
+func writeAnswer(w io.Writer, answer string) {
+	if answer != "" {
+		fmt.Fprintf(w, "%s\n\n", render.Bold.Paint(render.Clean(answer), render.Colours(w)))
+	}
+}
+
+// poolAnswer says whether a pool is usable and whether it is done. It returns "" if the server is too old to report conditions.
+func poolAnswer(p *provisionrv1.Pool) string {
+	conditions := map[provisionrv1.ConditionType]*provisionrv1.Condition{}
+	for _, c := range p.GetStatus().GetConditions() {
+		conditions[c.GetType()] = c
+	}
+	var (
+		available = conditions[provisionrv1.ConditionType_CONDITION_TYPE_AVAILABLE]
+		settled   = conditions[provisionrv1.ConditionType_CONDITION_TYPE_SETTLED]
+		stalled   = conditions[provisionrv1.ConditionType_CONDITION_TYPE_STALLED]
+		pool      = "Pool " + p.GetMetadata().GetName()
+	)
+	because := func(c *provisionrv1.Condition) string {
+		reason := ": " + strings.TrimSuffix(c.GetMessage(), ".") + "."
+		if c.GetCommand() != "" {
+			reason += " You can run `" + c.GetCommand() + "`."
+		}
+		return reason
+	}
+	switch {
+	case settled == nil:
+		return ""
+	case settled.GetReason() == provisionrv1.ConditionReason_CONDITION_REASON_DELETING:
+		return pool + " is being deleted."
+	case stalled.GetStatus():
+		return pool + " needs a person" + because(stalled)
+	case !available.GetStatus():
+		return pool + " is not ready" + because(available)
+	case !settled.GetStatus():
+		return pool + " is usable, but has not finished changing" + because(settled)
+	}
+	size := text.Count(int(p.GetSpec().GetSize()), "machine")
+	return fmt.Sprintf("%s is up to date, with %d of %s ready.", pool, findings.Ready(p.GetStatus()), size)
+}
+
+// machineAnswer says which phase a machine is in, and qualifies "ready" where that alone would mislead.
+func machineAnswer(m *provisionrv1.Machine) string {
+	s := m.GetStatus()
+	answer := fmt.Sprintf("Machine %s is %s", findings.Name(m), render.EnumText(s.GetPhase()))
+	switch {
+	case s.GetPhase() == provisionrv1.Phase_PHASE_FAILED:
+		return "Machine " + findings.Name(m) + " failed to start."
+	case s.GetPhase() != provisionrv1.Phase_PHASE_READY:
+	case s.GetQuarantined() != "":
+		answer += ", but is no longer trusted"
+	case s.GetFailure() != nil:
+		answer += ", but reports a problem"
+	case s.GetHold() != nil:
+		answer += ", and is " + findings.Held(s.GetHold())
+	case s.GetTurn() != nil:
+		answer += ", but is being interrupted"
+	case len(s.GetWarnings()) > 0:
+		answer += ", with " + text.Count(len(s.GetWarnings()), "warning")
+	}
+	return answer + "."
+}
+
+// rolloutAnswer says which state a rollout is in, and how far it has come.
+func rolloutAnswer(r *provisionrv1.RolloutStatus) string {
+	state := "is " + r.GetState()
+	// While a rollout progresses, the time is only that of its current step.
+	if r.GetStateSince() != nil && r.GetState() != "progressing" && r.GetState() != "done" {
+		state = "has been " + r.GetState() + " for " + render.Age(r.GetStateSince())
+	}
+	what := "rollout"
+	if r.GetUndo() != nil {
+		what = "rollback"
+	}
+	size := text.Count(int(r.GetSize()), "machine")
+	return fmt.Sprintf("The %s of pool %s %s, with %d of %s up to date.", what, r.GetPool(), state, r.GetDone(), size)
+}
+
+// answer says whether a pool passes `verify`, and agrees with the exit code.
+func (m matrix) answer() string {
+	const namedRanges = 3
+	pool := "Pool " + m.Pool.GetMetadata().GetName()
+	var faulty []string
+	for _, machine := range m.Machines {
+		if !m.Totals(machine).Hold() || m.Objection(machine) != nil {
+			faulty = append(faulty, findings.Name(machine))
+		}
+	}
+	switch {
+	case len(faulty) > 0:
+		return pool + " does not pass, because of " + fold.Brief(faulty, namedRanges) + ". The reasons follow the table."
+	case !m.Holds():
+		return pool + " does not pass. The reason follows the table."
+	case len(m.Machines) == 0:
+		return pool + " has no machines to check."
+	}
+	answer := pool + " passes on " + text.Count(len(m.Machines), "machine") + "."
+	if n := m.Totals(m.Machines...)[findings.Unprovable]; n > 0 {
+		answer += " " + text.Count(n, "proof") + " could not be run, which is allowed."
+	}
+	if m.Pool.GetStatus().GetBehind() > 0 {
+		answer += " Its latest change has not finished, so some results may be for the previous configuration."
+	}
+	return answer
+}
