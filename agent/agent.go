@@ -88,6 +88,8 @@ type Parts struct {
 	Updates *pkg.Updates
 	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
+	// Published proves the ports in the pool's endpoints. Optional.
+	Published func(context.Context, *desired.State) []*agentv1.Proof
 	// Commands runs operators' commands. If nil, all are refused.
 	Commands link.Runner
 	// Reclaim waits for the notice of a spot machine, given the kind of its provider. It returns nil if none can come any more. Optional.
@@ -202,6 +204,7 @@ func New(c Config) (*Agent, error) {
 	})
 	a.proofs = newProofs(prover, &a.state, a.settling.now)
 	a.proofs.last, a.proofs.done, a.proofs.examine = a.lastRun.Load, a.proven, c.Parts.Examine
+	a.proofs.published = c.Parts.Published
 	if a.cache, err = cache.Open(filepath.Join(c.Host.Root, CacheDir), Validate); err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/prove/health"
+	"github.com/provisionr/provisionr/agent/resource/endpoint"
 	"github.com/provisionr/provisionr/agent/resource/filesystem"
 	"github.com/provisionr/provisionr/agent/resource/pkg"
 	"github.com/provisionr/provisionr/agent/resource/sshd"
@@ -36,6 +37,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Adopt:     adopt,
 		Losses:    losses,
 		Lockouts:  lockouts,
+		Published: endpoint.New(h).Prove,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
 			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last, SilentUpstreams: names.SilentUpstreams})
 		},

@@ -45,10 +45,12 @@ type proofs struct {
 	done func(set []*agentv1.Proof, all bool, hash []byte)
 	// examine is Parts.Examine.
 	examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
-	// wake and recheck are signalled when something may have changed.
-	wake, recheck chan struct{}
-	// proving and checking serialize the rounds of each kind.
-	proving, checking sync.Mutex
+	// published is Parts.Published.
+	published func(context.Context, *desired.State) []*agentv1.Proof
+	// wake, recheck and wakePorts are signalled when something may have changed.
+	wake, recheck, wakePorts chan struct{}
+	// proving, checking and provingPorts serialize the rounds of each kind.
+	proving, checking, provingPorts sync.Mutex
 	// requested makes the next round run every health check. lastChecked is when one last did; checking guards it.
 	requested   atomic.Bool
 	lastChecked time.Time
@@ -58,6 +60,8 @@ type proofs struct {
 	proven set
 	// checked is separate so that no proof waits for a health check, which may take minutes.
 	checked set
+	// ports is separate so that waiting for a published port, which may never open, repeats nothing else.
+	ports set
 }
 
 // set holds the proofs of one round.
@@ -67,7 +71,10 @@ type set struct {
 }
 
 func newProofs(p Prover, state *atomic.Pointer[desired.State], settled func() moment) *proofs {
-	return &proofs{prover: p, state: state, settled: settled, wake: make(chan struct{}, 1), recheck: make(chan struct{}, 1)}
+	return &proofs{
+		prover: p, state: state, settled: settled,
+		wake: make(chan struct{}, 1), recheck: make(chan struct{}, 1), wakePorts: make(chan struct{}, 1),
+	}
 }
 
 // requestRound asks for a new set soon: something may have changed.
@@ -75,6 +82,7 @@ func (p *proofs) requestRound() {
 	p.requested.Store(true)
 	notify(p.wake)
 	notify(p.recheck)
+	notify(p.wakePorts)
 }
 
 // stateToProve returns the desired state and the current moment, whose hash is empty until the machine has settled in that state.
@@ -91,6 +99,7 @@ func (p *proofs) stateToProve() (*desired.State, moment) {
 func (p *proofs) prove(ctx context.Context, all bool) bool {
 	if all {
 		p.check(ctx)
+		p.provePorts(ctx)
 	}
 	p.proving.Lock()
 	defer p.proving.Unlock()
@@ -131,10 +140,11 @@ func (p *proofs) publish(part *set, is set, all bool) bool {
 	if p.proven.proofs != nil {
 		var hash []byte
 		together := p.proven.at == p.checked.at || len(p.state.Load().Pool.GetChecks()) == 0
+		together = together && (p.proven.at == p.ports.at || !p.provesPorts(p.state.Load()))
 		if undisturbed := p.proven.at.shakes == p.settled().shakes; together && undisturbed {
 			hash = []byte(p.proven.at.hash)
 		}
-		p.done(slices.Concat(p.proven.proofs, p.checked.proofs), all, hash)
+		p.done(slices.Concat(p.proven.proofs, p.checked.proofs, p.ports.proofs), all, hash)
 	}
 	return !slices.ContainsFunc(is.proofs, func(one *agentv1.Proof) bool { return one.State != agentv1.ProofState_PROOF_STATE_PROVEN })
 }
@@ -148,10 +158,11 @@ func (p *proofs) between(f func()) {
 
 // run proves until ctx ends.
 func (p *proofs) run(ctx context.Context) error {
-	var both sync.WaitGroup
-	both.Go(func() { repeat(ctx, p.recheck, checkedEvery, func() bool { return !p.stillNo(ctx) && p.check(ctx) }) })
+	var others sync.WaitGroup
+	others.Go(func() { repeat(ctx, p.wakePorts, checkedEvery, func() bool { return p.provePorts(ctx) }) })
+	others.Go(func() { repeat(ctx, p.recheck, checkedEvery, func() bool { return !p.stillNo(ctx) && p.check(ctx) }) })
 	repeat(ctx, p.wake, provenEvery, func() bool { return p.prove(ctx, false) })
-	both.Wait()
+	others.Wait()
 	return nil
 }
 

@@ -102,6 +102,8 @@ const (
 	LevelUndone = 7
 	// LevelServing keeps a degraded machine in service unless its proofs show that it does not serve.
 	LevelServing = 8
+	// LevelPublished has agents prove the ports in their pool's endpoints, and records which of them a change must not break.
+	LevelPublished = 8
 	// LevelLosses makes every deletion of a machine or disk need a permission.
 	LevelLosses = 8
 )

@@ -46,6 +46,7 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	}
 	r.Away, r.Top = a.chooseLeavers(present, pool.GetSpec().GetSize(), r.Members, leaver)
 	next.Consents = a.consentsFor(present, pool)
+	a.recordEndpoints(present, next)
 	a.Put(next)
 	a.forgetRevisions(pool)
 }

@@ -82,6 +82,9 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 		if v.s.FeatureLevel() < state.LevelWatched {
 			watchAsBefore(component)
 		}
+		if v.s.FeatureLevel() >= state.LevelPublished {
+			component.PublishedPorts = state.PublishedPorts(p.GetSpec())
+		}
 		if key.standby {
 			standBy(component)
 		}

@@ -18,7 +18,7 @@ func standBy(c *agentv1.PoolComponent) {
 		s.WaitFor, s.Initialize = nil, nil
 	}
 	c.Commands = slices.DeleteFunc(c.Commands, func(v *agentv1.Command) bool { return len(v.After) > 0 || v.FirstOnly })
-	c.Checks, c.Profiles = nil, nil
+	c.Checks, c.Profiles, c.PublishedPorts = nil, nil, nil
 	if c.Backups != nil {
 		c.Backups.Standby = true
 	}

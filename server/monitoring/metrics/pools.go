@@ -141,7 +141,8 @@ func collectFailures(out samples, sheet findings.Sheet) {
 		label := strings.ToLower(strings.TrimPrefix(name, "FAILURE_KIND_"))
 		switch kind := provisionrv1.FailureKind(number); kind {
 		case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED:
-		case provisionrv1.FailureKind_FAILURE_KIND_DISK, provisionrv1.FailureKind_FAILURE_KIND_JOB, provisionrv1.FailureKind_FAILURE_KIND_EXPIRY:
+		case provisionrv1.FailureKind_FAILURE_KIND_DISK, provisionrv1.FailureKind_FAILURE_KIND_JOB, provisionrv1.FailureKind_FAILURE_KIND_EXPIRY,
+			provisionrv1.FailureKind_FAILURE_KIND_ENDPOINT:
 			out.add("pool_warnings", "Warnings about machines that stay in service.", float64(warnings[kind]), "pool", pool, "kind", label)
 		default:
 			out.add("pool_failing_machines", "Machines by what fails on them.", float64(failing[kind]), "pool", pool, "kind", label)

@@ -94,7 +94,9 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 	// A proof can carry a failure without objecting, such as a failed job of a timer or a certificate that is about to expire.
 	for proof := range p.Snapshot.Proofs(id) {
 		if proof.GetFailure() != nil && proof.GetObserver() == id && poolview.Objection(proof, nil) == nil {
-			add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
+			if v, _ := p.judgeEndpoint(ps.poolOn(p, m), m, proof); v == proven {
+				add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
+			}
 		}
 	}
 	if w := p.startsWarning(m); w != nil {

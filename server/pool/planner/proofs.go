@@ -26,7 +26,8 @@ const (
 	proven
 	// refuted: an assumption does not hold.
 	refuted
-	// unmet: a check that a newer generation adds fails, or the space that it adds to a disk is not usable. The machine stays in service.
+	// unmet: a check that a newer generation adds fails, a port that it publishes is closed, or the space that it adds to a disk is not
+	// usable. The machine stays in service.
 	unmet
 )
 
@@ -148,6 +149,12 @@ func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (ve
 				peers = append(peers, opinion{proof.GetObserver(), bad})
 			} else if peers[at].bad == nil {
 				peers[at].bad = bad
+			}
+		case state.IsEndpoint(proof.GetAssumption()):
+			if v, f := p.judgeEndpoint(pool, m, proof); v == refuted {
+				wrong = poolview.Root(wrong, f)
+			} else {
+				lacks = cmp.Or(lacks, f)
 			}
 		case bad != nil && (p.isNewCheck(pool, m, proof) || proof.GetAssumption() == "disks"):
 			lacks = cmp.Or(lacks, bad)

@@ -18,6 +18,7 @@ func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, objec
 //
 //	a repository's key has expired, or the clock is off    it stays
 //	a service is down, or a check fails                    it leaves, and returns when they pass, whatever else still fails
+//	a change moves a published port off its address        it leaves; see [planner.judgeEndpoint]
 //	its peers cannot reach it                              it leaves, unless they cannot reach each other either
 func (p *planner) stillServes(ps *poolState, m *provisionrv1.Machine) bool {
 	return p.ownProofsShowService(ps, m) && !p.cutOffFromPeers(ps, m)
@@ -31,6 +32,10 @@ func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) b
 	id, pool := m.GetMetadata().GetName(), ps.poolOn(p, m)
 	for proof := range p.Snapshot.Proofs(id) {
 		switch name := proof.GetAssumption(); {
+		case proof.GetObserver() == id && state.IsEndpoint(name):
+			if v, _ := p.judgeEndpoint(pool, m, proof); v == refuted {
+				return false
+			}
 		case proof.GetObserver() != id, name != "services" && !state.IsCheck(name):
 		case showsService(proof), p.isNewCheck(pool, m, proof):
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_UNPROVABLE && poolview.Serves(m):

@@ -38,7 +38,8 @@ func Objection(proof *provisionrv1.Proof, unprovable []string) *provisionrv1.Fai
 
 // Warning reports whether a proof fails for a reason that leaves its machine in service.
 func Warning(proof *provisionrv1.Proof) bool {
-	return proof.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_JOB
+	kind := proof.GetFailure().GetKind()
+	return kind == provisionrv1.FailureKind_FAILURE_KIND_JOB || kind == provisionrv1.FailureKind_FAILURE_KIND_ENDPOINT
 }
 
 // Proofs returns the proofs about a machine as they stand now. Those of an observer that cannot repeat them are missing, unless

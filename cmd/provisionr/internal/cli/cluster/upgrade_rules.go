@@ -123,6 +123,10 @@ func (s *stored) checkPool(pool *provisionrv1.Pool, add note) {
 			checkWhenStopped(pool, o.GetProvider(), add)
 		}
 	}
+	if s.level <= level040 && len(p.GetEndpoints()) > 0 {
+		add("endpoints-proven", "`verify` fails if a port in its endpoints listens only on localhost or IPv6, and a change that closes one halts",
+			"no machine leaves service; after the upgrade, run `provisionr verify "+pool.GetMetadata().GetName()+"`")
+	}
 	for _, u := range p.GetUsers() {
 		if s.level < level020 && strings.Contains(strings.Join(u.GetSudo(), ""), "*") {
 			add("sudo-wildcard", "a * in the sudo commands of "+u.GetName()+" matches anything but spaces and slashes, instead of only itself",

@@ -51,6 +51,8 @@ func TestUpgradeDifferences(t *testing.T) {
 		{7, local + pool(""), oldPool, "stopped-replaced"},
 		{7, local + pool("safety: {repairDisabled: true}"), oldPool, ""},
 		{8, local + pool("safety: {whenStopped: replace}"), oldPool, ""},
+		{7, pool("endpoints: [{service: http, port: 80}]"), nil, "endpoints-proven"},
+		{8, pool("endpoints: [{service: http, port: 80}]"), nil, ""},
 		{6, database, nil, ""},
 		{6, declare("Provider", "qemu: {owner: s1}") + pool("hardware: {disks: [{sizeGib: 1}, {sizeGib: 1, keep: true}]}"), nil, "disk-order"},
 		{6, database, oldAgent, "locale"},

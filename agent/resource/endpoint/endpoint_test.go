@@ -1,0 +1,59 @@
+package endpoint
+
+import (
+	"context"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestProve(t *testing.T) {
+	const anyIPv6 = "00000000000000000000000000000000"
+	for name, tt := range map[string]struct {
+		table, bound string
+		dialError    error
+		found        string
+		open, fails  bool
+		dials        int // in two rounds
+	}{
+		"all addresses":   {table: "tcp", bound: "00000000", open: true},
+		"its own address": {table: "tcp", bound: "0700000A", open: true},
+		"both families":   {table: "tcp6", bound: anyIPv6, open: true, dials: 1},
+		"forwarded":       {table: "tcp", bound: "0100007F", open: true, dials: 2},
+		"only IPv6":       {table: "tcp6", bound: anyIPv6, dialError: syscall.ECONNREFUSED, found: "only on [::]:53", fails: true, dials: 2},
+		"only loopback":   {table: "tcp", bound: "0100007F", dialError: syscall.ECONNREFUSED, found: "only on 127.0.0.1:53", fails: true, dials: 2},
+		"overloaded":      {table: "tcp6", bound: anyIPv6, dialError: context.DeadlineExceeded, found: "does not answer", dials: 2},
+		"only our stub":   {table: "tcp", bound: "3E00007F", dialError: syscall.ECONNREFUSED, found: "nothing listens", dials: 2},
+		"UDP":             {table: "udp6", bound: anyIPv6, open: true},
+		"UDP on loopback": {table: "udp", bound: "0100007F", found: "only on 127.0.0.1:53"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, _, _ := hosttest.New(t)
+			protocol, listening := tt.table[:3], map[string]string{"tcp": "0A", "udp": "07"}
+			hosttest.Write(t, h, "/proc/net/tcp", "")
+			hosttest.Write(t, h, "/proc/net/udp", "")
+			hosttest.Write(t, h, "/proc/net/"+tt.table, "0: "+tt.bound+":0035 00000000:0000 "+listening[protocol]+" 0:0 0:0 0 0 0 4711 1\n")
+			p, dials := New(h), 0
+			p.dial = func(context.Context, string, string) (net.Conn, error) {
+				dials++
+				conn, _ := net.Pipe()
+				return conn, tt.dialError
+			}
+			s := &desired.State{
+				Machine: &agentv1.MachineComponent{Address: "10.0.0.7"},
+				Pool:    &agentv1.PoolComponent{PublishedPorts: []*agentv1.PublishedPort{{Protocol: protocol, Port: 53}}},
+			}
+			p.Prove(t.Context(), s)
+			got := p.Prove(t.Context(), s)[0]
+			fails := got.State == agentv1.ProofState_PROOF_STATE_FAILED
+			if got.GetHolds() != tt.open || fails != tt.fails || !strings.Contains(got.Found, tt.found) || dials != tt.dials {
+				t.Errorf("got %v after %d connections, want %+v", got, dials, tt)
+			}
+		})
+	}
+}

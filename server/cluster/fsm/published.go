@@ -1,0 +1,78 @@
+package fsm
+
+import (
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// recordEndpoints stores in a new revision which published ports it must not break. A change answers only for what worked before it and
+// for what it adds. A revision that follows an unfinished one inherits its lists, because the first machines may be broken already.
+// present is nil for a new pool.
+func (a *applier) recordEndpoints(present *provisionrv1.Pool, next *provisionrv1.Revision) {
+	if a.FeatureLevel() < state.LevelPublished {
+		return
+	}
+	current := a.CurrentRevision(present)
+	for _, e := range next.GetSpec().GetEndpoints() {
+		name := state.EndpointAssumption(e)
+		if a.enforcesEndpoint(current, next, name) {
+			next.EnforcedEndpoints = append(next.EnforcedEndpoints, name)
+		}
+		for _, old := range current.GetSpec().GetEndpoints() {
+			oldName := state.EndpointAssumption(old)
+			sameService := state.EndpointName(next.GetPool(), old) == state.EndpointName(next.GetPool(), e)
+			if (sameService || oldName == name) && a.mustStayOpen(current, next, oldName) {
+				next.OpenEndpoints = append(next.OpenEndpoints, name)
+				break
+			}
+		}
+	}
+}
+
+// enforcesEndpoint reports whether the next revision is to blame if a port listens only on wrong addresses.
+func (a *applier) enforcesEndpoint(current, next *provisionrv1.Revision, name string) bool {
+	if !state.Publishes(current.GetSpec(), name) {
+		return next.GetUndo() == nil
+	}
+	enforced := slices.Contains(current.GetEnforcedEndpoints(), name)
+	serving, proven, _ := a.countEndpoint(next.GetPool(), name)
+	if serving == 0 {
+		return enforced
+	}
+	return proven == serving || enforced && !current.GetProven()
+}
+
+// mustStayOpen reports whether the next revision is to blame if an endpoint of the current one is closed.
+func (a *applier) mustStayOpen(current, next *provisionrv1.Revision, name string) bool {
+	if !current.GetProven() && slices.Contains(current.GetOpenEndpoints(), name) {
+		return true
+	}
+	if state.SameOnMachines(current, next) && state.Publishes(next.GetSpec(), name) {
+		return false
+	}
+	serving, _, open := a.countEndpoint(next.GetPool(), name)
+	mayBeLeader := serving == 1 && next.GetSpec().GetSize() > 1
+	return serving > 0 && open == serving && !mayBeLeader
+}
+
+// countEndpoint counts a pool's serving machines, those of them on which an endpoint's proof holds, and those on which its port is open.
+func (a *applier) countEndpoint(pool, name string) (serving, proven, open int) {
+	for m := range a.MachinesOf(pool) {
+		if !poolview.Serves(m) {
+			continue
+		}
+		id := m.GetMetadata().GetName()
+		proof := a.Proof(id, name, id)
+		serving++
+		if proof.GetState() == provisionrv1.ProofState_PROOF_STATE_PROVEN {
+			proven++
+		}
+		if proof.GetHolds() {
+			open++
+		}
+	}
+	return serving, proven, open
+}

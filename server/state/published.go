@@ -1,0 +1,41 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const endpointPrefix = "endpoint."
+
+// IsEndpoint reports whether an assumption is about a published port.
+func IsEndpoint(assumption string) bool { return strings.HasPrefix(assumption, endpointPrefix) }
+
+// EndpointAssumption returns the name of an endpoint's proof. It contains the port, so that a result for one never counts for another.
+func EndpointAssumption(e *provisionrv1.PoolEndpoint) string {
+	name := fmt.Sprint(endpointPrefix, e.GetPort())
+	if e.GetProtocol() == "udp" {
+		name += ".udp"
+	}
+	return name
+}
+
+// Publishes reports whether a pool has an endpoint with this proof.
+func Publishes(spec *provisionrv1.PoolSpec, assumption string) bool {
+	return slices.ContainsFunc(spec.GetEndpoints(), func(e *provisionrv1.PoolEndpoint) bool { return EndpointAssumption(e) == assumption })
+}
+
+// PublishedPorts converts a pool's endpoints to the form sent to agents.
+func PublishedPorts(spec *provisionrv1.PoolSpec) (ports []*agentv1.PublishedPort) {
+	for _, e := range spec.GetEndpoints() {
+		name := EndpointAssumption(e)
+		if !slices.ContainsFunc(ports, func(p *agentv1.PublishedPort) bool { return p.Assumption == name }) {
+			ports = append(ports, &agentv1.PublishedPort{Assumption: name, Protocol: cmp.Or(e.GetProtocol(), "tcp"), Port: e.GetPort()})
+		}
+	}
+	return ports
+}
