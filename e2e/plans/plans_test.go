@@ -282,6 +282,7 @@ func (r *review) items(was, is *machine) {
 		})
 		own = own || i.field == "serviceNames" && len(r.field(is, "roles"))+len(r.field(is, "aliases"))+len(r.field(is, "certificates")) > 0
 		own = own || i.field == "serviceAuthorities" && len(r.field(is, "certificates")) > 0
+		own = own || i.field == "publishedPorts" && len(r.field(is, "endpoints")) > 0
 		own = own || i.field == "firewall" && len(r.field(is, "ssh.port")) > 0 && r.lost(is.pool, "sshd moves")
 		// Each timer is compiled into two units.
 		own = own || i.field == "services" && strings.HasPrefix(name, "timer-") && len(r.field(is, "timers")) > 0

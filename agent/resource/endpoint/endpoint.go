@@ -60,7 +60,7 @@ func (p *Prover) Prove(ctx context.Context, s *desired.State) (proofs []*agentv1
 		proof := p.provePort(ctx, port.GetProtocol(), netip.AddrPortFrom(address, uint16(port.GetPort())), all)
 		proof.Assumption, proof.Machine = port.GetAssumption(), s.Machine.GetMachineId()
 		if f := proof.Failure; f != nil {
-			f.Subject, f.Command = proof.Assumption, "provisionr exec "+s.Machine.GetName()+" -- ss -ltnp"
+			f.Subject, f.Command = fmt.Sprint("port ", port.GetPort()), "provisionr exec "+s.Machine.GetName()+" -- ss -ltnp"
 		}
 		proofs = append(proofs, proof)
 	}

@@ -38,7 +38,7 @@ func TestProve(t *testing.T) {
 			hosttest.Write(t, h, "/proc/net/tcp", "")
 			hosttest.Write(t, h, "/proc/net/udp", "")
 			hosttest.Write(t, h, "/proc/net/"+tt.table, "0: "+tt.bound+":0035 00000000:0000 "+listening[protocol]+" 0:0 0:0 0 0 0 4711 1\n")
-			p, dials := New(h), 0
+			p, dials := New(&h), 0
 			p.dial = func(context.Context, string, string) (net.Conn, error) {
 				dials++
 				conn, _ := net.Pipe()
