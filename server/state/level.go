@@ -104,6 +104,8 @@ const (
 	LevelServing = 8
 	// LevelPublished has agents prove the ports in their pool's endpoints, and records which of them a change must not break.
 	LevelPublished = 8
+	// LevelHaltFailures keeps the failure that halted a rollout when the pool is scaled automatically.
+	LevelHaltFailures = 8
 	// LevelLosses makes every deletion of a machine or disk need a permission.
 	LevelLosses = 8
 )

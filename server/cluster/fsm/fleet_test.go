@@ -57,6 +57,17 @@ func TestAutoscalingKeepsHaltAndHistory(t *testing.T) {
 	}
 }
 
+func TestAutoscalingKeepsTheFailureOfAHalt(t *testing.T) {
+	w := initialised(t)
+	w.must(scaledPool(1, 9))
+	failure := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, Cause: "the runner crashes"}
+	w.must(steer(&raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Failed: "ci-1", Failure: failure}))
+	w.must(w.decision(2))
+	if got := w.store.Read().Pool("ci").GetRollout(); got.GetFailure().GetCause() != failure.Cause {
+		t.Errorf("got the rollout %v, want it to keep its failure", got)
+	}
+}
+
 // Safeguard: A ttl counts from when it was set, not from the pool's creation.
 func TestTTLCountsFromItsLastChange(t *testing.T) {
 	w := initialised(t)

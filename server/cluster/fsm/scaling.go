@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // recordJobs stores which machines are running jobs.
@@ -67,6 +68,9 @@ func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	// Nobody asked to lift the rollout's halt, restart its deadlines or try it on other machines.
 	resized, r := proto.CloneOf(a.Pool(name)), pool.GetRollout()
 	resized.Rollout.Halted, resized.Rollout.Failed, resized.Rollout.Since = r.GetHalted(), r.GetFailed(), r.GetSince()
+	if a.FeatureLevel() >= state.LevelHaltFailures {
+		resized.Rollout.Failure = r.GetFailure()
+	}
 	a.Put(resized)
 	a.keepFirstWaves(pool, resized)
 	a.forgetResizes(resized, 0)
