@@ -126,7 +126,8 @@ func disturbed(t *testing.T, order uint64, happens []disturbance) (history []str
 		w.cloud.SetCapacity("sim-a", "", -1)
 		w.Until("the pool is as asked for last", func(s *state.Snapshot) bool {
 			for _, i := range w.cloud.Instances() {
-				if i.Request.GetHardware().GetCpus() != cpus {
+				// A pool without a number of CPUs accepts any, so that removing the setting replaces no machine.
+				if cpus != 0 && i.Request.GetHardware().GetCpus() != cpus {
 					return false
 				}
 			}
