@@ -311,7 +311,8 @@ simulate: ## Run the whole system under faults in virtual time: RUNS runs (defau
 	tools/simulate/run
 
 .PHONY: walk
-walk: ## Let a random operator try features together: new seeds for FOR (default 10m), or from SEED
+walk: ## Let a random operator try features together for FOR (default 10m), after the property tests: new seeds, or SEED
+	@tools/properties
 	GOGC=800 go test -count=1 -v -timeout 0 -run TestSeeds ./e2e/walk -seeds 1 -seed $${SEED:-$$(date +%s)000} -for $${FOR:-10m}
 
 .PHONY: test-power
