@@ -111,7 +111,7 @@ type census struct {
 	unconfirmed string
 }
 
-// counts are the numbers of a census. held counts the ready machines that have not been given the current generation, and free the
+// counts are the numbers of a census. held counts the ready machines whose change waits for a later wave or a hold, and free the
 // slots that need a machine.
 type counts struct{ machines, replacements, held, free int }
 
@@ -155,7 +155,7 @@ func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
 			c.holds = append(c.holds, findings.HoldLine(slot.Name, slot.Hold))
 		}
 		c.delay = cmp.Or(c.delay, c.holds[0])
-		c.held += when(slot.Ready && slot.Member && slot.Wanted != generation, 1)
+		c.held += when(slot.Ready && slot.Member && !slot.UpToDate, 1)
 		return
 	}
 	if slot.Failure != nil && len(c.failures) < maxFailures {
