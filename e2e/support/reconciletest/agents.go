@@ -53,6 +53,13 @@ func files(s *state.Snapshot, m *provisionrv1.Machine) int {
 	return n
 }
 
+// NeedRestart makes a machine's service need a restart without a new generation, as a change of another pool can.
+func (w *World) NeedRestart(id string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.services[id] = service{files: -1}
+}
+
 // recorded returns the instances that exist according to the machine records.
 func (w *World) recorded() []Instance {
 	var out []Instance

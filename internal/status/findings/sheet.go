@@ -259,6 +259,10 @@ func (s Sheet) Objection(m *provisionrv1.Machine) *provisionrv1.Failure {
 	case len(s.Assumptions) == 0:
 		return &provisionrv1.Failure{Cause: "it has no proofs"}
 	}
+	// The proofs of a machine that has put a change off show only that it works as before.
+	if why := Unapplied(status.GetAgent(), status.GetHold()); why != "" {
+		return &provisionrv1.Failure{Cause: "it is not up to date, because " + why, Command: "provisionr rollout status " + m.GetSpec().GetPool()}
+	}
 	return nil
 }
 

@@ -73,6 +73,12 @@ func TestSheetHoldsOnlyIfEverythingIsUp(t *testing.T) {
 		{"unreachable, on older servers", func(a answer) { a.Machines[0].Status.Phase = provisionrv1.Phase_PHASE_UNREACHABLE }, false, Totals{6}},
 		{"still converging", func(a answer) { a.Machines[0].Status.Phase = provisionrv1.Phase_PHASE_CONVERGING }, false, Totals{6}},
 		{"cannot take a change", func(a answer) { a.Machines[0].Status.Failure = &provisionrv1.Failure{} }, false, Totals{6}},
+		{"held, and has missed a change", func(a answer) {
+			a.Machines[0].Status.Hold, a.Machines[0].Status.Agent = &provisionrv1.Hold{}, &provisionrv1.AgentStatus{}
+		}, false, Totals{6}},
+		{"waits for its turn", func(a answer) {
+			a.Machines[0].Status.Agent = &provisionrv1.AgentStatus{Interrupts: []string{"restart web.service"}}
+		}, false, Totals{6}},
 		{"warning", func(a answer) { a.Machines[0].Status.Warnings = []*provisionrv1.Failure{{}} }, true, Totals{6}},
 		{"surplus machine leaves", func(a answer) {
 			a.silence("web-3")

@@ -57,7 +57,7 @@ func (a *applier) hasArrived(pool *provisionrv1.Pool) bool {
 		return false
 	}
 	view, settled := a.view(pool), state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration()
-	return settled && view.UpToDate > 0 && view.UpToDate == int(pool.GetSpec().GetSize()) && view.Budget.Out == 0
+	return settled && view.OnGeneration > 0 && view.OnGeneration == int(pool.GetSpec().GetSize()) && view.Budget.Out == 0
 }
 
 // nextGeneration starts a generation with the same spec, because something else that its machines depend on has changed.

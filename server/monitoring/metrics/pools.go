@@ -62,7 +62,8 @@ func collectPool(out samples, snapshot *state.Snapshot, pool *provisionrv1.Pool)
 	status := pool.GetStatus()
 	out.add("pool_state", "The pool's state.", 1, "pool", name, "state", status.GetState())
 	out.add("pool_ready_machines", "Machines that are ready, on any generation.", float64(status.GetAvailable()), "pool", name)
-	out.add("pool_up_to_date_machines", "Ready machines that have proven the current generation.", float64(status.GetUpToDate()), "pool", name)
+	out.add("pool_up_to_date_machines", "Ready machines that have proven the current generation and left no change unapplied.",
+		float64(status.GetUpToDate()), "pool", name)
 	phases := map[provisionrv1.Phase]int{}
 	for machine := range snapshot.MachinesOf(name) {
 		phases[machine.GetStatus().GetPhase()]++

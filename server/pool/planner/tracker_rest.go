@@ -46,7 +46,7 @@ func underWay(r rollout.Pool) bool {
 
 // mayEnd reports whether a rollout may be done, which only all slots together can show.
 func (ps *poolState) mayEnd() bool {
-	return ps.pool != nil && !ps.rollout.Done && ps.view.UpToDate == ps.members
+	return ps.pool != nil && !ps.rollout.Done && ps.view.OnGeneration == ps.members
 }
 
 // calm reports whether a slot that is not restless adds nothing to the decisions for its pool, whatever its desired hash is. That holds

@@ -14,8 +14,8 @@ import (
 // Pool is the view of a pool: its slots and their sums.
 type Pool struct {
 	Budget Budget
-	// Available counts the members that are ready, and UpToDate those of them that have proven the current generation.
-	Available, UpToDate int
+	// Available counts the members that are ready. OnGeneration and UpToDate count those with the [Slot] condition of that name.
+	Available, OnGeneration, UpToDate int
 
 	snapshot *state.Snapshot
 	record   *provisionrv1.Pool
@@ -80,6 +80,7 @@ func (v *Pool) Advance(s *state.Snapshot) { v.snapshot = s }
 func (v *Pool) count(s Slot, n int) {
 	v.Budget.count(s, n)
 	v.Available += when(s.Member && s.Ready, n)
+	v.OnGeneration += when(s.Member && s.OnGeneration, n)
 	v.UpToDate += when(s.Member && s.UpToDate, n)
 }
 

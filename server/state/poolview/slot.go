@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -51,7 +52,11 @@ type Slot struct {
 	// Wanted is the machine's target generation. Proven is the newest one that it has proven, at ProvenAt.
 	Wanted, Proven uint64
 	ProvenAt       time.Time
-	// UpToDate is set if the machine is ready and has proven the pool's current generation.
+	// OnGeneration is set if the machine is ready and has proven the pool's current generation.
+	OnGeneration bool
+	// Unapplied says why the machine has left a change unapplied, or is empty: see [findings.Unapplied].
+	Unapplied string
+	// UpToDate is set if the machine is on the current generation and has left no change unapplied since.
 	UpToDate bool
 
 	// Turn is the machine's permission to interrupt its service, or nil.
@@ -89,7 +94,9 @@ func SlotOf(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot) Sl
 		out.readBalancers(s)
 	}
 	// A machine that has recovered its slot's data at another provider has yet to move.
-	out.UpToDate = out.Ready && out.Proven == p.GetMetadata().GetGeneration() && !awaitsMove(p, m) && out.Unbalanced == nil
+	out.OnGeneration = out.Ready && out.Proven == p.GetMetadata().GetGeneration() && !awaitsMove(p, m) && out.Unbalanced == nil
+	out.Unapplied = findings.Unapplied(status.GetAgent(), out.Hold)
+	out.UpToDate = out.OnGeneration && out.Unapplied == ""
 	out.Replacing = out.Leaving || !out.Ready && !out.Down && hadAnother(s, slot)
 	return out
 }

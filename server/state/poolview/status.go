@@ -55,6 +55,8 @@ func (v *Pool) status(c census) *provisionrv1.PoolStatus {
 		status.State, status.Message = StateDegraded, c.delay
 	case unfinished && c.down != "":
 		status.State, status.Message = StateDegraded, join(c.down, c.delay)
+	case v.UpToDate < v.OnGeneration && v.OnGeneration == v.Available && v.Health() != "":
+		status.State, status.Message = StateDegraded, v.Health() // A change may wait for days, and must not hide a failing check.
 	case unfinished:
 		status.State, status.Message = StateProgressing, join(v.progress(c), c.delay)
 	default:

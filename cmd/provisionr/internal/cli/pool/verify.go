@@ -49,8 +49,9 @@ do not count.
 
 In a pool of more than ten, machines with equal results share a row.
 
-A timer's failed job, or a machine that cannot take a change, also gives exit code 1. A disk that is
-filling up is only a warning. The JUnit report has a failure in the same cases.`,
+A timer's failed job, or a machine that cannot take a change, also gives exit code 1. So does a
+change that waits for a restart or for the end of a machine's hold. A disk that is filling up is only
+a warning. The JUnit report has a failure in the same cases.`,
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
