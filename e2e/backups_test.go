@@ -71,7 +71,7 @@ func TestBackups(t *testing.T) {
 
 	d.says("the drill has passed", "backup", "drill", "notes")
 	d.says("last restored successfully", "status")
-	d.refuses("the last backup of notes-1 is", "delete", "pool", "notes")
+	d.refuses("The last backup of notes-1 is", "delete", "pool", "notes")
 
 	d.pv(inShell("notes-1", "echo lost >/var/lib/notes/f")...)
 	d.pv("delete", "machine", "notes-1", "--yes")

@@ -69,8 +69,8 @@ func (r *trial) step(t *testing.T, name string, do func()) {
 func (r *trial) plan(manifest, way string) (path string, announced leeway) {
 	path = r.write(r.pool+".yaml", manifest)
 	_, plan := r.code("plan", "-f", path)
-	announced.restart = strings.Contains(plan, "interrupts: restart ")
-	if !strings.Contains(plan, "interrupts: "+way+" ") || announced.restart != (way == "restart") {
+	announced.restart = strings.Contains(plan, "This will restart ")
+	if !strings.Contains(plan, "This will "+way+" ") || announced.restart != (way == "restart") {
 		r.t.Errorf("the plan does not name just a %s:\n%s", way, plan)
 	}
 	if announced.restart || r.reopens {

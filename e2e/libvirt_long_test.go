@@ -25,7 +25,7 @@ func TestLibvirt(t *testing.T) {
 	t.Parallel()
 	d, daemon, manifest := startLibvirt(t)
 	// It exits with 2, for there is something to change.
-	if plan, err := d.try("plan", "-f", d.manifest(manifest)); !strings.Contains(plan, "image: debian-12-bootable.img") {
+	if plan, err := d.try("plan", "--full", "-f", d.manifest(manifest)); !strings.Contains(plan, "image: debian-12-bootable.img") {
 		t.Fatalf("the plan lacks the image: %v\n%s", err, plan)
 	}
 	d.awaitPlugins(0)

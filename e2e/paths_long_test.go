@@ -47,7 +47,7 @@ func TestChangesReachRunningProcesses(t *testing.T) {
 		{"/var/lib/app", "/srv/app", "restart app.service", "runuser -u app -- grep HOME=/srv/app $app/environ"},
 		{"system: true", "system: true, groups: [adm]", "restart app.service", "grep -P 'Groups:\t4 ' $app/status"},
 		{"tls}", "tls, lifetime: 48h}", "run command store", "test /etc/store -nt /srv/app && cmp /etc/store /etc/app/tls/cert.pem"},
-		{"A=1", "A=2", "nothing", "grep A=2 /etc/app/env"},
+		{"A=1", "A=2", "No service is interrupted", "grep A=2 /etc/app/env"},
 	} {
 		pool = strings.Replace(pool, c.from, c.to, 1)
 		if _, plan := d.code("plan", "-f", d.manifest(pool)); !strings.Contains(plan, c.planned) {

@@ -75,7 +75,7 @@ func (d *dev) reboots(t *testing.T) {
 // growsInPlace enlarges the kept disk under the running machine. The space must be usable when apply returns.
 func (d *dev) growsInPlace(t *testing.T, manifest string) {
 	larger := d.manifest(strings.Replace(manifest, "sizeGib: 1, keep", "sizeGib: 3, keep", 1))
-	if plan, err := d.try("plan", "-f", larger); !strings.Contains(plan, "disk 1 grows in place to 3 GiB") {
+	if plan, err := d.try("plan", "-f", larger); !strings.Contains(plan, "Disk 1 grows in place to 3 GiB") {
 		t.Errorf("the plan does not say that the disk grows: %v\n%s", err, plan)
 	}
 	boot := d.pv("exec", "vm-1", "--", "cat", "/proc/sys/kernel/random/boot_id")

@@ -82,7 +82,7 @@ func (d *dev) virtual(t *testing.T) {
 	d.pv("exec", "vm-1", "--", "grep", "-q", "sysctl.extra", "/sys/firmware/dmi/tables/DMI") // Its QEMU is the one on the server's PATH.
 
 	// It exits with 2, for there is something to change.
-	if plan, err := d.try("plan", "-f", d.manifest(strings.Replace(vms, "size: 1", "size: 2", 1))); !strings.Contains(plan, "this host") {
+	if plan, err := d.try("plan", "--full", "-f", d.manifest(strings.Replace(vms, "size: 1", "size: 2", 1))); !strings.Contains(plan, "this host") {
 		t.Errorf("the plan does not tell what the second machine would be: %v\n%s", err, plan)
 	}
 

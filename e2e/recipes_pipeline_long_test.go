@@ -50,7 +50,7 @@ func TestRecipePipeline(t *testing.T) {
 		git add .; git commit -m app`)
 
 	before := p.stored()
-	p.passes(p.review, plan, "pool app: create", "A\tsecrets/db-password.sops")
+	p.passes(p.review, plan, "+ pool app", "A\tsecrets/db-password.sops")
 	p.fails(slices.Concat(p.merge, p.review), apply, "operator")
 	p.unchanged(before, "a viewer")
 

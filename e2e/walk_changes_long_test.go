@@ -70,7 +70,7 @@ func (w *walk) settle() {
 	w.waitReady("db", w.pool.size)
 	for _, s := range w.serving() {
 		s.runs = w.pool.clone()
-		s.replaced = strings.Contains(w.plan, s.name+" is replaced") || strings.Contains(w.plan, "create "+s.name)
+		s.replaced = strings.Contains(w.plan, s.name+" is replaced") || strings.Contains(w.plan, "creates "+s.name)
 		if strings.Contains(w.plan, "restart store") && w.pool.size == 1 && s.runs.version == s.ran.version {
 			w.t.Error("the plan names a restart, which the model does not expect")
 		}
@@ -100,13 +100,13 @@ func (w *walk) successor() (id string) {
 func (w *walk) create() {
 	w.pool = walkPool{provider: "east", size: 1, disks: []walkDisk{{"data", "/data", 2, true}, {"wal", "/wal", 1, true}}}
 	w.slots = []*walkSlot{{name: "db-1", volumes: map[string]*volume{}}, {name: "db-2", volumes: map[string]*volume{}}}
-	w.apply("create db-1")
+	w.apply("creates db-1")
 }
 
 func (w *walk) submitChange(phrases ...string) {
 	w.pool.version++
 	w.submit(phrases...)
-	if strings.Contains(w.plan, "interrupts: nothing") { // A slow machine may not have answered at all.
+	if strings.Contains(w.plan, "No service is ") { // A slow machine may not have answered at all.
 		w.t.Error("the plan denies the restart that the model expects")
 	}
 }
@@ -124,7 +124,7 @@ func (w *walk) remount() {
 func (w *walk) grow() {
 	i := w.rand.IntN(len(w.pool.disks))
 	w.pool.disks[i].gib++
-	w.apply(fmt.Sprintf("disk %d grows in place to %d GiB", i+1, w.pool.disks[i].gib))
+	w.apply(fmt.Sprintf("Disk %d grows in place to %d GiB", i+1, w.pool.disks[i].gib))
 }
 
 func (w *walk) addDisk() {
@@ -173,9 +173,9 @@ func (w *walk) changeFirstWave() {
 func (w *walk) scaleUp() {
 	w.pool.size = 2
 	if at := w.slots[1].ran.provider; at != "" {
-		w.apply("create db-2", "the data of db-2 is at "+at)
+		w.apply("creates db-2", "the data of db-2 is at "+at)
 	} else {
-		w.apply("create db-2")
+		w.apply("creates db-2")
 	}
 }
 

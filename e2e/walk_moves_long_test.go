@@ -31,7 +31,7 @@ func (w *walk) beginMove() {
 }
 
 func (w *walk) copiesAll() string {
-	return "the data in " + strings.Join(w.pool.paths(), ", ") + " is copied"
+	return "The data in " + strings.Join(w.pool.paths(), ", ") + " is copied"
 }
 
 // ballast is a large file on the disk that the move makes smaller.

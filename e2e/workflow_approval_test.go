@@ -37,7 +37,7 @@ func (d *dev) reviewedPlan(t *testing.T) {
 	d.pv("workflow", "run", "reviewed", "-p", "word=hello", "--detach")
 	d.runShows("reviewed-1", "for approval")
 	shown := d.pv("workflow", "show", "reviewed-1")
-	for _, want := range []string{"+ workflow installed: create", "step mark, as root", "app-1, app-2", `| echo "$PARAM_word"`, "PARAM_word=hello"} {
+	for _, want := range []string{"+ workflow installed", "step mark, as root", "app-1, app-2", `| echo "$PARAM_word"`, "PARAM_word=hello"} {
 		if !strings.Contains(dry, want) || !strings.Contains(shown, want) {
 			t.Fatalf("want %q in both:\n%s\n%s", want, dry, shown)
 		}

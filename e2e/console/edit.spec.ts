@@ -11,7 +11,7 @@ test.describe("without JavaScript", { tag: ["@chromium", "@long"] }, () => {
     await page.getByRole("radio", { name: /^web/ }).check();
     await press(page, "Continue");
     await press(page, "Plan");
-    await shows(page, "machine: create made-[1-2]");
+    await shows(page, "This creates made-[1-2]");
     await press(page, "Apply");
     await expect(page).toHaveURL("/pools/made/rollout");
     await page.goto("/pools/made/delete");
@@ -29,7 +29,7 @@ test("the browser's Back button keeps an edit, and what it began with", async ({
   const text = page.locator("textarea[data-editor]");
   await rewrite(page, (await text.inputValue()).replace("size: 0", "size: 3 # mine"));
   await press(page, "Plan");
-  await shows(page, "spec.size: 0 -> 3");
+  await shows(page, "size: 0 -> 3");
   const asked = page.waitForEvent("dialog").then((dialog) => dialog.dismiss().then(() => dialog.type()));
   await page.getByLabel("Breadcrumb").getByRole("link").first().click({ noWaitAfter: true });
   expect(await asked).toBe("beforeunload");

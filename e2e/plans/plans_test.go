@@ -304,7 +304,7 @@ func (r *review) items(was, is *machine) {
 	}
 }
 
-var opened = regexp.MustCompile(`^(tcp|udp) (\S+) is opened to (\S+)$`)
+var opened = regexp.MustCompile(`^(?:ssh \()?(tcp|udp) ([\d,-]+)\)? is opened to (\S+)$`)
 
 // openings tries connections to a slot, at its own firewall and at the cloud's.
 func (r *review) openings(was, is *machine) {

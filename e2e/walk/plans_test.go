@@ -6,6 +6,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -44,18 +45,33 @@ type prediction struct {
 // What the operator understands of the sentences of plans and answers.
 var (
 	slotName    = regexp.MustCompile(`\b(?:db|web)-\d+\b`)
+	slotRanges  = regexp.MustCompile(`\b(db|web)-\[([\d,-]+)\]`)
 	machineGoes = regexp.MustCompile(`^machine \S+ is (replaced|deleted)|^the replacement of|(be|then) replaced|replaced now|then moves`)
 	machinesGo  = regexp.MustCompile(`machines are deleted \S+ after|is replaced \S+ after its launch|not needed for \S+ are deleted`)
 	dataStays   = regexp.MustCompile(`without the data on kept disk (\d)(?: \((\S+)\))?`)
 	dataReturns = regexp.MustCompile(`(?:gets the outdated|may be outdated on) kept disk (\d)(?: \((\S+)\))?`)
 	startsEmpty = regexp.MustCompile(`^what is in (.+) on .* does not move`)
-	movesTo     = regexp.MustCompile(`: from .*? to (.*)`)
+	movesTo     = regexp.MustCompile(` will move from .*? to (.*)`)
 )
+
+// slotsIn returns the slots that a sentence names, one by one or as in db-[1-3,5].
+func slotsIn(sentence string) []string {
+	names := slotName.FindAllString(sentence, -1)
+	for _, match := range slotRanges.FindAllStringSubmatch(sentence, -1) {
+		for numbers := range strings.SplitSeq(match[2], ",") {
+			first, last, _ := strings.Cut(numbers, "-")
+			for n := must(strconv.Atoi(first)); n <= must(strconv.Atoi(cmp.Or(last, first))); n++ {
+				names = append(names, fmt.Sprint(match[1], "-", n))
+			}
+		}
+	}
+	return names
+}
 
 // accept notes the losses that a sentence names.
 func (w *walk) accept(sentence string) {
 	w.log("  loss: %s", sentence)
-	for _, name := range slotName.FindAllString(sentence, -1) {
+	for _, name := range slotsIn(sentence) {
 		s := w.slot(name)
 		s.mayGo = s.mayGo || machineGoes.MatchString(sentence)
 		for label, v := range s.volumes {
@@ -100,7 +116,7 @@ func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut 
 	w.noteProtection(p, c)
 	p.turnsOver = p.turnsOver || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), machinesGo.MatchString)
 	for _, line := range c.Warnings {
-		for _, name := range slotName.FindAllString(line, -1) {
+		for _, name := range slotsIn(line) {
 			s := w.slot(name)
 			s.mayWait = s.mayWait || strings.Contains(line, "has to wait")
 			s.mayGo = s.mayGo || machineGoes.MatchString(line)
@@ -136,7 +152,7 @@ func (w *walk) predictions(before *state.Snapshot, c *provisionrv1.Change) (all 
 	}
 	for _, line := range c.Moves {
 		if to := movesTo.FindStringSubmatch(line); to != nil && !strings.Contains(line, "or to the next provider") {
-			for _, slot := range slotName.FindAllString(line, -1) {
+			for _, slot := range slotsIn(line) {
 				arrived := func() bool { return w.holder(slot).serves() && strings.Contains(to[1], w.holder(slot).provider) }
 				all = append(all, prediction{line, arrived})
 			}

@@ -122,6 +122,9 @@ func (a *Actor) Preview(ctx context.Context, who *provisionrv1.Caller, p workflo
 	if r.Ask != nil {
 		s.interrupts(ctx, planned)
 	}
+	for _, c := range planned.Changes {
+		state.Lower(c, now.FeatureLevel()) // A request for approval stores them.
+	}
 	applied := slices.DeleteFunc(slices.Clone(p.Earlier), func(earlier *provisionrv1.Object) bool {
 		return slices.ContainsFunc(p.Objects, func(o *provisionrv1.Object) bool { return workflow.NameOf(o) == workflow.NameOf(earlier) })
 	})

@@ -124,7 +124,7 @@ func TestConsoleEditsAPoolOnce(t *testing.T) {
 	editor := c.tab(browser, "/pools/web/edit").shows("from pools/web.yaml with provisionr apply by operator", "overwrites this edit", "size: 3")
 	editor.press("").shows("nothing to change")
 	plan := editor.replace("size: 3", "size: 1 # "+`"'><evil>`).press("")
-	plan.shows("! pool web: machines web-[2-3] are deleted", "~ pool web: update", "spec.size: 3 -> 1", "machine: delete web-[2-3]", "Apply")
+	plan.shows("! Machines web-[2-3] are deleted", "~ pool web", "size: 3 -> 1", "2 machines to delete", "Apply")
 	plan.press("back").shows(`size: 1 # "'><evil>`)
 	c.hasSize("web", 3)
 	// What a rollout writes is no reason to refuse.

@@ -62,7 +62,7 @@ func TestDiskIsDeletedAsPlanned(t *testing.T) {
 	deletions := []*provisionrv1.Deletion{{Kind: "Disk", Name: "east/vol-2"}}
 	r, err := provisionrv1.NewManifestServiceClient(c.as(admin)).Plan(t.Context(), &provisionrv1.PlanRequest{Deletions: deletions})
 	c.ok(err)
-	sameLines(t, "losses", r.Changes[0].Losses, "disk 1, 60 GiB, of db-2 is deleted: the slot's current data in /data is lost")
+	sameLines(t, "losses", r.Changes[0].Losses, "disk 1, 60 GiB, of db-2 is deleted: the machine's current data in /data is lost")
 	sameLines(t, "warnings", r.Changes[0].Warnings, "the last backup of db-2 is 5h old")
 	if err := c.deleteDisk(&provisionrv1.DeleteInfraRequest{Name: "east/vol-2", Fingerprint: "another"}); err == nil {
 		t.Fatal("the disk was deleted with the fingerprint of another plan")

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/e2e/support/losstest"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -112,4 +113,26 @@ func TestGroupsArePlannedFromTheStateAfter(t *testing.T) {
 	if got := c.changes(withRole("app"))[0].Losses; len(containing(got, `pool db: "allow tcp 3389`)) != 1 {
 		t.Errorf("losses %q, want the rule that db's group loses", got)
 	}
+}
+
+func TestRulesLeftFromAMoveAreNoLosses(t *testing.T) {
+	const fields = "size: 1, os: {distribution: debian, release: '12'}, firewall: {sshFrom: [network]}, provider: "
+	c, east, _ := twoClouds(t)
+	c.commit(c.objectWith("Pool", "db", fields+"east"))
+	old := c.running("db", 1)
+	c.commit(c.objectWith("Pool", "db", fields+"west"))
+	s := c.store.Read()
+	east.firewall.Remove = []string{remoteDesktop.String()}
+	for rule := range planner.FirewallOf(s, s.Pool("db"), "east", s.Network("east")).Texts() {
+		east.firewall.Remove = append(east.firewall.Remove, rule)
+	}
+	c.do(losstest.Replace(old))
+	c.phase(old, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_DRAINING)
+	c.phase(old, provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING)
+	c.phase(old, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_GONE)
+	if s = c.store.Read(); len(s.Places(s.Pool("db"))) != 1 {
+		t.Fatal("the move has not ended")
+	}
+	sameLines(t, "losses", containing(c.changes(c.objectWith("Pool", "db", fields+"east"))[0].Losses, "firewall group"),
+		`"allow tcp 3389 from 0.0.0.0/0" is removed from its firewall group at east; no manifest had that rule`)
 }

@@ -40,7 +40,7 @@ func TestPlanLeadsWithLosses(t *testing.T) {
 		return resp.Changes
 	}()
 	want := []string{
-		"machine web-2 is deleted, with its disks",
+		"machine web-2 is deleted, and everything on it is lost",
 		"name shop.provisionr.internal moves from pool web to pool blue",
 		"name old.provisionr.internal is removed",
 		"account ops loses 1 of 2 ssh keys",
@@ -48,7 +48,7 @@ func TestPlanLeadsWithLosses(t *testing.T) {
 		"account gone is deleted, or reverted if Provisionr did not create it; a home directory that contains data is kept",
 		"file /etc/motd is removed; the original, if any, is restored",
 		"time zone Europe/Berlin is removed; the original setting is restored",
-		"tcp 22 is opened to everybody",
+		"ssh (tcp 22) is opened to everybody",
 	}
 	if got := changes[1].Losses; !slices.Equal(got, want) || len(changes[0].Losses) != 0 {
 		t.Errorf("losses %q and %q, want %q", changes[0].Losses, got, want)

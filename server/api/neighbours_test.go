@@ -89,8 +89,8 @@ func TestPlanNamesEffectsOnOtherPools(t *testing.T) {
 // Safeguard: The plan of a pool's deletion names what other pools lose.
 func TestPlanOfADeletionNamesWhoRefersToThePool(t *testing.T) {
 	sameLines(t, "losses", shop(t).planned(deleting("Pool", "web")).Losses,
-		"machine web-1 is deleted, with its disks",
-		"machine web-2 is deleted, with its disks",
+		"machine web-1 is deleted, and everything on it is lost",
+		"machine web-2 is deleted, and everything on it is lost",
 		"name web.provisionr.internal is removed",
 		"the machines leave name app.role.provisionr.internal",
 		"pool lb: file /etc/haproxy.cfg no longer lists these machines, which restarts haproxy",
@@ -136,7 +136,7 @@ func TestNetworkSettingsRollOutAndCanBeUndone(t *testing.T) {
 		c.ok(proto.Unmarshal(compiled.Components[0].Body, &machine))
 		return machine.GetHttpProxy()
 	}
-	sameLines(t, "effects", c.planned(applying(proxied)).Effects, "pool web: the new settings roll out as generation 2")
+	sameLines(t, "effects", c.planned(applying(proxied)).Effects, "pool web: the new settings roll out as revision 2")
 
 	c.commit(proxied)
 	if now, next := proxy(&desired.Compiler{}), proxy(&desired.Compiler{Newest: true}); now != "" || next != "http://10.88.0.9:3128" {
@@ -148,5 +148,5 @@ func TestNetworkSettingsRollOutAndCanBeUndone(t *testing.T) {
 	if got := proxy(&desired.Compiler{Newest: true}); got != "" || undone.Change.Fields[0].Path != "network.httpProxy" {
 		t.Errorf("after the undo %v the proxy is %q", undone.Change, got)
 	}
-	sameLines(t, "effects of the same network again", c.planned(applying(proxied)).Effects, "pool web: the new settings roll out as generation 4")
+	sameLines(t, "effects of the same network again", c.planned(applying(proxied)).Effects, "pool web: the new settings roll out as revision 4")
 }

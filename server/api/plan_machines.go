@@ -117,7 +117,7 @@ func (s *manifestService) interrupts(ctx context.Context, planned *plan.Plan) {
 		var room atomic.Int64
 		room.Store(maxPreviews)
 		fanout.Each(sample.Ask, func(p *provisionrv1.MachinePlan) { s.preview(ctx, planned.After, p, &room) })
-		c.Interrupts = sample.Interrupts(turns()[c.Name])
+		sample.Describe(c, turns()[c.Name])
 	}
 }
 

@@ -347,7 +347,7 @@ func TestRemoveMachine(t *testing.T) {
 	api, ctx := provisionrv1.NewMachineServiceClient(c.as(operator)), t.Context()
 	plan, err := api.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: "zk-1", DryRun: true})
 	c.ok(err)
-	want := []string{"machine zk-1 is deleted, with its disks", "name zk-1.provisionr.internal is removed"}
+	want := []string{"machine zk-1 is deleted, and everything on it is lost", "name zk-1.provisionr.internal is removed"}
 	if pool := c.store.Read().Pool("zk"); !slices.Equal(plan.Losses, want) || plan.Size != 2 || pool.GetSpec().GetSize() != 3 {
 		t.Errorf("before: %v, and the pool has size %d", plan, pool.GetSpec().GetSize())
 	}
@@ -407,7 +407,7 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 		want []string
 	}{
 		{"a restart", operator, respecified("green", false), []string{
-			"restart zookeeper.service: /etc/zoo.cfg changes, on 2 machines, one at a time, in 2 waves, about 1s",
+			"restart zookeeper.service: /etc/zoo.cfg changes, on 2 machines, one at a time, in 2 waves, taking about 1s",
 			"unknown for zk-3: the agent is not connected",
 		}},
 		{"nothing", operator, respecified("yellow", false), []string{"nothing on 2 machines", "unknown for zk-3: the agent is not connected"}},

@@ -56,7 +56,7 @@ func TestEachProviderIsAskedForItsPart(t *testing.T) {
 	o.GetPool().Spec.Size = 3
 	got := c.changes(o)[0]
 	sameLines(t, "offers", got.Provider, "east: image: ami-east", "west: image: ami-west")
-	sameLines(t, "outlook", containing(got.Outlook, "spread"), "slots are spread by number: db-1 at east, db-2 at west, and so on")
+	sameLines(t, "outlook", containing(got.Outlook, "spread"), "machines are spread by number: db-1 at east, db-2 at west, and so on")
 	sameLines(t, "warnings", containing(got.Warnings, "perProvider"), "perProvider has settings for mars, but there is no such provider")
 	if w := east.wish; w.GetCount() != 2 || w.GetHardware().GetTypes()[0] != "small" {
 		t.Errorf("east was asked for %v, want two of type small", w)
@@ -83,17 +83,16 @@ func TestPlanOfAMove(t *testing.T) {
 	c.withMachines("provider: east, " + rest)
 	got := c.changes(c.poolWith("db", "provider: west, "+rest))[0]
 	sameLines(t, "moves", slices.DeleteFunc(got.Moves, func(line string) bool { return strings.Contains(line, " reach") }),
-		"db-1, db-2: from provider east to provider west",
-		"names stay, and addresses change; the slots go by number, in 2 waves",
+		"db-1, db-2 will move from provider east to provider west",
+		"the machines keep their names, get new addresses, and move in the order of their numbers, in 2 waves",
 		"each replacement starts before the old machine goes, with at most 1 extra machine",
-		"in a slot's turn, its services stop on the old machine before they start on the new one",
-		"the data in /data is copied while the services run, and the rest in the turn",
-		"the kept disks of db-1, db-2 stay at east until you delete them: "+
-			"`provisionr audit cloud east` lists them for `provisionr delete disk east/ID`",
+		"services stop on the old machine before they start on the new one",
+		"the data in /data is copied while the services run, and a last pass copies the rest once they have stopped",
+		"the old kept disks of db-1, db-2 stay at east, with their data, until you delete them; `provisionr get disks` lists them",
 		"the pool's firewall group at east, if it has one, is deleted with its last machine there")
 	sameLines(t, "losses", slices.DeleteFunc(got.Losses, func(line string) bool { return strings.HasPrefix(line, "tcp ") }),
-		"machine db-1 is replaced, with all but its kept disks: the pool has another provider",
-		"machine db-2 is replaced, with all but its kept disks: the pool has another provider",
+		"machine db-1 is replaced because the pool has another provider, and everything on it outside /data is lost",
+		"machine db-2 is replaced because the pool has another provider, and everything on it outside /data is lost",
 		"db-1 loses the public address 198.51.100.7, which stays reserved at east",
 		"the public addresses of db-2 are released at east",
 		"the machines get the permissions of the cloud identity admin")
@@ -143,7 +142,8 @@ func TestPlanOfTheWayBackDuringAMove(t *testing.T) {
 	c.phase(c.store.Read().Slot("db-1").GetHolder(), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_DRAINING)
 	got := c.changes(c.poolWith("db", "provider: east"))[0]
 	sameLines(t, "machines", got.Machines, "create db-1", "converge db-2", "delete the replacement of db-1")
-	sameLines(t, "losses", containing(got.Losses, "db-"), "the replacement of db-1 at provider west is deleted before it takes over, with its disks")
+	sameLines(t, "losses", containing(got.Losses, "db-"),
+		"the replacement of db-1 at provider west is deleted before it takes over, and everything on it is lost")
 	got = c.changes(c.poolWith("db", "provider: west, timezone: UTC"))[0]
 	sameLines(t, "a change that keeps the move", got.Machines, "replace db-1", "replace db-2")
 }
@@ -176,8 +176,8 @@ func TestPlanOfAnAddedProvider(t *testing.T) {
 	c.withMachines("provider: east")
 	got := c.changes(c.poolWith("db", "providers: [east, west]"))[0]
 	sameLines(t, "machines", got.Machines, "converge db-1", "replace db-2")
-	sameLines(t, "moves", containing(got.Moves, ": from "),
-		"db-2: from provider east to provider west, because slots are spread evenly; with providerPolicy: fallback they would stay")
+	sameLines(t, "moves", containing(got.Moves, " move from "),
+		"db-2 will move from provider east to provider west, because machines are spread evenly; with providerPolicy: fallback they would stay")
 	got = c.changes(c.poolWith("db", "providers: [west, east], providerPolicy: fallback"))[0]
 	sameLines(t, "machines with fallback", got.Machines, "converge db-1", "converge db-2")
 }
@@ -186,7 +186,7 @@ func TestExportedPoolMovesByOneLine(t *testing.T) {
 	c, _, _ := twoClouds(t)
 	c.withMachines("")
 	got := c.changes(c.poolWith("db", "provider: east, network: local"))[0]
-	sameLines(t, "moves", containing(got.Moves, ": from "), "db-1, db-2: from provider local to provider east")
+	sameLines(t, "moves", containing(got.Moves, " move from "), "db-1, db-2 will move from provider local to provider east")
 }
 
 func TestNetworkOfAnotherOfThePoolsProviders(t *testing.T) {
@@ -232,7 +232,7 @@ func TestPlanNamesDataThatDoesNotFollow(t *testing.T) {
 	const mounts = ", filesystems: [{path: /data, disk: 1}, {path: /wal, disk: 2}]"
 	c.withMachines("provider: east, hardware: {disks: [{sizeGib: 1, keep: true}, {sizeGib: 1}]}" + mounts)
 	losses := func(fields string) []string {
-		return containing(c.changes(c.poolWith("db", fields+mounts))[0].Losses, "/")
+		return containing(c.changes(c.poolWith("db", fields+mounts))[0].Losses, "kept disk")
 	}
 	sameLines(t, "without keep", losses("provider: east, hardware: {disks: [{sizeGib: 1}, {sizeGib: 1}]}"),
 		"the next machine of db-1, db-2 starts without the data on kept disk 1 (/data): that is not copied, and stays at east")

@@ -23,9 +23,11 @@ type proposal struct {
 	// parents end with the page that Cancel returns to.
 	parents []link
 
-	// Losses are shown first, and mark the action as destructive.
-	Losses                        []string
-	Effects, Interrupts, Provider []string
+	// Losses are shown next to the button, and mark the action as destructive.
+	Losses  []string
+	Effects []string
+	// Changes is the plan of an action that changes a pool.
+	Changes *planView
 	// Plan is what a new run would do, and Gate what a run asks.
 	Plan   []*provisionrv1.StepPlan
 	Gate   *provisionrv1.Gate

@@ -4,20 +4,18 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/status/plantext"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // addPlan adds what the API predicts for a change.
 func (p *proposal) addPlan(c *provisionrv1.Change) {
-	p.Losses, p.Diff = slices.Concat(c.GetErrors(), c.GetLosses()), c.GetFields()
-	p.Effects = slices.Concat(c.GetWarnings(), c.GetMachines(), c.GetMoves(), c.GetEffects(), c.GetOutlook())
-	p.Interrupts, p.Provider = c.GetInterrupts(), c.GetProvider()
+	p.Changes = viewOfPlan(plantext.Writer{}, c)
 }
 
 func proposeScale(ctx context.Context, r *request) (*proposal, error) {

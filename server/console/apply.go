@@ -95,9 +95,7 @@ func (r *request) shown() string { return cmp.Or(r.FormValue("shown"), "none") }
 
 type reviewView struct {
 	draftView
-	Losses           []plantext.Line
-	Sections         []plantext.Section
-	Summary          string
+	Changes          *planView
 	Warnings         []problem
 	CanApply         bool
 	Shown, RequestID string
@@ -108,10 +106,10 @@ func (r *request) review(ctx context.Context, d *draft, objects []*provisionrv1.
 	plan *provisionrv1.PlanResponse, warnings []problem) *page {
 	changes := plan.GetChanges()
 	p, common := r.draftPage(ctx, d, objects)
-	words, refused := plantext.Writer{Whole: true}, plantext.CountRefused(changes) > 0
+	refused := plantext.CountRefused(changes) > 0
 	p.view, p.Subtitle = "review", "This is the plan. Nothing has been changed yet"
 	p.Data = reviewView{
-		draftView: common, Losses: words.Losses(changes), Sections: words.Sections(changes), Summary: plantext.Summary(changes), Warnings: warnings,
+		draftView: common, Changes: viewOfPlan(plantext.Writer{}, changes...), Warnings: warnings,
 		CanApply: !refused && plantext.CountChanging(changes) > 0, Shown: plan.GetFingerprint(), RequestID: rand.Text(),
 	}
 	switch {

@@ -151,6 +151,7 @@ func templateFuncs() template.FuncMap {
 		"escaped":     linediff.Visible,
 		"fingerprint": runplan.Shown,
 		"losses":      runplan.Losses,
+		"planned":     viewOfStep,
 		"visible":     runplan.Visible,
 		"waves":       runplan.Waves,
 

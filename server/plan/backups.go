@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -17,14 +18,12 @@ func (r *Plan) describeBackups(c *provisionrv1.Change) {
 	if c.Kind != "Pool" {
 		return
 	}
-	var slots []string
-	for _, loss := range r.Losses {
-		if loss.Pool == c.Name && (loss.Kind == MachineDeleted || loss.Kind == MachineReplaced) {
-			slots = append(slots, loss.Subject)
-		}
+	before, after, slots := r.Before.Pool(c.Name), r.After.Pool(c.Name), distinct(r.wiped[c.Name])
+	if len(slots) > 0 {
+		ages := poolview.BackupAges(r.Before, before, r.Now, slots...)
+		c.Warnings = append(c.Warnings, ages...)
+		OverviewOf(c).Backups = append(ages, backupScope(before))
 	}
-	before, after := r.Before.Pool(c.Name), r.After.Pool(c.Name)
-	c.Warnings = append(c.Warnings, poolview.BackupAges(r.Before, before, r.Now, distinct(slots)...)...)
 	if host := repositoryHost(r.Before, before); host != "" && len(slots) > 0 && after != nil && host != repositoryHost(r.After, after) {
 		c.Warnings = append(c.Warnings, "the snapshots stay on server "+host+", where new machines cannot restore them")
 	}
@@ -32,6 +31,18 @@ func (r *Plan) describeBackups(c *provisionrv1.Change) {
 		c.Warnings = append(c.Warnings, "backups go to a directory: unless that is shared, they are lost with their machine, and drills fail; "+
 			"set backups.repository")
 	}
+}
+
+// backupScope says what a pool's backups contain.
+func backupScope(p *provisionrv1.Pool) string {
+	if !spec.BackedUp(p.GetSpec()) {
+		return "there is no backup: pool " + p.GetMetadata().GetName() + " does not make any"
+	}
+	saved := slices.Clone(p.GetSpec().GetBackups().GetPaths())
+	if p.GetSpec().GetBackups().GetDump() != "" {
+		saved = append(saved, "the output of backups.dump")
+	}
+	return "the pool backs up only " + text.Few(saved)
 }
 
 // repositoryHost returns the server that has a pool's repository, or "".
@@ -52,7 +63,7 @@ func (l *listing) backups(was, is *provisionrv1.Backups) {
 		l.add("the snapshots of dumps can no longer be restored: keep backups.load while you need them")
 	}
 	if is.OncePer == "pool" && was.OncePer != "pool" {
-		l.add("only the first slot is backed up")
+		l.add("only the first machine is backed up")
 	}
 	before, now := spec.Kept(was.Keep), spec.Kept(is.Keep)
 	fewer := slices.DeleteFunc(slices.Sorted(maps.Keys(before)), func(unit string) bool { return now[unit] >= before[unit] })

@@ -60,11 +60,13 @@ func (r *Plan) deletionLosses(o *provisionrv1.Object, c *provisionrv1.Change) {
 	snapshot, lost := r.Before, (*listing)(&c.Losses)
 	switch c.Kind {
 	case "Pool":
+		said := bySlots{slots: map[sentence][]string{}}
 		for m := range snapshot.MachinesOf(c.Name) {
 			if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-				r.deleteMachine(r.After.Pool(c.Name), m, c)
+				r.deleteMachine(r.After.Pool(c.Name), m, said.of(m.GetSpec().GetSlot()), c)
 			}
 		}
+		said.write()
 		for n := range snapshot.PoolNames(o.GetPool()) {
 			lost.add("name %s is removed", fullName(snapshot, n))
 		}

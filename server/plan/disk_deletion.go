@@ -41,6 +41,7 @@ func (r *Plan) deleteDisk(c *provisionrv1.Change) error {
 		return err
 	}
 	c.Losses, c.Warnings = []string{r.diskLoss(disk)}, r.diskBackups(disk)
+	OverviewOf(c).Backups = slices.Clone(c.Warnings)
 	r.reported = slices.Clone(c.Losses)
 	deletion := &raftlogv1.DeleteDisk{Provider: provider, Disk: disk.KeptDisk, HasTwin: disk.HasTwin}
 	r.Command = &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteDisk{DeleteDisk: deletion}}
@@ -87,10 +88,10 @@ func (r *Plan) diskLoss(d keptdisk.Disk) string {
 	}
 	for _, mount := range data.GetDisks() {
 		if mount.GetNumber() == d.GetNumber() && mount.GetPath() != "" {
-			return deleted + ": the slot's current data in " + mount.GetPath() + " is lost"
+			return deleted + ": the machine's current data in " + mount.GetPath() + " is lost"
 		}
 	}
-	return deleted + ": the slot's current data on it is lost"
+	return deleted + ": the machine's current data on it is lost"
 }
 
 // diskBackups says how old the last backup of a disk's slot is.

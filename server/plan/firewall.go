@@ -90,7 +90,11 @@ func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
 		}
 		for _, t := range all {
 			n.lose(kind, is.GetMetadata().GetName(), trafficKey(t))
-			lost.add(format, portsOf(t), n.sourceName(t.Source))
+			ports := portsOf(t)
+			if inbound := kind == IngressOpened || kind == IngressClosed; inbound && ports == fmt.Sprint("tcp ", firewall.SSHPort(is.GetSpec())) {
+				ports = "ssh (" + ports + ")"
+			}
+			lost.add(format, ports, n.sourceName(t.Source))
 		}
 	}
 	say(IngressOpened, "%s is opened to %s", oldIn, newIn)

@@ -19,6 +19,7 @@ type Sample struct {
 	// Ask holds the plans that the caller completes with the machines' answers.
 	Ask []*provisionrv1.MachinePlan
 
+	plan *Plan
 	pool *provisionrv1.Pool
 	// closes means that the change also closes a port.
 	closes bool
@@ -38,7 +39,7 @@ func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected 
 	if c.Kind != "Pool" || c.Action != Update || !reconfigured(r.Before, r.After, c.Name) {
 		return nil
 	}
-	e := &Sample{pool: r.After.Pool(c.Name), machines: map[string][]string{}}
+	e := &Sample{plan: r, pool: r.After.Pool(c.Name), machines: map[string][]string{}}
 	e.closes = r.closesPort(c.Name)
 	old := oldAgents(r.After, e.pool)
 	for _, p := range Machines(r.After, e.pool) {
@@ -52,7 +53,7 @@ func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected 
 		case !connected[p.Id]:
 			e.silent(p.Machine, "the agent is not connected")
 		case !status.GetAgent().GetTakesTurns():
-			e.silent(p.Machine, "the agent is from an older release and restarts services without waiting for a turn")
+			e.silent(p.Machine, "the agent is from an older release and restarts services without waiting for other machines")
 		case len(e.Ask) == limit:
 			e.others++
 		default:
@@ -84,50 +85,74 @@ func (e *Sample) add(p *provisionrv1.MachinePlan) {
 	}
 }
 
-// Interrupts describes each interruption. Call it once, when the machines have answered. turns are the durations of earlier turns.
-func (e *Sample) Interrupts(turns []time.Duration) []string {
+// Describe adds the interruptions to a change. Call it once, when the machines have answered. turns are the durations of earlier turns.
+func (e *Sample) Describe(c *provisionrv1.Change, turns []time.Duration) {
 	for _, p := range e.Ask {
 		e.add(p)
 	}
-	var out []string
+	lines, sentences := (*listing)(&c.Interrupts), (*listing)(&OverviewOf(c).Interruptions)
+	if len(e.Ask)+len(e.unknown) > 0 {
+		*sentences = slices.DeleteFunc(*sentences, func(s string) bool { return s == notAsked })
+	}
 	for i, what := range e.order {
 		if i == text.MaxNamed {
-			out = append(out, fmt.Sprintf("and %d more", len(e.order)-i))
+			lines.add("and %d more", len(e.order)-i)
+			sentences.add("`provisionr plan --machines` lists %s", text.Count(len(e.order)-i, "more interruption"))
 			break
 		}
-		out = append(out, what+e.where(len(e.machines[what]), !strings.HasPrefix(what, "reload "), turns))
+		where := e.where(len(e.machines[what]), !strings.HasPrefix(what, "reload "), turns)
+		lines.add("%s, %s", what, where)
+		sentences.add("%s", interruption(what, where))
 	}
 	if len(e.order) > 0 && e.closes {
-		out = append(out, "clients of the closed ports, at once, even while a restart waits or after it is rejected: "+
-			"to move a service to another port, keep the old one open until the rollout is done")
+		const clients = "clients of the closed ports, at once, even while a restart waits or after it is rejected: " +
+			"to move a service to another port, keep the old one open until the rollout is done"
+		lines.add(clients)
+		sentences.add("this cuts off " + clients)
 	}
 	if len(e.order) == 0 && e.asked > 0 {
-		out = append(out, fmt.Sprintf("nothing on %s", text.Count(e.asked, "machine")))
+		lines.add("nothing on %s", text.Count(e.asked, "machine"))
+		if e.others+len(e.unknown) > 0 {
+			sentences.add("the new settings restart no service on the %s that answered", text.Count(e.asked, "machine"))
+		}
 	}
 	if len(e.unknown) > 0 {
-		out = append(out, fmt.Sprintf("unknown for %s: %s", text.Few(e.unknown), e.why))
+		lines.add("unknown for %s: %s", text.Few(e.unknown), e.why)
+		sentences.add("it is not known whether services are interrupted on %s: %s", machineNames(e.unknown), e.why)
 	}
-	return out
+	e.plan.sayIfUninterrupted(c)
+}
+
+// interruption makes a sentence of what an agent predicts, such as "restart db.service: /etc/db.conf changes".
+func interruption(predicted, where string) string {
+	action, why, hasReason := strings.Cut(predicted, ": ")
+	if hasReason {
+		where += " (" + why + ")"
+	}
+	switch work, services, whileRunning := strings.Cut(action, " under "); {
+	case action == "not known":
+		return "it is not known whether services are interrupted " + where
+	case whileRunning:
+		return fmt.Sprintf("this will %s, which may interrupt %s %s", work, services, where)
+	case strings.HasPrefix(action, "reload "):
+		return fmt.Sprintf("this will %s, without a restart, %s", action, where)
+	}
+	return fmt.Sprintf("this will %s %s", action, where)
 }
 
 // where describes how many machines are affected, and for a change by turns how many at a time and the estimated duration.
 func (e *Sample) where(n int, byTurns bool, turns []time.Duration) string {
-	line := ", on " + text.Count(n, "machine")
+	line := "on " + text.Count(n, "machine")
 	if e.others > 0 {
-		line = fmt.Sprintf(", on %d of %d sampled machines (%d in total)", n, e.asked, e.asked+e.others+len(e.unknown))
+		line = fmt.Sprintf("on %d of %d sampled machines (%d in total)", n, e.asked, e.asked+e.others+len(e.unknown))
 		n = n * (e.asked + e.others) / e.asked
 	}
 	if n == 1 {
 		return line
 	}
 	together := min(n, max(1, state.MaxUnavailable(e.pool)))
-	switch {
-	case !byTurns:
-		line += ", without turns"
-	case together == 1:
-		line += ", one at a time"
-	default:
-		line += fmt.Sprintf(", %d at a time", together)
+	if byTurns {
+		line += ", " + atATime(together)
 	}
 	if r := e.pool.GetRollout(); r.GetSettled() != e.pool.GetMetadata().GetGeneration() {
 		line += fmt.Sprintf(", in %d waves", waveplan.Count(e.pool.GetSpec().GetRollout().GetWaves(), int(state.Members(e.pool))))
@@ -135,7 +160,7 @@ func (e *Sample) where(n int, byTurns bool, turns []time.Duration) string {
 	if byTurns && len(turns) > 0 {
 		turns = slices.Sorted(slices.Values(turns))
 		took := turns[len(turns)/2] * time.Duration((n+together-1)/together)
-		line += fmt.Sprintf(", about %s", max(took.Round(time.Second), time.Second))
+		line += fmt.Sprintf(", taking about %s", max(took.Round(time.Second), time.Second))
 	}
 	return line
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
@@ -42,8 +43,16 @@ func (b *bySlots) of(slot string) sayer {
 
 func (b *bySlots) write() {
 	for _, s := range b.order {
-		*s.list = append(*s.list, strings.Replace(s.text, "\x00", text.Few(distinct(b.slots[s])), 1))
+		*s.list = append(*s.list, strings.Replace(s.text, "\x00", machineNames(distinct(b.slots[s])), 1))
 	}
+}
+
+// machineNames lists machines in a length that does not grow with their number.
+func machineNames(slots []string) string {
+	if len(slots) <= 2 {
+		return strings.Join(slots, ", ")
+	}
+	return fold.Brief(slots, text.MaxNamed)
 }
 
 // losses lists what a change removes or exposes, apart from machines and firewalls. An omission in a manifest takes effect even if it

@@ -68,8 +68,8 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots,
 	}
 	o.Decision, o.was = decide(r.After, pool, o.machine), replace.Of(r.After, o.machine, time.Time{})
 	if o.Differs != "" {
-		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which is then replaced, with %s: %s",
-			o.Loss(), o.Differs)
+		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which is then replaced because %s, and %s",
+			o.Differs, o.Lost())
 		r.consent(loss.Replace, o)
 	}
 	for _, d := range o.With(replace.Copied) {

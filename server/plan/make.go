@@ -53,11 +53,13 @@ type Plan struct {
 
 	// reported are the losses that providers told of.
 	reported []string
+	// wiped holds, by pool, the slots whose machines are deleted with their data.
+	wiped map[string][]string
 }
 
 // Make plans a request. It fails if the request is invalid or ctx ends.
 func Make(ctx context.Context, request Request) (*Plan, error) {
-	r := &Plan{Request: request}
+	r := &Plan{Request: request, wiped: map[string][]string{}}
 	var err error
 	switch {
 	case r.Delete != nil:
@@ -72,6 +74,7 @@ func Make(ctx context.Context, request Request) (*Plan, error) {
 	}
 	for _, c := range r.Changes {
 		r.describeBackups(c)
+		r.describeInterruptions(c)
 	}
 	if onlySwitchProtection(r.Before, r.Apply) {
 		r.Command.Consents = nil // `provisionr protect` shows no plan, so it approves nothing new.

@@ -15,6 +15,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
+// disksRemain is said of the kept disks that no machine uses after a move or a deletion.
+const disksRemain = "the old kept disks of SLOTS stay at %s, with their data, until you delete them; `provisionr get disks` lists them"
+
 // describeMove says what becomes of a machine that a pool's new spec takes to another provider or network.
 func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
 	made, why := o.machine.GetSpec(), ""
@@ -28,12 +31,12 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *pr
 			why = ", or to " + anew + " if the machine dies first"
 		}
 	case state.Names(pool, from.Provider):
-		why = ", because slots are spread evenly; with providerPolicy: fallback they would stay"
+		why = ", because machines are spread evenly; with providerPolicy: fallback they would stay"
 	case state.FallsBack(pool) && len(pool.GetSpec().GetProviders()) > 1:
 		why = ", or to the next provider that has capacity"
 	}
-	say(&c.Moves, "SLOTS: from %s to %s%s", from, to, why)
-	say(&c.Moves, "names stay, and addresses change; %s", orderOf(pool))
+	say(&c.Moves, "SLOTS will move from %s to %s%s", from, to, why)
+	say(&c.Moves, "the machines keep their names, get new addresses, and %s", orderOf(pool))
 	o.describeTurn(pool, say, c)
 	o.describeData(say, c)
 	switch reserved := state.PublicAddress(made.GetPlacement(), made.GetIndex()); {
@@ -43,13 +46,13 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *pr
 		say(&c.Losses, "SLOTS loses the public address %s, which stays reserved at %s", reserved, from.Provider)
 	}
 	if !state.Names(pool, from.Provider) && spec.Cloud(r.After.Provider(from.Provider)) {
-		say(&c.Moves, "the pool's firewall group at %s, if it has one, is deleted with its last machine there", from.Provider)
+		addDetail(c, &c.Moves, "the pool's firewall group at "+from.Provider+", if it has one, is deleted with its last machine there")
 	}
 }
 
 // orderOf says in which order a pool's slots get a change.
 func orderOf(pool *provisionrv1.Pool) string {
-	policy, order := pool.GetSpec().GetRollout(), "the slots go by number"
+	policy, order := pool.GetSpec().GetRollout(), "move in the order of their numbers"
 	if len(policy.GetLast()) > 0 {
 		order += ", but those that rollout.last picks go last"
 	}
@@ -69,14 +72,14 @@ func (o outcome) describeTurn(pool *provisionrv1.Pool, say sayer, c *provisionrv
 	case o.Order != replace.DeleteFirst:
 		say(&c.Moves, "each replacement starts before the old machine goes, with at most %s", text.Count(o.Surge, "extra machine"))
 	case o.Surge > 0:
-		say(&c.Moves, "SLOTS: not in service, and deleted before the replacement starts")
+		say(&c.Moves, "a machine that is not in service is deleted before its replacement starts, which applies to SLOTS")
 	case o.Exclusive:
 		say(&c.Moves, deletes, atOnce, "that needs its kept disks or reserved address")
 	default:
 		say(&c.Moves, deletes, atOnce, "safety.maxSurge is 0")
 	}
 	if o.Order == replace.StopThenRename {
-		say(&c.Moves, "in a slot's turn, its services stop on the old machine before they start on the new one")
+		addDetail(c, &c.Moves, "services stop on the old machine before they start on the new one")
 	}
 }
 
@@ -86,14 +89,13 @@ func (o outcome) describeData(say sayer, c *provisionrv1.Change) {
 		say(&c.Moves, "the kept disks are attached to the replacements")
 	}
 	if paths := o.CopiedPaths(); len(paths) > 0 {
-		say(&c.Moves, "the data in %s is copied while the services run, and the rest in the turn", strings.Join(paths, ", "))
+		say(&c.Moves, "the data in %s is copied while the services run, and a last pass copies the rest once they have stopped", strings.Join(paths, ", "))
 	}
 	if len(o.Empty) > 0 && o.Block == nil {
 		say(&c.Losses, "what is in %s on SLOTS does not move: the new kept disk starts empty", strings.Join(o.Empty, ", "))
 	}
 	if slices.ContainsFunc(o.Disks, func(d replace.Disk) bool { return d.Fate == replace.Copied || d.Fate == replace.LeftBehind }) {
-		say(&c.Moves, "the kept disks of SLOTS stay at %s until you delete them: "+
-			"`provisionr audit cloud %[1]s` lists them for `provisionr delete disk %[1]s/ID`", o.From)
+		say(&c.Moves, disksRemain, o.From)
 	}
 }
 
@@ -118,12 +120,12 @@ func describeProviders(future *state.Snapshot, pool *provisionrv1.Pool, c *provi
 		for _, provider := range all {
 			shares = append(shares, fmt.Sprintf("%d at %s", counts[provider], provider))
 		}
-		c.Outlook = append(c.Outlook, "slots are spread over the providers: "+strings.Join(shares, ", "))
+		c.Outlook = append(c.Outlook, "machines are spread over the providers: "+strings.Join(shares, ", "))
 	default:
 		var turns []string
 		for i, provider := range all {
 			turns = append(turns, fmt.Sprintf("%s-%d at %s", c.Name, i+1, provider))
 		}
-		c.Outlook = append(c.Outlook, "slots are spread by number: "+strings.Join(turns, ", ")+", and so on")
+		c.Outlook = append(c.Outlook, "machines are spread by number: "+strings.Join(turns, ", ")+", and so on")
 	}
 }

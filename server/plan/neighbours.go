@@ -38,6 +38,8 @@ type use struct {
 	pool, part string
 	// follows is what happens when those machines change, and loses what happens when they are gone.
 	follows, loses string
+	// restarts means that a service restarts then.
+	restarts bool
 }
 
 func newNeighbours(ctx context.Context, r *Plan) *neighbours {
@@ -58,7 +60,7 @@ func newNeighbours(ctx context.Context, r *Plan) *neighbours {
 func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 	name, spec := p.GetMetadata().GetName(), p.GetSpec()
 	add := func(target firewall.Source, part, follows, loses string) {
-		all[target] = append(all[target], use{name, part, follows, loses})
+		all[target] = append(all[target], use{pool: name, part: part, follows: follows, loses: loses})
 	}
 	for _, site := range sites.Templates(spec) {
 		listed := tmpl.Pools(site.Text)
@@ -66,8 +68,12 @@ func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 			listed = append(listed, name)
 		}
 		for _, pool := range listed {
-			what, then := site.Kind+" "+site.Name, sequel(spec, site)
-			add(poolSource(pool), site.Kind+"/"+site.Name, what+" is rendered again"+then, what+" no longer lists these machines"+then)
+			what, target := site.Kind+" "+site.Name, poolSource(pool)
+			then, restarts := sequel(spec, site)
+			all[target] = append(all[target], use{
+				pool: name, part: site.Kind + "/" + site.Name, restarts: restarts,
+				follows: what + " is rendered again" + then, loses: what + " no longer lists these machines" + then,
+			})
 		}
 	}
 	for _, s := range spec.GetServices() {
@@ -100,13 +106,13 @@ func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 func poolSource(name string) firewall.Source { return firewall.Source{Kind: firewall.Pool, Name: name} }
 
 // sequel names the services that restart or reload when a template yields another text, as the end of a sentence.
-func sequel(pool *provisionrv1.PoolSpec, site sites.Site) (end string) {
+func sequel(pool *provisionrv1.PoolSpec, site sites.Site) (end string, restarts bool) {
 	field := site.Path[strings.LastIndexByte(site.Path, '.')+1:]
 	switch {
 	case site.Kind == "service" && (field == "content" || field == "override"):
-		return ", which restarts it"
+		return ", which restarts it", true
 	case site.Kind != "file" || field == "validate":
-		return ""
+		return "", false
 	}
 	watchable := spec.WatchableOf(pool)
 	var restarted, reloaded []string
@@ -118,6 +124,11 @@ func sequel(pool *provisionrv1.PoolSpec, site sites.Site) (end string) {
 			reloaded = append(reloaded, s.GetName())
 		}
 	}
+	for _, c := range pool.GetCommands() {
+		if slices.Contains(watchable.Covered(c.GetRunOn()), site.Name) {
+			restarted = distinct(append(restarted, c.GetBefore()...))
+		}
+	}
 	joint := ", which"
 	if restarted != nil {
 		end, joint = ", which restarts "+strings.Join(restarted, ", "), " and"
@@ -125,7 +136,7 @@ func sequel(pool *provisionrv1.PoolSpec, site sites.Site) (end string) {
 	if reloaded != nil {
 		end += joint + " reloads " + strings.Join(reloaded, ", ")
 	}
-	return end
+	return end, restarted != nil
 }
 
 // usesOf returns the references to some roles and, unless it is "", to a pool.
@@ -168,6 +179,9 @@ func (n *neighbours) changePool(c *provisionrv1.Change, turnover bool) {
 		n.compare(c, u.pool)
 		if u.follows != "" && n.before.Pool(u.pool) != nil {
 			n.atOnce(c, u.pool, u.follows)
+			if overview := OverviewOf(c); u.restarts {
+				overview.Interruptions = distinct(append(overview.Interruptions, c.Effects[len(c.Effects)-1]))
+			}
 		}
 	}
 	if turnover || !proto.Equal(was.GetVpn(), is.GetVpn()) {
@@ -182,6 +196,9 @@ func (n *neighbours) losePool(pool *provisionrv1.Pool, c *provisionrv1.Change) {
 		if u.pool != c.Name {
 			n.lose(ReferenceBroken, u.pool, u.part)
 			c.Losses = append(c.Losses, n.line(c, u.pool, u.loses))
+			if overview := OverviewOf(c); u.restarts {
+				overview.Interruptions = distinct(append(overview.Interruptions, n.line(c, u.pool, u.follows)))
+			}
 		}
 	}
 	if vpn := pool.GetSpec().GetVpn(); vpn.GetGateway() || vpn.GetRelay() {
@@ -213,7 +230,7 @@ func (n *neighbours) changeNetwork(c *provisionrv1.Change) {
 	for _, pool := range n.existing(n.within(c.Name)) {
 		n.compare(c, pool)
 		if generation := n.after.Pool(pool).GetMetadata().GetGeneration(); n.getsSettings(pool) {
-			c.Effects = append(c.Effects, n.line(c, pool, fmt.Sprintf("the new settings roll out as generation %d", generation)))
+			c.Effects = append(c.Effects, n.line(c, pool, fmt.Sprintf("the new settings roll out as revision %d", generation)))
 		}
 		if atOnce {
 			n.atOnce(c, pool, "the new range applies at once, without a first wave or approval")

@@ -48,6 +48,7 @@ func (r *Plan) applying(ctx context.Context) error {
 		}
 		turnover := false
 		if p := o.GetPool(); p != nil {
+			describeFields(c)
 			turnover = r.consequences(before.GetPool(), p, c)
 			commandConsequences(before.GetPool().GetSpec(), p.GetSpec(), c)
 			c.Warnings = append(c.Warnings, oldAgentWarnings(after, p)...)

@@ -37,7 +37,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		case o.machine == nil, o.Differs == "" && leaving(o.machine):
 			lines.add("create %s", o.slot)
 			if state.Served(o.machine) {
-				said.of(o.slot)(&c.Warnings, "it is too late to keep SLOTS: the deletion has begun, and takes %s", o.Loss())
+				said.of(o.slot)(&c.Warnings, "it is too late to keep SLOTS: the deletion has begun, and %s", o.Lost())
 			}
 			turnover = true
 		case o.Differs != "":
@@ -48,6 +48,10 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 			}
 			lost.add("%s", loss.Of(then, o.machine, o.Decision))
 			r.consent(loss.Replace, o)
+			r.describeOutage(then, o, said.of(o.slot), c)
+			if !o.Adopted {
+				r.wiped[name] = append(r.wiped[name], o.slot)
+			}
 			if !o.Misplaced && !o.Adopted {
 				replaced++
 			} else if o.Misplaced && o.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_PENDING {
@@ -67,7 +71,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 			r.describeUndo(then, undone, o, said.of(o.slot), c)
 		}
 		if !o.stays && o.machine != nil && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !leaving(o.machine)) {
-			r.deleteMachine(then, o.machine, c)
+			r.deleteMachine(then, o.machine, said.of(o.slot), c)
 			r.consent(loss.Remove, o)
 			turnover = true
 			if !o.Adopted {
@@ -84,7 +88,8 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 			if o.stays && replace.Interim(future, then, o.To.GetIndex()) != nil {
 				said.of(o.slot)(&c.Warnings, "the replacement of SLOTS may still take over before the waves bring this change")
 			}
-			lost.add("the replacement of %s at provider %s is deleted before it takes over, with %s", o.slot, replacement.GetSpec().GetProvider(), end.Loss())
+			lost.add("the replacement of %s at provider %s is deleted before it takes over, and %s",
+				o.slot, replacement.GetSpec().GetProvider(), end.Lost())
 		}
 	}
 	for n := range then.GetSpec().GetScaling().GetMax() {
@@ -101,10 +106,10 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 	if deleted > 0 && state.Protected(then) {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool is still shrinking, which now waits for `provisionr unprotect %s`", name))
 	} else if deleted > 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("this deletes %s, with all data that is not on kept disks", text.Count(deleted, "machine")))
+		addDetail(c, &c.Warnings, fmt.Sprintf("this deletes %s, with all data that is not on kept disks", text.Count(deleted, "machine")))
 	}
 	if replaced > 0 {
-		c.Warnings = append(c.Warnings, "the change cannot be made in place: it replaces "+text.Count(replaced, "machine")+
+		addDetail(c, &c.Warnings, "the change cannot be made in place: it replaces "+text.Count(replaced, "machine")+
 			", with all data that is not on kept disks")
 	}
 	r.warnOfSpec(before, after, c)
@@ -150,10 +155,20 @@ func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
 	return !state.SameButForSize(was, is)
 }
 
-func (r *Plan) deleteMachine(pool *provisionrv1.Pool, m *provisionrv1.Machine, c *provisionrv1.Change) {
+func (r *Plan) deleteMachine(pool *provisionrv1.Pool, m *provisionrv1.Machine, say sayer, c *provisionrv1.Change) {
 	r.loseMachine(MachineDeleted, m)
 	c.Machines = append(c.Machines, "delete "+m.GetSpec().GetSlot())
-	c.Losses = append(c.Losses, loss.Of(pool, m, replace.Of(r.Before, m, r.Now)).String())
+	decision, services := replace.Of(r.Before, m, r.Now), servicesOf(r.Before.Pool(c.Name))
+	c.Losses = append(c.Losses, loss.Of(pool, m, decision).String())
+	if decision.Adopted {
+		say(&OverviewOf(c).Interruptions, "this does not stop %s on SLOTS, but the pool's names no longer lead there", services)
+		return
+	}
+	r.wiped[c.Name] = append(r.wiped[c.Name], m.GetSpec().GetSlot())
+	say(&OverviewOf(c).Interruptions, "this stops %s on SLOTS for good", services)
+	if decision.From != "" && len(state.KeptDisks(m.GetSpec().GetHardware())) > 0 {
+		say(&c.Outlook, disksRemain, decision.From)
+	}
 }
 
 // unknownMachines returns the machines that a pool's firewall refers to and that no pool will have.

@@ -59,8 +59,8 @@ func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, o outcome, say saye
 		return
 	}
 	if back := decide(r.After, undone, m); back.Differs != "" {
-		say(&c.Warnings, "if the rollout fails, rollout.onFailure returns to generation %d, and SLOTS would be replaced, with %s: %s",
-			undone.GetMetadata().GetGeneration(), back.Loss(), back.Differs)
+		say(&c.Warnings, "if the rollout fails, rollout.onFailure returns to revision %d: SLOTS would be replaced because %s, and %s",
+			undone.GetMetadata().GetGeneration(), back.Differs, back.Lost())
 	}
 }
 

@@ -15,7 +15,7 @@ const gap = "\x00"
 
 var plural = strings.NewReplacer(
 	"machine "+gap+" is ", "machines "+gap+" are ", "with its disks", "with their disks", "but its kept", "but their kept",
-	"of its disks", "of their disks",
+	"of its disks", "of their disks", "everything on it ", "everything on them ",
 )
 
 // Fold merges the lines that say the same about different machines of a pool, as in "create big-[1-200]", where the first of them

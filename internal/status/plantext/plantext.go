@@ -2,13 +2,11 @@
 package plantext
 
 import (
-	"fmt"
+	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/internal/text/linediff"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -29,83 +27,96 @@ type Line struct {
 	Text string
 }
 
-// Section is what a plan says about one object.
-type Section struct {
-	Heading       Line
-	Fields, Notes []Line
-	// New is true if the fields only repeat the manifest, and Provider if the section only says what a provider uses.
-	New, Provider bool
+// Plan is a plan in the order in which it is read.
+type Plan struct {
+	// Body says of each object what was changed, and then what will happen. Empty lines separate its paragraphs.
+	Body   []Line
+	Losses []Line
+	// Summary counts the objects and machines.
+	Summary string
 }
 
-// Writer words plans. The zero value shortens long differences, counts what it leaves out, and folds equal machines.
+// Lines returns all lines of the plan.
+func (p Plan) Lines() []Line { return paragraphs(p.Body, p.Losses, []Line{{Text: p.Summary}}) }
+
+// Writer words plans. The zero value is brief: it shortens long differences, sums up a new pool, and folds equal machines. No Writer
+// leaves out a loss or an error.
 type Writer struct {
-	// Whole leaves nothing out, and Unfolded gives each machine its own line.
-	Whole, Unfolded bool
+	// Whole shows every field in full, Details adds what providers use and other background, and Unfolded gives each machine its own line.
+	Whole, Details, Unfolded bool
 }
 
-const fullHint = " (--full shows all)"
-
-// extent bounds the fields of a change, the lines of a field's diff, and the characters of a line.
-type extent struct{ fields, lines, width int }
-
-// A new object only repeats its manifest. An update is what people review, so it is cut only where nobody would read on.
-var (
-	createExtent = extent{fields: 60, lines: 10, width: 120}
-	updateExtent = extent{fields: 500, lines: 500, width: 2000}
-)
-
-// Losses returns what the changes remove or expose.
-func (w Writer) Losses(changes []*provisionrv1.Change) (lines []Line) {
+// Plan words the changes of one request.
+func (w Writer) Plan(changes []*provisionrv1.Change) Plan {
+	var unchanged, changed [][]Line
 	for _, c := range changes {
-		lines = append(lines, w.List(Bad, "! "+nameOf(c)+": ", c.GetLosses())...)
+		heading, happens := []Line{headingOf(c)}, w.happens(c)
+		switch edits := w.edits(c); {
+		case len(edits) > 0:
+			changed = append(changed, append(heading, edits...), happens)
+		case acts(c):
+			changed = append(changed, append(heading, happens...))
+		case len(happens) > 0:
+			unchanged = append(unchanged, append(heading, happens...))
+		}
+	}
+	several := count(changes, func(c *provisionrv1.Change) bool { return acts(c) || len(c.GetLosses()) > 0 }) > 1 || len(unchanged) > 0
+	// Unchanged objects come first, so that the changes stay on the screen.
+	return Plan{Body: paragraphs(append(unchanged, changed...)...), Losses: w.losses(changes, several), Summary: summary(changes)}
+}
+
+// paragraphs puts an empty line between those that are not empty.
+func paragraphs(all ...[]Line) (lines []Line) {
+	for _, paragraph := range all {
+		if len(lines) > 0 && len(paragraph) > 0 {
+			lines = append(lines, Line{})
+		}
+		lines = append(lines, paragraph...)
 	}
 	return lines
 }
 
-// Sections returns all of a plan but its losses and summary. The background comes first, so that the changes stay on the screen.
-func (w Writer) Sections(changes []*provisionrv1.Change) []Section {
-	var background, changing []Section
-	for _, c := range changes {
-		provider := w.List(Plain, "  provider: ", c.GetProvider())
-		s := Section{Heading: headingOf(c), New: c.GetAction() == "create", Notes: slices.Concat(
-			w.List(Plain, "  machine: ", c.GetMachines()),
-			w.List(Plain, "  move: ", c.GetMoves()),
-			w.List(Plain, "  effect: ", c.GetEffects()),
-			w.List(Warn, "  interrupts: ", c.GetInterrupts()),
-			w.List(Plain, "  outlook: ", c.GetOutlook()),
-			w.List(Warn, "  warning: ", c.GetWarnings()),
-			w.List(Bad, "  error: ", c.GetErrors()),
-		)}
-		if !acts(c) {
-			if s.Notes = append(provider, s.Notes...); len(s.Notes) > 0 {
-				background = append(background, s)
-			}
-			continue
-		}
-		if len(provider) > 0 {
-			background = append(background, Section{Heading: Line{Text: "  " + nameOf(c) + ": at its provider"}, Notes: provider, Provider: true})
-		}
-		most := updateExtent
-		if s.New {
-			most = createExtent
-		}
-		s.Fields = w.fields(c.GetFields(), most)
-		changing = append(changing, s)
+// happens says what a change will do, apart from its losses.
+func (w Writer) happens(c *provisionrv1.Change) []Line {
+	overview := c.GetOverview()
+	skipped := slices.Concat(overview.GetBackups(), overview.GetInterruptions()) // They have places of their own.
+	if !w.Details {
+		skipped = append(skipped, overview.GetDetails()...)
 	}
-	return append(background, changing...)
+	shown := func(sentences []string) []string {
+		return slices.DeleteFunc(slices.Clone(sentences), func(s string) bool { return slices.Contains(skipped, s) })
+	}
+	interruptions := w.sentences(Warn, "  ", overview.GetInterruptions())
+	if len(interruptions) == 0 {
+		interruptions = w.labelled(Warn, "  interrupts: ", c.GetInterrupts())
+	}
+	// Without an overview, as from an older server or of an unchanged pool, only these lines tell the price or what has drifted.
+	var provider []Line
+	if w.Details || overview == nil {
+		provider = w.labelled(Plain, "  provider: ", c.GetProvider())
+	}
+	return slices.Concat(
+		w.sentences(Plain, "  ", slices.Concat(w.machines(c), overview.GetOffers(), shown(c.GetMoves()), shown(c.GetEffects()), c.GetOutlook())),
+		provider,
+		interruptions,
+		w.labelled(Warn, "  warning: ", shown(c.GetWarnings())),
+		w.labelled(Bad, "  error: ", c.GetErrors()),
+	)
 }
 
-// Summary is the last line of a plan.
-func Summary(changes []*provisionrv1.Change) string {
-	if CountChanging(changes) == 0 {
-		return fmt.Sprintf("nothing to change: %s as in the manifest", text.Count(len(changes), "object"))
-	}
-	counts := map[string]int{}
+// Losses returns what the changes remove or expose, for use apart from a plan. Each line names its object.
+func (w Writer) Losses(changes []*provisionrv1.Change) []Line { return w.losses(changes, true) }
+
+func (w Writer) losses(changes []*provisionrv1.Change, named bool) (lines []Line) {
 	for _, c := range changes {
-		counts[c.GetAction()]++
+		if named {
+			lines = append(lines, w.labelled(Bad, "! "+nameOf(c)+": ", c.GetLosses())...)
+		} else {
+			lines = append(lines, w.sentences(Bad, "! ", c.GetLosses())...)
+		}
+		lines = append(lines, w.sentences(Warn, "  ", c.GetOverview().GetBackups())...)
 	}
-	created, kept := counts["create"], counts["none"]
-	return fmt.Sprintf("plan: %d to create, %d to change, %d as they are", created, len(changes)-created-kept, kept)
+	return lines
 }
 
 // CountChanging counts the changes that do something.
@@ -130,85 +141,45 @@ func acts(c *provisionrv1.Change) bool { return c.GetAction() != "none" || len(c
 func nameOf(c *provisionrv1.Change) string { return strings.ToLower(c.GetKind()) + " " + c.GetName() }
 
 func headingOf(c *provisionrv1.Change) Line {
-	sign, tone := "~", Warn
 	switch c.GetAction() {
 	case "create":
-		sign, tone = "+", Good
+		return Line{Good, "+ " + nameOf(c)}
 	case "delete":
-		sign, tone = "-", Bad
+		return Line{Bad, "- " + nameOf(c)}
 	case "none":
-		sign, tone = " ", Plain
+		return Line{Plain, "  " + nameOf(c) + " (unchanged)"}
 	}
-	return Line{tone, fmt.Sprintf("%s %s: %s", sign, nameOf(c), c.GetAction())}
+	return Line{Warn, "~ " + nameOf(c)}
 }
 
-// List returns sentences of a change, each after a prefix.
-func (w Writer) List(tone Tone, prefix string, sentences []string) (lines []Line) {
+// labelled returns a line for each text, after a label.
+func (w Writer) labelled(tone Tone, label string, texts []string) (lines []Line) {
 	if !w.Unfolded {
-		sentences = Fold(sentences)
+		texts = Fold(texts)
 	}
-	for _, s := range sentences {
-		lines = append(lines, Line{tone, prefix + oneLine.Replace(text.Plain(s))})
+	for _, s := range texts {
+		lines = append(lines, Line{tone, label + oneLine.Replace(text.Plain(s))})
 	}
 	return lines
 }
 
 var oneLine = strings.NewReplacer("\n", " ", "\t", " ")
 
-// Fields returns the differences of an object that exists.
-func (w Writer) Fields(fields []*provisionrv1.FieldChange) []Line {
-	return w.fields(fields, updateExtent)
-}
+// A sentence gets a capital letter if it begins with an ordinary word. Names such as db-1, safety.protect and tcp keep their spelling.
+var (
+	ordinaryWord = regexp.MustCompile(`^[a-z]+ `)
+	abbreviation = regexp.MustCompile(`^(tcp|udp|sctp|sshd?|vpn) `)
+)
 
-func (w Writer) fields(fields []*provisionrv1.FieldChange, most extent) (lines []Line) {
-	add := func(format string, args ...any) { lines = append(lines, Line{Text: fmt.Sprintf(format, args...)}) }
-	for i, f := range fields {
-		if i == most.fields && !w.Whole {
-			add("    and %s%s", text.Count(len(fields)-i, "more field"), fullHint)
-			break
+// sentences returns a line for each text, with a capital letter and a full stop.
+func (w Writer) sentences(tone Tone, margin string, texts []string) []Line {
+	lines := w.labelled(tone, "", texts)
+	for i, line := range lines {
+		s := line.Text
+		if ordinaryWord.MatchString(s) && !abbreviation.MatchString(s) {
+			s = strings.ToUpper(s[:1]) + s[1:]
 		}
-		path := linediff.Visible(f.GetPath())
-		before, after := w.cut(linediff.Value(f.GetBefore()), most), w.cut(linediff.Value(f.GetAfter()), most)
-		switch {
-		case f.GetDiff() != "":
-			add("    %s:", path)
-			lines = append(lines, w.diff(f.GetDiff(), most)...)
-		case before == "":
-			add("    %s: %s", path, after)
-		case after == "":
-			add("    %s: %s -> (none)", path, before)
-		default:
-			add("    %s: %s -> %s", path, before, after)
-		}
+		lines[i].Text = margin + strings.TrimSuffix(s, ".") + "."
 	}
 	return lines
-}
-
-// Diff returns the lines of a unified diff.
-func (w Writer) Diff(diff string) []Line { return w.diff(diff, updateExtent) }
-
-func (w Writer) diff(diff string, most extent) (lines []Line) {
-	all := linediff.Lines(diff)
-	for i, line := range all {
-		if i == most.lines && !w.Whole {
-			return append(lines, Line{Text: fmt.Sprintf("      and %s%s", text.Count(len(all)-i, "more line"), fullHint)})
-		}
-		tone := Plain
-		switch {
-		case strings.HasPrefix(line, "-"):
-			tone = Bad
-		case strings.HasPrefix(line, "+"):
-			tone = Good
-		}
-		lines = append(lines, Line{tone, "      " + w.cut(line, most)})
-	}
-	return lines
-}
-
-func (w Writer) cut(s string, most extent) string {
-	more := utf8.RuneCountInString(s) - most.width
-	if more <= 0 || w.Whole {
-		return s
-	}
-	return fmt.Sprintf("%s… and %s%s", string([]rune(s)[:most.width]), text.Count(more, "more character"), fullHint)
 }

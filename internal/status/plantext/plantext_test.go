@@ -11,11 +11,7 @@ import (
 )
 
 func printed(w Writer, changes ...*provisionrv1.Change) (out string) {
-	lines := w.Losses(changes)
-	for _, s := range w.Sections(changes) {
-		lines = slices.Concat(lines, []Line{s.Heading}, s.Fields, s.Notes)
-	}
-	for _, line := range lines {
+	for _, line := range w.Plan(changes).Lines() {
 		out += line.Text + "\n"
 	}
 	return out
@@ -31,7 +27,7 @@ func TestWhatAPlanLeavesOutIsCounted(t *testing.T) {
 	}
 	short, whole := printed(Writer{}, c), printed(Writer{Whole: true}, c)
 	for hidden, count := range map[string]string{
-		"+last line": "and 102 more lines", "last word": "and 9 more characters", "field498": "and 1 more field",
+		"+ last line": "and 101 more lines", "last word": "and 9 more characters", "field498": "and 1 more field",
 	} {
 		if strings.Contains(short, hidden) || !strings.Contains(short, count+" (--full shows all)") {
 			t.Errorf("want %q in place of %q", count, hidden)
@@ -42,7 +38,7 @@ func TestWhatAPlanLeavesOutIsCounted(t *testing.T) {
 	}
 }
 
-func TestEqualMachinesAreFoldedAndTheChangeComesLast(t *testing.T) {
+func TestPlanOfAnOlderServerIsFoldedAndEndsWithItsLosses(t *testing.T) {
 	c := &provisionrv1.Change{Action: "update", Kind: "Pool", Name: "big", Provider: []string{"image debian-12"},
 		Fields: []*provisionrv1.FieldChange{{Path: "spec.size", Before: "200", After: "20"}}}
 	for i := 21; i <= 200; i++ {
@@ -51,20 +47,26 @@ func TestEqualMachinesAreFoldedAndTheChangeComesLast(t *testing.T) {
 	}
 	c.Losses = append(c.Losses, "ssh is open to everybody")
 	other := &provisionrv1.Change{Action: "none", Kind: "Pool", Name: "db", Outlook: []string{"it expires"}}
-	want := `! pool big: machines big-[21-200] are deleted, with their disks
-! pool big: ssh is open to everybody
-  pool big: at its provider
+	c.Interrupts = []string{"nothing on 20 machines"}
+	want := `  pool db (unchanged)
+  It expires.
+
+~ pool big
+    size: 200 -> 20
+
+  This deletes big-[21-200].
   provider: image debian-12
-  pool db: none
-  outlook: it expires
-~ pool big: update
-    spec.size: 200 -> 20
-  machine: delete big-[21-200]
+  interrupts: nothing on 20 machines
+
+! pool big: machines big-[21-200] are deleted, with their disks
+! pool big: ssh is open to everybody
+
+Plan: 1 pool to change. 180 machines to delete.
 `
 	if got := printed(Writer{}, c, other); got != want {
 		t.Errorf("got\n%s", got)
 	}
-	if !strings.Contains(printed(Writer{Unfolded: true}, c), "machine big-77 is deleted") {
+	if !strings.Contains(printed(Writer{Unfolded: true}, c), "Machine big-77 is deleted") {
 		t.Error("the unfolded plan lacks a machine")
 	}
 }
@@ -89,5 +91,18 @@ func TestFieldsCannotHideOnATerminal(t *testing.T) {
 	got := Writer{}.Fields([]*provisionrv1.FieldChange{{Path: "a\x1b[2K", Before: "x", After: "x "}, {Path: "b", Before: "x", After: "\x1b[8mx"}})
 	if want := []Line{{Text: `    a\x1b[2K: x -> "x "`}, {Text: `    b: x -> \x1b[8mx`}}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestDetailsNeedAFlagButLossesAndErrorsDoNot(t *testing.T) {
+	c := &provisionrv1.Change{
+		Action: "update", Moves: []string{"ROUTE"}, Provider: []string{"SUBNET"}, Losses: []string{"LOSS"}, Errors: []string{"ERROR"},
+		Overview: &provisionrv1.Overview{Details: []string{"ROUTE", "LOSS", "ERROR"}},
+	}
+	brief, full := printed(Writer{}, c), printed(Writer{Details: true}, c)
+	for word, inBrief := range map[string]bool{"ROUTE": false, "SUBNET": false, "LOSS": true, "ERROR": true} {
+		if strings.Contains(brief, word) != inBrief || !strings.Contains(full, word) {
+			t.Errorf("%s: the brief plan is\n%s\nand the full one\n%s", word, brief, full)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/status/plantext"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	"github.com/provisionr/provisionr/internal/text/linediff"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -108,7 +109,7 @@ func All(plan []*provisionrv1.StepPlan) (steps []*provisionrv1.StepPlan) {
 func Losses(plan []*provisionrv1.StepPlan) (losses []string) {
 	for _, s := range All(plan) {
 		for _, c := range s.GetChanges() {
-			for _, loss := range c.GetLosses() {
+			for _, loss := range plantext.Fold(c.GetLosses()) {
 				losses = append(losses, fmt.Sprintf("step %s: %s %s: %s", s.GetName(), strings.ToLower(c.GetKind()), c.GetName(), loss))
 			}
 		}

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
+	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/network/reach"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
@@ -38,14 +41,28 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 		q.warn("its firewall group at %s differs from the manifest; the servers correct that within ten minutes, with or without an apply", name)
 		return
 	}
-	for _, rule := range plan.Remove {
-		if !was[rule] {
-			q.change.Losses = append(q.change.Losses, fmt.Sprintf("%q is removed from its firewall group at %s; no manifest had that rule", rule, name))
-		}
+	unexpected := slices.DeleteFunc(slices.Clone(plan.Remove), func(rule string) bool { return was[rule] })
+	for _, rule := range q.withoutLeftovers(unexpected, name, network) {
+		q.change.Losses = append(q.change.Losses, fmt.Sprintf("%q is removed from its firewall group at %s; no manifest had that rule", rule, name))
 	}
 	for _, kept := range wanted.Kept {
 		q.warn("the firewall group of %s keeps out %s", name, kept)
 	}
+}
+
+// withoutLeftovers drops the rules that the servers made and have yet to remove: those for a finished move, and for deleted machines.
+func (q *inquiry) withoutLeftovers(rules []string, providerName string, network *provisionrv1.Network) []string {
+	pool := q.snapshot.Pool(q.change.Name)
+	if len(rules) == 0 || pool == nil {
+		return rules
+	}
+	ofMove := provider.Firewall{Rules: planner.FirewallRules(reach.RulesOfLastMove(q.snapshot, pool, providerName, network))}.Texts()
+	former := reach.FormerAddresses(q.snapshot)
+	return slices.DeleteFunc(rules, func(rule string) bool {
+		_, from, _ := strings.Cut(rule, " from ")
+		source, _ := netip.ParsePrefix(from) // A group is no address.
+		return ofMove[rule] || source.IsSingleIP() && former[source.Addr()]
+	})
 }
 
 // firewallsIn returns a pool's firewall groups at a provider as a state has them. There are none if the pool does not exist.

@@ -1,6 +1,7 @@
 package providercheck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/plan"
@@ -34,6 +36,8 @@ type inquiry struct {
 	alone, completed *provisionrv1.Network
 	// newSettings is the provider if there is neither.
 	newSettings *provisionrv1.Provider
+	// offer says what the provider would launch, if the pool grows.
+	offer string
 	// kinds holds the kind of each entry in change.Errors.
 	kinds []errs.Kind
 }
@@ -197,6 +201,9 @@ func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *pro
 	}
 	q.change.Warnings = append(q.change.Warnings, offer.GetWarnings()...)
 	q.change.Provider = append(q.change.Provider, choiceLines(offer.GetChoices())...)
+	if q.grows {
+		q.offer = offerSentence(name, offer.GetChoices())
+	}
 	for _, why := range offer.GetNotes() {
 		q.say("why: %s", why)
 	}
@@ -233,13 +240,7 @@ func (q *inquiry) recordProviderError(name, what string, err error) {
 func choiceLines(choices []*provisionrv1.Choice) []string {
 	var lines []string
 	line := func(what, between string, text func(*provisionrv1.Choice) string) {
-		var all []string
-		for _, c := range choices {
-			if t := text(c); t != "" && !slices.Contains(all, t) {
-				all = append(all, t)
-			}
-		}
-		if len(all) > 0 {
+		if all := valuesOf(choices, text); len(all) > 0 {
 			lines = append(lines, what+": "+strings.Join(all, between))
 		}
 	}
@@ -251,12 +252,7 @@ func choiceLines(choices []*provisionrv1.Choice) []string {
 		}
 		return fmt.Sprintf("%s: %d cpus, %d MiB", t, c.GetCpus(), c.GetMemoryMib())
 	})
-	line("price", ", then ", func(c *provisionrv1.Choice) string {
-		if c.GetMaxPrice() != "" {
-			return c.GetPriceClass() + " up to " + c.GetMaxPrice() + " an hour"
-		}
-		return c.GetPriceClass()
-	})
+	line("price", ", then ", priceOf)
 	line("network", ", ", func(c *provisionrv1.Choice) string { return c.GetNetwork() })
 	line("zone", ", ", func(c *provisionrv1.Choice) string {
 		if c.GetSubnet() != "" {
@@ -265,4 +261,41 @@ func choiceLines(choices []*provisionrv1.Choice) []string {
 		return c.GetZone()
 	})
 	return lines
+}
+
+// valuesOf returns the distinct values that the choices have for one property.
+func valuesOf(choices []*provisionrv1.Choice, property func(*provisionrv1.Choice) string) (all []string) {
+	for _, c := range choices {
+		if value := property(c); value != "" && !slices.Contains(all, value) {
+			all = append(all, value)
+		}
+	}
+	return all
+}
+
+func priceOf(c *provisionrv1.Choice) string {
+	if c.GetMaxPrice() != "" {
+		return c.GetPriceClass() + " up to " + c.GetMaxPrice() + " an hour"
+	}
+	return c.GetPriceClass()
+}
+
+// offerSentence says what new machines are and how they are paid for, or returns "" if the provider does not tell.
+func offerSentence(provider string, choices []*provisionrv1.Choice) string {
+	var parts []string
+	add := func(what string, property func(*provisionrv1.Choice) string) {
+		switch all := valuesOf(choices, property); {
+		case len(all) == 1:
+			parts = append(parts, what+" "+all[0])
+		case len(all) > 1:
+			parts = append(parts, fmt.Sprintf("%s %s (or else %s)", what, all[0], text.Few(all[1:])))
+		}
+	}
+	add("type", func(c *provisionrv1.Choice) string { return cmp.Or(c.GetTypeName(), c.GetType()) })
+	add("image", func(c *provisionrv1.Choice) string { return cmp.Or(c.GetImageName(), c.GetImage()) })
+	add("price", priceOf)
+	if len(parts) == 0 {
+		return ""
+	}
+	return "new machines at " + provider + " have " + wording.List(parts)
 }

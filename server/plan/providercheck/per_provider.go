@@ -3,6 +3,7 @@ package providercheck
 import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -31,6 +32,10 @@ func (q *inquiry) report() {
 	}
 	for _, line := range q.change.Outlook {
 		q.planned.Outlook = append(q.planned.Outlook, prefix+line)
+	}
+	if q.offer != "" {
+		overview := plan.OverviewOf(q.planned)
+		overview.Offers = append(overview.Offers, q.offer)
 	}
 	q.planned.Losses = append(q.planned.Losses, q.change.Losses...)
 	q.planned.Warnings = append(q.planned.Warnings, q.change.Warnings...)

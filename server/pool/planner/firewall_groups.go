@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/network/reach"
 	"github.com/provisionr/provisionr/server/provider"
@@ -163,12 +164,16 @@ func (e EnsuredFirewall) isOf(pool *provisionrv1.Pool) bool {
 // FirewallOf returns [reach.GroupOf] in the provider's terms.
 func FirewallOf(s *state.Snapshot, pool *provisionrv1.Pool, providerName string, network *provisionrv1.Network) provider.Firewall {
 	g := reach.GroupOf(s, pool, providerName, network)
-	out := provider.Firewall{
+	return provider.Firewall{
 		ClusterID: s.Cluster().GetId(), ClusterName: s.Cluster().GetName(), Pool: pool.GetMetadata().GetName(), Network: network,
-		OtherNetworks: g.Shared, Labels: LabelsOf(s, providerName, pool.GetMetadata()), Kept: g.Kept,
+		OtherNetworks: g.Shared, Labels: LabelsOf(s, providerName, pool.GetMetadata()), Kept: g.Kept, Rules: FirewallRules(g.Rules),
 	}
-	for _, r := range g.Rules {
-		out.Rules = append(out.Rules, provider.FirewallRule{
+}
+
+// FirewallRules converts compiled rules to those that providers take.
+func FirewallRules(rules []firewall.Allow) (out []provider.FirewallRule) {
+	for _, r := range rules {
+		out = append(out, provider.FirewallRule{
 			Protocol: string(r.Protocol), First: r.Ports.First, Last: r.Ports.Last, From: r.From, Pool: r.Pool,
 		})
 	}

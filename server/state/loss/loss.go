@@ -52,7 +52,7 @@ func (l Loss) Kinds() []Kind {
 // String words the loss of a machine.
 func (l Loss) String() string {
 	if l.Surplus || l.Decision.Differs == "" {
-		return fmt.Sprintf("machine %s is deleted, with %s", l.Name, l.Decision.Loss())
+		return fmt.Sprintf("machine %s is deleted, and %s", l.Name, l.Decision.Lost())
 	}
-	return fmt.Sprintf("machine %s is replaced, with %s: %s", l.Name, l.Decision.Loss(), l.Decision.Differs)
+	return fmt.Sprintf("machine %s is replaced because %s, and %s", l.Name, l.Decision.Differs, l.Decision.Lost())
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -67,6 +68,31 @@ func (r Decision) Loss() string {
 		return "all but its kept disks"
 	}
 	return "its disks"
+}
+
+// Lost says what is lost with the machine, as a clause of a sentence about it.
+func (r Decision) Lost() string {
+	if r.Adopted {
+		return "none of its disks is lost (" + findings.KeepsRunning + ")"
+	}
+	var spared []string
+	for _, d := range r.Disks {
+		switch {
+		case d.Fate == Deleted, d.Fate == Returns:
+		case d.Number == 0:
+			spared = append(spared, "the kept root disk")
+		default:
+			spared = append(spared, cmp.Or(d.Path, "kept "+d.String()))
+		}
+	}
+	if len(spared) == 0 {
+		return "everything on it is lost"
+	}
+	lost := "everything on it outside " + strings.Join(spared, " and ") + " is lost"
+	for _, d := range r.With(Deleted) {
+		lost += ", as is all of " + d.String() // It may be mounted below a kept one.
+	}
+	return lost
 }
 
 // Exceptions continues the statement that the machine's data is lost.

@@ -69,7 +69,7 @@ func TestDocsKeptDisk(t *testing.T) {
 	s.run("", "delete", "network", "lab", "--yes")
 	s.eventually(`would abandon the kept disks `+disk, s.doc("how-to/servers/providers.md: delete provider", "NAME", "lab"), "--yes")
 	s.eventually(`web-1 is a slot`, "provisionr delete disk lab/web-1", "--yes")
-	s.eventually(`(?s)1 GiB, of web-1 is deleted.*no backup of web-1`, "provisionr delete disk "+disk)
+	s.eventually(`(?s)1 GiB, of web-1 is deleted.*No backup of web-1`, "provisionr delete disk "+disk)
 	s.eventually(`no slot "web-2" has its data`, "provisionr delete disk lab/web-2 --abandon", "--yes")
 	s.eventually(`(?s)of web-1 is deleted.*is being deleted|is being deleted.*of web-1 is deleted`,
 		s.doc("explanation/kept-disks.md: delete disk", "PROVIDER/ID", disk), "--yes")

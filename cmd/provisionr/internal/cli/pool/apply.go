@@ -127,7 +127,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 	n, together := plantext.CountChanging(plan.Changes), f.atOnce && len(pools) > 0
 	if n > 0 && f.saved == nil || together {
 		var question strings.Builder
-		f.text.Losses(&question, plan.Changes)
+		question.WriteString(f.text.Reminder(s, plan.Changes))
 		if together {
 			fmt.Fprintf(&question, "! all machines of %s are changed together: their services may be down until the change is proven\n", strings.Join(pools, ", "))
 		}

@@ -66,13 +66,15 @@ func TestSignsAndFields(t *testing.T) {
 			Fields: []*provisionrv1.FieldChange{{Path: "spec.size", Before: "1", After: "2"}, {Path: "spec.zone", Before: "a"}, {Path: "spec.network", After: "n"}}},
 		{Action: "none", Kind: "Zone", Name: "default"},
 	})
-	want := `~ pool web: update
-    spec.size: 1 -> 2
-    spec.zone: a -> (none)
-    spec.network: n
-  machine: replace web-1
+	want := `~ pool web
+    size: 1 -> 2
+    zone: a -> (none)
+    network: n
+
+  This replaces web-1.
   warning: machines are replaced
-plan: 0 to create, 1 to change, 1 as they are
+
+Plan: 1 pool to change. 1 machine to replace.
 `
 	if out.String() != want {
 		t.Errorf("got\n%s", out.String())

@@ -91,7 +91,7 @@ resizes.`,
 				return preview.Refusal(1)
 			}
 			var question strings.Builder
-			text.Losses(&question, changes)
+			question.WriteString(text.Reminder(o.Streams, changes))
 			fmt.Fprintf(&question, "roll pool %s back to generation %d?", args[0], plan.GetTo())
 			if err := session.Confirm(ctx, o.Streams, yes, question.String()); err != nil {
 				return err

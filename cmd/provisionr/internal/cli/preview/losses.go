@@ -12,7 +12,6 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/status/plantext"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -20,7 +19,7 @@ import (
 // lossesTimeout bounds the wait for a plan, which asks providers that may be down.
 const lossesTimeout = 20 * time.Second
 
-// ShowLosses prints a plan's losses, effects and warnings ahead of a question, and returns it. Without a plan, as from older servers,
+// ShowLosses prints the plan of a deletion or a shrink ahead of a question, and returns it. Without a plan, as from older servers,
 // it says so and returns nil: the operator can still go ahead. It fails if the servers would refuse the request.
 func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text Text,
 	req *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
@@ -33,13 +32,21 @@ func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text T
 	if err != nil {
 		fmt.Fprintf(s.Err, "the servers cannot list what would be lost: %s\n", render.Clean(err.Error()))
 	}
-	text.Losses(s.Err, plan.GetChanges())
-	for _, change := range plan.GetChanges() {
-		text.list(s.Err, plantext.Plain, "  move: ", change.Moves)
-		text.list(s.Err, plantext.Plain, "  effect: ", change.Effects)
-		text.list(s.Err, plantext.Warn, "  warning: ", change.Warnings)
+	if len(plan.GetChanges()) > 0 {
+		text.Changes(s.Err, withoutErrors(plan.Changes))
 	}
 	return plan, nil
+}
+
+// withoutErrors drops the errors that need not stop a deletion or a shrink: an earlier deletion may end an object's use, and a shrink
+// needs nothing from a provider. The commands report those that do.
+func withoutErrors(changes []*provisionrv1.Change) (out []*provisionrv1.Change) {
+	for _, c := range changes {
+		c = proto.CloneOf(c)
+		c.Errors = nil
+		out = append(out, c)
+	}
+	return out
 }
 
 // Approved returns the fingerprint that binds a request to the plan that a person has confirmed. If the cluster

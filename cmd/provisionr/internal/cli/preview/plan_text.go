@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -15,15 +16,17 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Text prints plans for people. Whatever it leaves out it counts, and --full shows.
+// Text prints plans for people. --full shows whatever it leaves out.
 type Text struct{ Full bool }
 
 // Register adds the flags that choose how much is printed.
 func (p *Text) Register(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&p.Full, "full", false, "show each machine, and do not shorten long lists and differences")
+	cmd.Flags().BoolVar(&p.Full, "full", false, "show defaults, provider details and each machine, and shorten nothing")
 }
 
-func (p Text) words() plantext.Writer { return plantext.Writer{Whole: p.Full, Unfolded: p.Full} }
+func (p Text) words() plantext.Writer {
+	return plantext.Writer{Whole: p.Full, Details: p.Full, Unfolded: p.Full}
+}
 
 var styles = map[plantext.Tone]render.Style{plantext.Good: render.Green, plantext.Warn: render.Yellow, plantext.Bad: render.Red}
 
@@ -34,10 +37,6 @@ func write(w io.Writer, lines ...plantext.Line) {
 	}
 }
 
-func (p Text) list(w io.Writer, tone plantext.Tone, prefix string, sentences []string) {
-	write(w, p.words().List(tone, prefix, sentences)...)
-}
-
 // Losses prints what the changes remove or expose.
 func (p Text) Losses(w io.Writer, changes []*provisionrv1.Change) {
 	write(w, p.words().Losses(changes)...)
@@ -45,13 +44,16 @@ func (p Text) Losses(w io.Writer, changes []*provisionrv1.Change) {
 
 // Changes prints the changes of a plan.
 func (p Text) Changes(w io.Writer, changes []*provisionrv1.Change) {
-	p.Losses(w, changes)
-	for _, s := range p.words().Sections(changes) {
-		write(w, s.Heading)
-		write(w, s.Fields...)
-		write(w, s.Notes...)
+	write(w, p.words().Plan(changes).Lines()...)
+}
+
+// Reminder returns the losses to put before a question if the plan went to a file or a pipe, where the person may not see it.
+func (p Text) Reminder(s render.Streams, changes []*provisionrv1.Change) string {
+	var losses strings.Builder
+	if !render.IsTerminal(s.Out) {
+		p.Losses(&losses, changes)
 	}
-	fmt.Fprintln(w, plantext.Summary(changes))
+	return losses.String()
 }
 
 // Machines prints what each machine would do.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/status/plantext"
 	"github.com/provisionr/provisionr/internal/status/runplan"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	"github.com/provisionr/provisionr/internal/text/linediff"
@@ -23,13 +23,16 @@ type planText struct {
 	indent string
 }
 
-// printPlan prints a plan, with its losses first.
+// printPlan prints a plan, and repeats the losses of all its steps at the end, next to the question.
 func printPlan(w io.Writer, plan []*provisionrv1.StepPlan) {
 	p := planText{w: w}
-	for _, loss := range runplan.Losses(plan) {
+	p.steps(plan)
+	for i, loss := range runplan.Losses(plan) {
+		if i == 0 {
+			fmt.Fprintln(w)
+		}
 		p.prose(render.Red, "! "+loss)
 	}
-	p.steps(plan)
 }
 
 // printGate prints an approval request: its plan if the caller may see one, and otherwise its summary.
@@ -80,10 +83,12 @@ func (p planText) step(s *provisionrv1.StepPlan) {
 		p.prose(render.Yellow, "note: "+note)
 	}
 	if len(s.GetChanges()) > 0 {
-		var changes strings.Builder
-		preview.Text{Full: true}.Changes(&changes, s.GetChanges())
-		for line := range strings.Lines(changes.String()) {
-			fmt.Fprint(p.w, p.indent, line)
+		// An approver has no manifest to look at, so no field is left out.
+		for _, line := range (plantext.Writer{Whole: true}).Plan(s.GetChanges()).Lines() {
+			if line.Text != "" {
+				fmt.Fprint(p.w, p.indent, line.Text)
+			}
+			fmt.Fprintln(p.w)
 		}
 	}
 	for _, a := range s.GetActions() {

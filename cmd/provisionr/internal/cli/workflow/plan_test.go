@@ -9,7 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func TestPlanLeadsWithLossesAndHidesNothing(t *testing.T) {
+func TestPlanEndsWithLossesAndHidesNothing(t *testing.T) {
 	var out strings.Builder
 	printPlan(&out, []*provisionrv1.StepPlan{{
 		Name: "purge", User: "root", Waves: []*provisionrv1.PlannedWave{{Machines: []string{"db-1"}}},
@@ -18,8 +18,7 @@ func TestPlanLeadsWithLossesAndHidesNothing(t *testing.T) {
 			Name: "shrink", Changes: []*provisionrv1.Change{{Action: "update", Kind: "Pool", Name: "db", Losses: []string{"db-2 is deleted"}}},
 		}},
 	}})
-	const want = `! step shrink: pool db: db-2 is deleted
-
+	const want = `
 step purge, as root
   machines: db-1
   script
@@ -28,9 +27,13 @@ step purge, as root
     with PARAM_a=1\n2
 
   step shrink
-    ! pool db: db-2 is deleted
-    ~ pool db: update
-    plan: 0 to create, 1 to change, 0 as they are
+    ~ pool db
+
+    ! db-2 is deleted.
+
+    Plan: 1 pool to change.
+
+! step shrink: pool db: db-2 is deleted
 `
 	if diff := cmp.Diff(want, out.String()); diff != "" {
 		t.Error(diff)

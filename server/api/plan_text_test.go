@@ -1,0 +1,127 @@
+package api
+
+import (
+	"context"
+	"flag"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/provisionr/provisionr/internal/status/plantext"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+var updatePlans = flag.Bool("update", false, "write the plans in testdata/plans anew")
+
+const (
+	databaseSpec = `os: {distribution: debian, release: "12"}, size: 6, provider: east,
+		hardware: {cpus: 2, disks: [{sizeGib: 20, keep: true}]}, filesystems: [{path: /srv/pg, disk: 1}],
+		firewall: {sshFrom: [10.0.0.0/8]}, files: [{path: /etc/db.conf, content: "max=100\n"}],
+		services: [{name: db, restartOn: [/etc/db.conf], content: "[Service]\nExecStart=/bin/sleep inf\n"}]`
+	webServerSpec = `os: {distribution: debian, release: "12"}, size: 3, provider: east, packages: [{name: nginx, version: "1.22.1-9"}],
+		firewall: {rules: [{name: http, ports: [80], from: [any]}]}, files: [{path: /etc/motd, content: "Welcome\n"}], services: [{name: nginx}]`
+)
+
+// withReadyPool returns a cluster with a pool whose agents predict an interruption, or none if that is "".
+func withReadyPool(t *testing.T, name, fields, predicted string) *cluster {
+	c, east, west := twoClouds(t)
+	east.offer.Choices = []*provisionrv1.Choice{{Image: "debian-12-amd64", Type: "s1.large", PriceClass: "on-demand", Zone: "a"}}
+	west.offer = east.offer
+	pool := c.objectWith("Pool", name, fields)
+	c.commit(pool)
+	c.agents.connected = map[string]bool{}
+	for i := range pool.GetPool().GetSpec().GetSize() {
+		id := c.running(name, i+1)
+		c.says(id, &provisionrv1.AgentStatus{Converged: true, TakesTurns: true, Level: c.store.Read().FeatureLevel()})
+		c.proves(id, 1)
+		c.agents.connected[id] = true
+	}
+	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
+		result := &agentv1.PreviewResult{Differences: []*agentv1.ResourceChange{{Interrupts: predicted}}}
+		return &agentv1.Answer{Kind: &agentv1.Answer_Preview{Preview: result}}, nil
+	}
+	return c
+}
+
+func planAsText(changes ...*provisionrv1.Change) (out string) {
+	for _, line := range (plantext.Writer{}).Plan(changes).Lines() {
+		out += line.Text + "\n"
+	}
+	return out
+}
+
+var internalWord = regexp.MustCompile(`(?i)\b(slot|turn|converge|generation|holder)`)
+
+func TestPlansAsPeopleReadThem(t *testing.T) {
+	check := func(c *cluster, name string, changes ...*provisionrv1.Change) {
+		got, path := planAsText(changes...), "testdata/plans/"+name+".txt"
+		if *updatePlans {
+			c.ok(os.WriteFile(path, []byte(got), 0o644))
+		}
+		want, err := os.ReadFile(path)
+		c.ok(err)
+		if diff := cmp.Diff(string(want), got); diff != "" {
+			t.Errorf("%s (-want +got; -update accepts it):\n%s", path, diff)
+		}
+		if word := internalWord.FindString(got); word != "" {
+			t.Errorf("%s has the internal word %q", path, word)
+		}
+	}
+	edit := func(c *cluster, pool, fields string, oldAndNew ...string) *provisionrv1.Change {
+		return c.changes(c.objectWith("Pool", pool, strings.NewReplacer(oldAndNew...).Replace(fields)))[0]
+	}
+	c := withReadyPool(t, "db", databaseSpec, "restart db.service: /etc/db.conf changes")
+	check(c, "new-pool", edit(c, "web", webServerSpec))
+	check(c, "file-with-restart", edit(c, "db", databaseSpec, "max=100", "max=200"))
+	check(c, "shrink", edit(c, "db", databaseSpec, "size: 6", "size: 4"))
+	check(c, "hardware", edit(c, "db", databaseSpec, "cpus: 2", "cpus: 4"))
+	check(c, "move-with-data", edit(c, "db", databaseSpec, "size: 6", "size: 5", "east", "west", "max=100", "max=200", "sshFrom: [10.0.0.0/8]", ""))
+
+	c = withReadyPool(t, "web", webServerSpec, "")
+	check(c, "file-without-restart", edit(c, "web", webServerSpec, "Welcome", "Staff only"))
+	check(c, "move-without-data", edit(c, "web", webServerSpec, "east", "west"))
+	check(c, "firewall", edit(c, "web", webServerSpec, "[80]", "[443]"))
+	check(c, "deletion", c.planned(deleting("Pool", "web")))
+
+	c = withReadyPool(t, "web", webServerSpec, "change packages under nginx.service: nginx 1.22.1-9 to 1.24.0-1")
+	check(c, "package", edit(c, "web", webServerSpec, "1.22.1-9", "1.24.0-1"))
+}
+
+func TestPlanDoesNotGrowWithThePool(t *testing.T) {
+	words := func(size string) int {
+		fields := strings.Replace(databaseSpec, "size: 6", "size: "+size, 1)
+		c := withReadyPool(t, "db", fields, "")
+		return len(strings.Fields(planAsText(c.changes(c.objectWith("Pool", "db", strings.Replace(fields, "east", "west", 1)))...)))
+	}
+	if few, many := words("3"), words("12"); many != few {
+		t.Errorf("the plan has %d words for 3 machines and %d for 12", few, many)
+	}
+}
+
+func TestPlanDeniesNoInterruptionThatItCannotRuleOut(t *testing.T) {
+	c := withReadyPool(t, "web", webServerSpec, "")
+	c.agents.connected = map[string]bool{}
+	got := c.changes(c.objectWith("Pool", "web", webServerSpec+", timezone: UTC"))[0]
+	sameLines(t, "interruptions", got.Overview.Interruptions,
+		"it is not known whether services are interrupted on web-[1-3]: the agent is not connected")
+}
+
+func TestGrowingAPoolNamesTheRestartsThatFollow(t *testing.T) {
+	fields := strings.Replace(databaseSpec, `content: "max=100\n"`, `template: "{{len .Members}}"`, 1)
+	c := withReadyPool(t, "db", fields, "")
+	got := c.changes(c.objectWith("Pool", "db", strings.Replace(fields, "size: 6", "size: 7", 1)))[0]
+	sameLines(t, "interruptions", got.Overview.Interruptions, "file /etc/db.conf is rendered again, which restarts db")
+}
+
+func TestPlanSaysWhatTheBackupsCover(t *testing.T) {
+	c := withReadyPool(t, "db", databaseSpec+", backups: {paths: [/srv/pg], repository: /mnt/backups}", "")
+	got := c.planned(deleting("Pool", "db")).Overview.Backups
+	if len(containing(got, "there is no backup of db-")) != 1 || !slices.Contains(got, "the pool backs up only /srv/pg") {
+		t.Errorf("got %q, want the age and the paths of the backups", got)
+	}
+}
