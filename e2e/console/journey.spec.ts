@@ -32,7 +32,7 @@ test("a pool's life without a terminal", async ({ page, expectedErrors }) => {
     await page.getByRole("radio", { name: /^web/ }).check();
     await press(page, "Continue");
     await expect(page.getByText("Comments are not kept")).toBeInViewport();
-    await planAndApply(page, /create shop-\[1-2\]/);
+    await planAndApply(page, /creates shop-\[1-2\]/);
     await shows(page, /Generation 1\s+done/);
   });
 

@@ -145,5 +145,5 @@ func TestShrinkingAnAutoscaledPoolShowsTheLoss(t *testing.T) {
 	web.GetPool().Spec.Jobs = &provisionrv1.Jobs{Busy: []string{"busy"}}
 	web.GetPool().Spec.Scaling = &provisionrv1.Scaling{Max: 5, Spare: 1}
 	c.commit(web)
-	c.tab(browser, "/pools/web/scale?review&size=2").shows("machine web-3 is deleted")
+	c.tab(browser, "/pools/web/scale?review&size=2").shows("Machine web-3 is deleted")
 }

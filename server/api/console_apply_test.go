@@ -124,7 +124,7 @@ func TestConsoleEditsAPoolOnce(t *testing.T) {
 	editor := c.tab(browser, "/pools/web/edit").shows("from pools/web.yaml with provisionr apply by operator", "overwrites this edit", "size: 3")
 	editor.press("").shows("nothing to change")
 	plan := editor.replace("size: 3", "size: 1 # "+`"'><evil>`).press("")
-	plan.shows("! Machines web-[2-3] are deleted", "~ pool web", "size: 3 -> 1", "2 machines to delete", "Apply")
+	plan.shows("~ pool web", "size: 3 -> 1", "! Machines web-[2-3] are deleted", "2 machines to delete", "Apply")
 	plan.press("back").shows(`size: 1 # "'><evil>`)
 	c.hasSize("web", 3)
 	// What a rollout writes is no reason to refuse.
@@ -152,7 +152,7 @@ func TestConsoleKeepsTheTextWhenSomeoneElseWasFaster(t *testing.T) {
 		}
 		page = page.press(button).shows("has been changed since you began", "What was changed meanwhile", "jq", "size: 4 # mine")
 		c.hasSize("web", 2)
-		page.press("").shows("jq -> (none)").press("apply")
+		page.press("").shows("jq: (no longer listed)").press("apply")
 		c.hasSize("web", 4)
 	}
 }
@@ -163,7 +163,7 @@ func TestConsoleShowsANewLossBeforeItApplies(t *testing.T) {
 	c.commit(pool("web", 4))
 	plan := c.tab(browser, "/pools/web/edit").replace("size: 4", "size: 3").press("")
 	c.running("web", 4)
-	plan.press("apply").shows("the plan has changed", "machine web-4 is deleted")
+	plan.press("apply").shows("the plan has changed", "Machine web-4 is deleted")
 	c.hasSize("web", 4)
 }
 
@@ -251,7 +251,7 @@ func TestConsoleEditsWithinTheCallersRights(t *testing.T) {
 // Safeguard: The console deletes a pool only after its losses were shown and its name was typed.
 func TestConsoleDeletesOnlyWhatWasShownAndNamed(t *testing.T) {
 	c, browser, _ := editing(t)
-	page := c.tab(browser, "/pools/web/delete").shows("machines web-[1-3] are deleted", "creates it again", "Delete pool")
+	page := c.tab(browser, "/pools/web/delete").shows("Machines web-[1-3] are deleted", "creates it again", "Delete pool")
 	page.press("confirm=db").shows("not the name of this pool")
 	c.commit(pool("web", 4))
 	c.running("web", 4)

@@ -112,14 +112,14 @@ func TestPlanDeniesNoInterruptionThatItCannotRuleOut(t *testing.T) {
 }
 
 func TestGrowingAPoolNamesTheRestartsThatFollow(t *testing.T) {
-	fields := strings.Replace(databaseSpec, `content: "max=100\n"`, `template: "{{len .Members}}"`, 1)
+	fields := strings.Replace(databaseSpec, `content: "max=100\n"`, `template: "{{len .Pool.Members}}"`, 1)
 	c := withReadyPool(t, "db", fields, "")
 	got := c.changes(c.objectWith("Pool", "db", strings.Replace(fields, "size: 6", "size: 7", 1)))[0]
 	sameLines(t, "interruptions", got.Overview.Interruptions, "file /etc/db.conf is rendered again, which restarts db")
 }
 
 func TestPlanSaysWhatTheBackupsCover(t *testing.T) {
-	c := withReadyPool(t, "db", databaseSpec+", backups: {paths: [/srv/pg], repository: /mnt/backups}", "")
+	c := withReadyPool(t, "db", databaseSpec+", backups: {paths: [/srv/pg], repository: /mnt/backups, secret: restic}", "")
 	got := c.planned(deleting("Pool", "db")).Overview.Backups
 	if len(containing(got, "there is no backup of db-")) != 1 || !slices.Contains(got, "the pool backs up only /srv/pg") {
 		t.Errorf("got %q, want the age and the paths of the backups", got)

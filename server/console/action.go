@@ -23,7 +23,7 @@ type proposal struct {
 	// parents end with the page that Cancel returns to.
 	parents []link
 
-	// Losses are shown next to the button, and mark the action as destructive.
+	// Losses are shown first, and mark the action as destructive.
 	Losses  []string
 	Effects []string
 	// Changes is the plan of an action that changes a pool.

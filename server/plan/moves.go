@@ -46,7 +46,7 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *pr
 		say(&c.Losses, "SLOTS loses the public address %s, which stays reserved at %s", reserved, from.Provider)
 	}
 	if !state.Names(pool, from.Provider) && spec.Cloud(r.After.Provider(from.Provider)) {
-		addDetail(c, &c.Moves, "the pool's firewall group at "+from.Provider+", if it has one, is deleted with its last machine there")
+		say(&c.Moves, "%s", detail(c, "the pool's firewall group at "+from.Provider+", if it has one, is deleted with its last machine there"))
 	}
 }
 
@@ -79,7 +79,7 @@ func (o outcome) describeTurn(pool *provisionrv1.Pool, say sayer, c *provisionrv
 		say(&c.Moves, deletes, atOnce, "safety.maxSurge is 0")
 	}
 	if o.Order == replace.StopThenRename {
-		addDetail(c, &c.Moves, "services stop on the old machine before they start on the new one")
+		say(&c.Moves, "%s", detail(c, "services stop on the old machine before they start on the new one"))
 	}
 }
 

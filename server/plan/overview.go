@@ -17,11 +17,12 @@ func OverviewOf(c *provisionrv1.Change) *provisionrv1.Overview {
 	return c.Overview
 }
 
-// addDetail adds a sentence that a brief plan leaves out to a change's moves or warnings, unless it is there already.
-func addDetail(c *provisionrv1.Change, list *[]string, sentence string) {
+// detail marks a sentence of a change's moves or warnings as one that a brief plan leaves out, and returns it.
+func detail(c *provisionrv1.Change, sentence string) string {
 	if o := OverviewOf(c); !slices.Contains(o.Details, sentence) {
-		*list, o.Details = append(*list, sentence), append(o.Details, sentence)
+		o.Details = append(o.Details, sentence)
 	}
+	return sentence
 }
 
 // describeFields marks the fields of a pool that get their default, and sums up those of a new pool.

@@ -106,11 +106,11 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 	if deleted > 0 && state.Protected(then) {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool is still shrinking, which now waits for `provisionr unprotect %s`", name))
 	} else if deleted > 0 {
-		addDetail(c, &c.Warnings, fmt.Sprintf("this deletes %s, with all data that is not on kept disks", text.Count(deleted, "machine")))
+		c.Warnings = append(c.Warnings, detail(c, "this deletes "+text.Count(deleted, "machine")+", with all data that is not on kept disks"))
 	}
 	if replaced > 0 {
-		addDetail(c, &c.Warnings, "the change cannot be made in place: it replaces "+text.Count(replaced, "machine")+
-			", with all data that is not on kept disks")
+		c.Warnings = append(c.Warnings, detail(c, "the change cannot be made in place: it replaces "+text.Count(replaced, "machine")+
+			", with all data that is not on kept disks"))
 	}
 	r.warnOfSpec(before, after, c)
 	return turnover
@@ -167,7 +167,11 @@ func (r *Plan) deleteMachine(pool *provisionrv1.Pool, m *provisionrv1.Machine, s
 	r.wiped[c.Name] = append(r.wiped[c.Name], m.GetSpec().GetSlot())
 	say(&OverviewOf(c).Interruptions, "this stops %s on SLOTS for good", services)
 	if decision.From != "" && len(state.KeptDisks(m.GetSpec().GetHardware())) > 0 {
-		say(&c.Outlook, disksRemain, decision.From)
+		list := &c.Outlook
+		if pool != nil && !state.Names(pool, decision.From) {
+			list = &c.Moves // The rest of the pool leaves its disks there too, so one sentence names all.
+		}
+		say(list, disksRemain, decision.From)
 	}
 }
 

@@ -35,7 +35,7 @@ func (r *Plan) describeRoutes(changes []*provisionrv1.Change) (refusal error) {
 				refusal = errs.New(errs.Invalid, "cannot apply: %s", why).WithHint("%s", v.Remedy)
 			}
 		case i >= 0:
-			addDetail(c, &c.Moves, fmt.Sprintf("%s reaches %s %s", from, to, v.How))
+			c.Moves = append(c.Moves, detail(c, fmt.Sprintf("%s reaches %s %s", from, to, v.How)))
 		}
 	}
 	return refusal

@@ -39,6 +39,9 @@ func NewPlan(o *session.Options) *cobra.Command {
 		Short: "Show what applying a manifest would change",
 		Long: `Show what applying a manifest would change, without changing anything.
 
+The plan shows what you changed, what will happen and which services are interrupted. Lines that
+begin with "!" say what is lost or newly exposed. --full adds defaults and provider details.
+
 The exit code is 0 if nothing would change, 2 if something would, and 1 on an error, including a
 change that a provider rejects.
 
@@ -47,7 +50,7 @@ the whole manifest, with its variables and sources, but no values of secrets. It
 was edited or is for another cluster.
 
 Machines get five seconds to report what the change would interrupt. That needs the operator role,
-because it reveals their files. The duration is estimated from earlier turns. In differences,
+because it reveals their files. The duration is estimated from earlier restarts. In differences,
 invisible characters appear as escapes, and trailing spaces as dots.
 
 With --machines, each connected machine reports the files, packages and other resources it would
