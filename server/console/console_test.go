@@ -110,8 +110,8 @@ func TestConfirmationsShowAndCountEverything(t *testing.T) {
 		return nil
 	}
 	page := f.send("GET", "/pools/big/scale?review&size=1")
-	expect(t, page, http.StatusOK, "<li>delete big-[21-200]</li>")
-	expect(t, page, http.StatusOK, `<span class="added">&#43;\u202ea`)
+	expect(t, page, http.StatusOK, "deletes big-[21-200].")
+	expect(t, page, http.StatusOK, `<p class="good">      &#43; \u202ea`)
 }
 
 func TestWaitForChange(t *testing.T) {

@@ -92,7 +92,7 @@ resizes.`,
 			}
 			var question strings.Builder
 			question.WriteString(text.Reminder(o.Streams, changes))
-			fmt.Fprintf(&question, "roll pool %s back to generation %d?", args[0], plan.GetTo())
+			fmt.Fprintf(&question, "roll pool %s back to revision %d?", args[0], plan.GetTo())
 			if err := session.Confirm(ctx, o.Streams, yes, question.String()); err != nil {
 				return err
 			}

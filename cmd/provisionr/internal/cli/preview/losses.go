@@ -32,7 +32,8 @@ func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text T
 	if err != nil {
 		fmt.Fprintf(s.Err, "the servers cannot list what would be lost: %s\n", render.Clean(err.Error()))
 	}
-	if len(plan.GetChanges()) > 0 {
+	worthShowing := func(c *provisionrv1.Change) bool { return len(c.Errors) == 0 || len(c.Losses)+len(c.Warnings) > 0 }
+	if slices.ContainsFunc(plan.GetChanges(), worthShowing) {
 		text.Changes(s.Err, withoutErrors(plan.Changes))
 	}
 	return plan, nil
