@@ -62,7 +62,8 @@ func TestMove(t *testing.T) {
 	d.secondPlace()
 	d.pv("apply", "-f", d.manifest(plainPool), "--yes", "--timeout", "5m")
 	moved := d.manifest(at("far", plainPool))
-	if plan, _ := d.try("plan", "--full", "-f", moved); !strings.Contains(plan, "in network local through their host") || strings.Contains(plan, "7446") {
+	plan, _ := d.try("plan", "--full", "-f", moved)
+	if !strings.Contains(plan, "in network local through their host") || strings.Contains(plan, "7446") {
 		t.Errorf("the plan must name the way, and not the agent's own port:\n%s", plan)
 	}
 	began := time.Now()
