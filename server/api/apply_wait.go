@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -12,11 +11,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-const maxApplyWait = time.Hour
-
-// applyAndWait applies a request, then waits until its pools are ready. The call counts as a watch.
+// applyAndWait applies a request, then waits until its pools are settled. The call counts as a watch.
 func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.ApplyRequest) (*provisionrv1.ApplyResponse, error) {
-	wait, err := bounded("wait", req.Wait, maxApplyWait, maxApplyWait)
+	wait, err := bounded("wait", req.Wait, maxPoolWait, maxPoolWait)
 	if err != nil {
 		return nil, err
 	}
@@ -29,13 +26,15 @@ func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.Ap
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
+	applied, started := s.State.Read(), time.Now()
+	var goals []poolview.Goal
 	for _, c := range resp.Changes {
-		if c.GetGeneration() == 0 {
-			continue
+		if c.GetGeneration() != 0 {
+			goals = append(goals, poolview.NewGoal(applied, c.GetName(), c.GetGeneration(), started))
 		}
-		machines, err := s.awaitPool(ctx, c.GetName(), c.GetGeneration())
+	}
+	for _, goal := range goals {
+		machines, err := s.awaitPool(ctx, goal, started.Add(wait))
 		if err != nil {
 			return nil, err
 		}
@@ -56,39 +55,28 @@ func generationOf(s *state.Snapshot, applied *provisionrv1.Pool) uint64 {
 	return s.Pool(name).GetMetadata().GetGeneration()
 }
 
-// awaitPool returns a pool's proven machines, by slot, once the pool is ready with a generation.
-func (b *base) awaitPool(ctx context.Context, name string, generation uint64) ([]*provisionrv1.Machine, error) {
-	for {
-		changed := b.State.Watch(b.pools.tables...)
-		snapshot := b.State.Read()
-		pool := snapshot.Pool(name)
-		if pool == nil || pool.GetMetadata().GetDeleted() != nil {
-			return nil, errs.New(errs.Conflict, "pool %s was applied, but then deleted", name)
-		}
-		obstacle, final := b.statuses.Await(snapshot, pool, generation)
-		if obstacle == "" {
-			return provenMachines(poolview.Of(snapshot, pool), pool), nil
-		}
-		kind, hint := errs.Conflict, ""
-		if !final {
-			switch err := next(ctx, changed); {
-			case err == nil:
-				continue
-			case errors.Is(err, context.DeadlineExceeded):
-				kind = errs.Timeout
-			default:
-				kind = errs.Unavailable // This server is stopping, or the caller has left.
-			}
-			hint = "; repeat the request to wait again"
-		}
-		return nil, errs.New(kind, "pool %s was applied, but is not ready: %s", name, obstacle).
-			WithHint("see `provisionr rollout status %s`%s", name, hint)
+// awaitPool returns a pool's proven machines, by slot, once it has reached a goal.
+func (b *base) awaitPool(ctx context.Context, goal poolview.Goal, deadline time.Time) ([]*provisionrv1.Machine, error) {
+	verdict, snapshot, err := b.await(ctx, goal, deadline)
+	if err != nil {
+		return nil, err
 	}
+	kind, hint := errs.Conflict, "see `provisionr rollout status "+goal.Pool+"`"
+	switch verdict.GetResult() {
+	case poolview.Reached:
+		return provenMachines(snapshot, goal), nil
+	case poolview.Deleted:
+		return nil, errs.New(errs.Conflict, "pool %s was applied, but then deleted", goal.Pool)
+	case poolview.Undecided:
+		kind, hint = errs.Timeout, hint+"; "+waitAgain
+	}
+	return nil, errs.New(kind, "the manifest was applied, but %s", verdict.GetMessage()).WithHint("%s", hint)
 }
 
-func provenMachines(view *poolview.Pool, pool *provisionrv1.Pool) (machines []*provisionrv1.Machine) {
-	for slot := range view.Slots() {
-		if slot.UpToDate && state.Stays(pool, slot.Index) {
+func provenMachines(snapshot *state.Snapshot, goal poolview.Goal) (machines []*provisionrv1.Machine) {
+	pool := snapshot.Pool(goal.Pool)
+	for slot := range poolview.Of(snapshot, pool).Slots() {
+		if slot.Ready && slot.Proven >= goal.Generation && state.Stays(pool, slot.Index) {
 			machines = append(machines, slot.Holder)
 		}
 	}

@@ -62,7 +62,7 @@ func (s *poolService) ListReach(ctx context.Context, req *provisionrv1.ListReach
 // withStatus returns the pool with its derived status; all else is shared with the row.
 func (b *base) withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
 	out := state.ShallowCopy(p)
-	out.Status = b.statuses.Of(snapshot, p)
+	out.Status = b.statuses.Of(snapshot, p, time.Now())
 	return out
 }
 

@@ -29,7 +29,7 @@ import (
 // What a role on single pools is good for. Every other method, including any new one, must refuse it.
 var (
 	methodsForAnyPool = strings.Fields(`GetCluster GetSession EndSession CreateSignInLink ListPools ListRollouts GetUpdates`)
-	methodsForOwnPool = strings.Fields(`Plan PlanMachines Apply GetPool ScalePool DeletePool ListProofs VerifyPool MeasureClocks
+	methodsForOwnPool = strings.Fields(`Plan PlanMachines Apply GetPool ScalePool DeletePool ListProofs VerifyPool MeasureClocks Wait
 		GetRollout PauseRollout ResumeRollout AbortRollout UndoRollout ListRevisions DiffRevisions
 		ListMachines GetMachine ExplainMachine ListResources GetConsole DeleteMachine RebootMachine ReplaceMachine RemoveMachine HoldMachine ListSnapshots
 		GetMachineUsage Exec UpgradeAgents ListEvents WatchEvents Watch`)

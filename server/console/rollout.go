@@ -70,11 +70,13 @@ func (r *request) endingOf(ctx context.Context, pool string, generation uint64) 
 // openRollout returns a pool's rollout, or nil if none is under way or stopped.
 func (r *request) openRollout(ctx context.Context, pool *provisionrv1.Pool) (*provisionrv1.RolloutStatus, error) {
 	// GetRollout reads all events, which an overview of many idle pools should not pay for.
-	if own := pool.GetRollout(); findings.UpToDate(pool.GetStatus()) == pool.GetSpec().GetSize() && own.GetPaused() == "" && own.GetHalted() == "" {
+	if findings.Settled(pool.GetStatus()) && pool.GetRollout().GetPaused() == "" {
 		return nil, nil
 	}
 	status, err := r.getRollout(ctx, nameOf(pool))
-	if errs.Is(err, errs.NotFound) || err == nil && status.GetProven() == status.GetGeneration() && !attention.Stopped(status) {
+	// A pool that is unsettled with a proven generation is being repaired, unless it still has the old machines of a change.
+	repair := status.GetProven() == status.GetGeneration() && pool.GetStatus().GetMachines() <= pool.GetSpec().GetSize()
+	if errs.Is(err, errs.NotFound) || err == nil && repair && !attention.Stopped(status) {
 		return nil, nil
 	}
 	return status, err

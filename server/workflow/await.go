@@ -9,12 +9,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // maxParallel bounds the machines that one operation queries at a time.
@@ -37,24 +38,48 @@ func (t target) ids(s *state.Snapshot) []string {
 	return ids
 }
 
-// unready returns why the target is not ready according to the state, or "".
-func (t target) unready(x *executor) string {
+// unready returns why the target is not ready according to the state, or "". final is set if it is pointless to wait any longer.
+func (t target) unready(x *executor, goal *poolview.Goal) (problem string, final bool) {
 	s := x.Store.Read()
 	if t.pool == "" {
 		switch status := s.Machine(t.machine).GetStatus(); {
 		case status.GetPhase() != provisionrv1.Phase_PHASE_READY:
-			return joinReasons(state.PhaseName(status.GetPhase()), status.GetReason())
+			return joinReasons(state.PhaseName(status.GetPhase()), status.GetReason()), false
 		case status.GetReboot() != nil:
-			return "rebooting"
+			return "rebooting", false
 		}
-		return ""
+		return "", false
 	}
-	pool := s.Pool(t.pool)
-	if pool == nil {
-		return "pool " + t.pool + " no longer exists"
+	verdict := x.statuses.Verdict(s, *goal, time.Now())
+	goal.Generation = cmp.Or(verdict.GetEndedBy(), goal.Generation) // The step is about the pool, whatever its generation.
+	if verdict.GetResult() == poolview.Reached {
+		return "", false
 	}
-	obstacle, _ := x.statuses.Await(s, pool, pool.GetMetadata().GetGeneration())
-	return obstacle
+	// This step is also how a run waits for a repair. So it outlasts failing machines, and gives an earlier step's fix time to end a halt.
+	halted := findings.Condition(verdict.GetConditions(), poolview.Stalled).GetReason() == provisionrv1.ConditionReason_CONDITION_REASON_HALTED
+	givesUp := halted && goal.Condition != poolview.Available && time.Since(goal.Started) >= poolview.StallAfter
+	return verdict.GetMessage(), givesUp || verdict.GetResult() == poolview.Deleted
+}
+
+// goal returns the goal that a pool settles with a generation. 0 stands for the current one.
+func (x *executor) goal(s *state.Snapshot, pool string, generation uint64) poolview.Goal {
+	goal := poolview.NewGoal(s, pool, generation, time.Now())
+	goal.Connected = x.Agents.HasSession
+	return goal
+}
+
+// drains reports whether a machine of the pool stays until this run, or one that started it, has ended.
+func (x *executor) drains(s *state.Snapshot, pool string) bool {
+	root := x.run
+	for root.GetParent() != "" {
+		root = s.Run(root.GetParent())
+	}
+	for m := range s.MachinesOf(pool) {
+		if findings.Leaves(m) && root.GetKey() == state.LeavingKey(m.GetMetadata().GetName(), m.GetStatus().GetSince().AsTime()) {
+			return true
+		}
+	}
+	return false
 }
 
 // parallel maps items through f concurrently.
@@ -72,12 +97,12 @@ func parallel[T, R any](items []T, f func(T) R) []R {
 	return results
 }
 
-// await polls until obstacle returns "", and reports what it returns meanwhile. The planner enforces the timeout.
-func (x *executor) await(ctx context.Context, obstacle func() string) outcome {
+// await polls until obstacle returns "" or a final problem, and reports what it returns meanwhile. The planner enforces the timeout.
+func (x *executor) await(ctx context.Context, obstacle func() (problem string, final bool)) outcome {
 	for {
-		problem := obstacle()
-		if problem == "" {
-			return outcome{}
+		problem, final := obstacle()
+		if problem == "" || final {
+			return outcome{problem: clip(problem)}
 		}
 		x.report(ctx, outcome{problem: clip(problem)})
 		if !times.Sleep(ctx, retryInterval) {
@@ -86,24 +111,29 @@ func (x *executor) await(ctx context.Context, obstacle func() string) outcome {
 	}
 }
 
-// awaitGenerations waits until each pool is ready with a generation. It fails once one of them is halted, rolled back or superseded.
-func (x *executor) awaitGenerations(ctx context.Context, generations map[string]uint64) (out outcome) {
-	x.await(ctx, func() (first string) {
+// awaitGenerations waits until each pool has settled with a generation. It fails as soon as one of them cannot.
+func (x *executor) awaitGenerations(ctx context.Context, generations map[string]uint64) outcome {
+	var goals []poolview.Goal
+	for _, pool := range slices.Sorted(maps.Keys(generations)) {
 		s := x.Store.Read()
-		for _, name := range slices.Sorted(maps.Keys(generations)) {
-			obstacle, final := "pool "+name+" no longer exists", true
-			if pool := s.Pool(name); pool != nil {
-				obstacle, final = x.statuses.Await(s, pool, generations[name])
-			}
-			if final {
-				out = outcomeOf(errs.New(errs.Conflict, "%s", obstacle))
-				return ""
-			}
-			first = cmp.Or(first, obstacle)
+		goal := x.goal(s, pool, generations[pool])
+		if x.drains(s, pool) {
+			goal.Condition = poolview.UpToDate
 		}
-		return first
+		goals = append(goals, goal)
+	}
+	return x.await(ctx, func() (first string, final bool) {
+		for _, goal := range goals {
+			switch verdict := x.statuses.Verdict(x.Store.Read(), goal, time.Now()); verdict.GetResult() {
+			case poolview.Reached:
+			case poolview.Undecided:
+				first = cmp.Or(first, verdict.GetMessage())
+			default:
+				return verdict.GetMessage(), true
+			}
+		}
+		return first, false
 	})
-	return out
 }
 
 // awaitReady waits until the target is ready with fresh proofs, stays ready for the soak time, and proves itself again after it.
@@ -113,27 +143,38 @@ type awaitReady struct {
 }
 
 func (a awaitReady) execute(ctx context.Context, x *executor) outcome {
-	return x.await(ctx, func() string {
-		if problem := a.verify(ctx, x); problem != "" || a.soak == 0 {
-			return problem
+	s := x.Store.Read()
+	goal := x.goal(s, a.pool, 0)
+	if a.pool != "" && (s.Machine(a.machine).GetSpec().GetPool() == a.pool || x.drains(s, a.pool)) {
+		goal.Condition = poolview.Available // The pool cannot settle before this run goes on.
+	}
+	return x.await(ctx, func() (string, bool) {
+		if problem, final := a.verify(ctx, x, &goal); problem != "" || a.soak == 0 {
+			return problem, final
 		}
 		x.report(ctx, outcome{problem: "must stay ready for " + a.soak.String()})
 		for end := time.Now().Add(a.soak); time.Now().Before(end) && times.Sleep(ctx, retryInterval); {
-			if problem := a.unready(x); problem != "" {
-				return problem
+			if problem, final := a.unready(x, &goal); problem != "" {
+				return problem, final
 			}
 		}
-		return a.verify(ctx, x)
+		return a.verify(ctx, x, &goal)
 	})
 }
 
-func (a awaitReady) verify(ctx context.Context, x *executor) string {
+func (a awaitReady) verify(ctx context.Context, x *executor, goal *poolview.Goal) (problem string, final bool) {
 	failures := parallel(a.ids(x.Store.Read()), func(id string) string {
+		if a.pool != "" && !state.Living(x.Store.Read().Machine(id)) {
+			return "" // It has no proofs to repeat. The verdict says whether minSize excuses it.
+		}
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 		return cmp.Or(outcomeOf(x.Agents.Verify(ctx, id)).problem, stillHeld(x.Store.Read().Machine(id)))
 	})
-	return cmp.Or(cmp.Or(failures...), a.unready(x))
+	if problem, final = a.unready(x, goal); final {
+		return problem, true
+	}
+	return cmp.Or(cmp.Or(failures...), problem), false
 }
 
 // awaitCheck waits until a check passes on the target.
@@ -146,16 +187,16 @@ func (a awaitCheck) execute(ctx context.Context, x *executor) outcome {
 	checks := []*provisionrv1.Check{a.check}
 	questions := state.Questions(checks)
 	ask := &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Checks: questions}}}
-	return x.await(ctx, func() string {
+	return x.await(ctx, func() (string, bool) {
 		s := x.Store.Read()
 		answers := parallel(a.ids(s), func(id string) *rollout.Answer {
 			answer, _ := x.ask(ctx, id, state.Patience(questions), ask) // A missing answer is judged below.
 			return &rollout.Answer{Machine: s.Machine(id).GetSpec().GetSlot(), Asked: questions, Result: answer.GetExamination()}
 		})
 		if len(answers) == 0 {
-			return "pool " + a.pool + " has no machines"
+			return "pool " + a.pool + " has no machines", false
 		}
-		return rollout.Judge(checks, answers)
+		return rollout.Judge(checks, answers), false
 	})
 }
 

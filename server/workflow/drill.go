@@ -17,17 +17,17 @@ import (
 // drillMachine launches the temporary machine for a slot, or for one of a pool, and waits until it is ready. It has a pool of its own.
 type drillMachine string
 
-func (d drillMachine) execute(ctx context.Context, x *executor) (out outcome) {
+func (d drillMachine) execute(ctx context.Context, x *executor) outcome {
 	pool, err := d.pool(x.Store.Read(), x.run)
 	if err != nil {
 		return outcomeOf(err)
 	}
 	name := pool.GetMetadata().GetName()
-	x.await(ctx, func() string {
+	x.await(ctx, func() (string, bool) {
 		if s := x.Store.Read(); s.IsDrill(name) && runOfDrill(s.Pool(name)) != x.run.GetMetadata().GetUid() {
-			return "pool " + name + " of an earlier drill still exists"
+			return "pool " + name + " of an earlier drill still exists", false
 		}
-		return ""
+		return "", false
 	})
 	if s := x.Store.Read(); s.Pool(name) != nil && !s.IsDrill(name) {
 		return outcome{problem: "the drill needs the name of pool " + name}
@@ -37,15 +37,16 @@ func (d drillMachine) execute(ctx context.Context, x *executor) (out outcome) {
 	if err != nil {
 		return outcomeOf(err)
 	}
-	machine := state.SlotNamed(name, 1)
-	out.output = "machine=" + machine + "\nslot=" + pool.Spec.Backups.Drill.Of
-	x.await(ctx, func() string {
+	machine, goal := state.SlotNamed(name, 1), x.goal(x.Store.Read(), name, 0)
+	out := x.await(ctx, func() (string, bool) {
 		if status := x.Store.Read().MachineNamed(machine).GetStatus(); status.GetPhase() == provisionrv1.Phase_PHASE_FAILED {
-			out = outcome{problem: joinReasons(machine+" has failed", status.GetReason())}
-			return ""
+			return joinReasons(machine+" has failed", status.GetReason()), true
 		}
-		return target{pool: name}.unready(x)
+		return target{pool: name}.unready(x, &goal)
 	})
+	if out.problem == "" {
+		out.output = "machine=" + machine + "\nslot=" + pool.Spec.Backups.Drill.Of
+	}
 	return out
 }
 

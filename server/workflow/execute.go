@@ -88,7 +88,7 @@ func (s scalePool) execute(ctx context.Context, x *executor) outcome {
 	return x.awaitGenerations(ctx, map[string]uint64{s.pool: x.Store.Read().Pool(s.pool).GetMetadata().GetGeneration()})
 }
 
-// applyManifest applies a manifest and waits until its pools are ready.
+// applyManifest applies a manifest and waits until its pools are settled.
 type applyManifest string
 
 func (a applyManifest) execute(ctx context.Context, x *executor) outcome {

@@ -24,7 +24,7 @@ func Stopped(s *provisionrv1.RolloutStatus) bool {
 // Calm reports whether a pool's status shows that none of its machines is a concern, so that they need not be read.
 func Calm(pool *provisionrv1.Pool) bool {
 	s := pool.GetStatus()
-	return s.GetState() == "ready" && s.GetMessage() == "" && len(s.GetFailures()) == 0 && findings.UpToDate(s) == s.GetMachines()
+	return findings.Settled(s) && s.GetMessage() == "" && len(s.GetFailures()) == 0 && findings.UpToDate(s) == s.GetMachines()
 }
 
 // InPool returns the concerns of a pool: its own first, then those of its machines in their order, then their warnings. The rollout may

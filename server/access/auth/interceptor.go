@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // recheckEvery is how long a stream may run on a credential before it is checked again.
@@ -23,7 +24,8 @@ func (d *Door) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, h
 	}
 	resp, err := handler(ctx, req)
 	session := FromContext(ctx)
-	if _, longPoll := req.(interface{ GetWait() *durationpb.Duration }); longPoll && err == nil {
+	_, longPoll := req.(interface{ GetWait() *durationpb.Duration })
+	if err == nil && (longPoll || info.FullMethod == provisionrv1.PoolService_Wait_FullMethodName) {
 		err = d.stillAllowed(session, info.FullMethod)
 	}
 	d.auditResult(ctx, info.FullMethod, req, resp, failuresIn(req, resp), err)

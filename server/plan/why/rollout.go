@@ -14,7 +14,6 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
@@ -115,7 +114,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 	if p.GetRollout().GetHalted() != "" && !present.GetProven() {
 		e.back = snapshot.RollbackTarget(p).GetGeneration()
 	}
-	e.explain()
+	e.explain(view.Conditions(now))
 	addRuns(out, snapshot, now)
 	if i := slices.IndexFunc(out.Machines, needsHelp); i >= 0 {
 		e.remedy("ends the wait of "+out.Machines[i].GetMachine(), "%s", out.Machines[i].GetFailure().GetCommand())
@@ -147,7 +146,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		Failure: slot.Failure, Deadline: slot.Turn.GetDeadline(),
 	}
 	said := cmp.Or(findings.Line(slot.Failure), s.GetAgent().GetMessage())
-	starting := stillStarting(p, slot, now)
+	starting := slot.StartsUntil(p, now)
 	switch {
 	case slot.HeldByHand() && slot.UpToDate && interrupts == "":
 		out.State, out.Reason, out.Since = machineProven, findings.Held(slot.Hold), s.GetProvenAt()
@@ -190,22 +189,6 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		out.Reason = strings.TrimPrefix(out.Reason+"; "+wait, "; ")
 	}
 	return out
-}
-
-// stillStarting returns until when a machine may take to come up with a change, or nil if that is not what it is doing.
-func stillStarting(p *provisionrv1.Pool, slot poolview.Slot, now time.Time) *timestamppb.Timestamp {
-	r, since := p.GetRollout(), slot.Failure.GetSince().AsTime()
-	if slot.Failure == nil || poolview.SeverityOf(slot.Failure) != poolview.Starting || !slot.Served || r.GetHalted() != "" {
-		return nil
-	}
-	deadline := slot.Turn.GetDeadline()
-	if deadline == nil && slot.Proven != slot.Wanted && since.After(r.GetSince().AsTime()) {
-		deadline = timestamppb.New(since.Add(rollout.Deadline(p.GetSpec().GetRollout())))
-	}
-	if !now.Before(deadline.AsTime()) {
-		return nil
-	}
-	return deadline
 }
 
 // interruption returns why a machine needs a turn, or "".
@@ -261,14 +244,16 @@ func (e *explainer) in(state string) (n int, first *provisionrv1.RolloutMachine)
 
 const untilResumed = "nothing until it is resumed, except that failed machines are repaired"
 
-func (e *explainer) explain() {
+func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 	r, wait := e.pool.GetRollout(), e.pool.GetRollout().GetWait()
-	turns, turn := e.in(machineTurn)
-	changing, one := e.in(machineChanging)
+	_, turn := e.in(machineTurn)
+	_, one := e.in(machineChanging)
 	broken := e.broken
 	waiting, waiter := e.in(machineWaiting)
 	held, _ := e.in(machineHeld)
-	whole := int(e.Done) == int(e.Size) && e.Settled == e.Generation && turns+changing+waiting+held == 0 && broken == nil && e.Move == ""
+	settled, stalled := findings.Condition(conditions, poolview.Settled), findings.Condition(conditions, poolview.Stalled)
+	// The rollout of a settled pool goes on for the machines that minSize excuses.
+	whole := settled.GetStatus() && e.Done == e.Size
 	switch {
 	case r.GetHalted() != "":
 		e.halted()
@@ -282,6 +267,10 @@ func (e *explainer) explain() {
 		e.remedy("ends the cluster-wide pause", "provisionr rollout resume --all")
 	case whole:
 		e.is(RolloutDone, "every machine has the latest change and has passed its proofs", nil)
+	case stalled.GetReason() == provisionrv1.ConditionReason_CONDITION_REASON_LOSS_REFUSED:
+		e.is(RolloutWaiting, stalled.GetMessage(), wait.GetSince())
+		e.Next = "nothing is deleted until you act"
+		e.remedy("allows the deletion", "%s", stalled.GetCommand())
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_WATCH && broken == nil:
 		state := RolloutWaiting
 		if wait.GetSlot() != "" {
@@ -327,6 +316,9 @@ func (e *explainer) explain() {
 	case waiter != nil:
 		e.is(RolloutProgressing, fmt.Sprintf("%s waits until it may be interrupted: %s", waiter.GetMachine(), waiter.GetReason()), nil)
 		e.Next = "that happens as soon as the pool's safety, checks and windows allow"
+	case e.Done == e.Size:
+		e.is(RolloutProgressing, settled.GetMessage(), nil)
+		e.Next = "the rollout ends once that has changed"
 	default:
 		e.is(RolloutProgressing, fmt.Sprintf("%d of %d machines have the change", e.Done, e.Size), nil)
 		e.Next = "the next machine follows in a moment"

@@ -8,7 +8,6 @@ import (
 
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
@@ -91,7 +90,7 @@ func (p *planner) abortsCopy(ps *poolState, s *slot) bool {
 		return false
 	}
 	var why string
-	switch c, limit := state.CopyProgress(s.holder, s.replacement), rollout.Deadline(ps.rollout.Policy); {
+	switch c, limit := state.CopyProgress(s.holder, s.replacement), poolview.Deadline(ps.rollout.Policy); {
 	case s.blocked():
 		why = s.Block.String()
 	case !s.replacementViable() && s.replacement.GetStatus().GetPhase() != unreachable:

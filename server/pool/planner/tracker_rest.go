@@ -5,6 +5,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // looksAround reports whether the plan of a slot that has no action may change with something other than what a [Tracker] follows for
@@ -63,7 +64,7 @@ func (p *planner) calm(ps *poolState, s *slot) bool {
 	case status.GetPhase() < converging && status.GetAgent() == nil:
 		return !r.Needed && r.Hold == nil && s.outdated == "" // Nothing depends on the slot yet.
 	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != rollout.Nothing, s.outdated != "", s.returns:
-	case !known.BehindSince.IsZero(), !p.due(known.Released.Add(rollout.Deadline(ps.rollout.Policy))):
+	case !known.BehindSince.IsZero(), !p.due(known.Released.Add(poolview.Deadline(ps.rollout.Policy))):
 	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // See converged.
 	case status.GetFacts().GetRebootRequired() != "" && ps.pool.GetSpec().GetOsPolicy().GetReboot() == "coordinated":
 	default:

@@ -12,8 +12,6 @@ import (
 )
 
 const (
-	// defaultDeadline is how long a machine may take to be proven again.
-	defaultDeadline = 10 * time.Minute
 	// lastsFor is how long a failure that may be a hiccup must last before it halts a rollout.
 	lastsFor = 45 * time.Second
 	// defaultWatch is Nomad's default min_healthy_time.
@@ -29,14 +27,6 @@ func Watch(policy *provisionrv1.RolloutPolicy) time.Duration {
 		return min(d.AsDuration(), defaultWatch)
 	}
 	return defaultWatch
-}
-
-// Deadline returns how long a machine may take to be proven again.
-func Deadline(policy *provisionrv1.RolloutPolicy) time.Duration {
-	if d := policy.GetDeadline(); d != nil {
-		return d.AsDuration()
-	}
-	return defaultDeadline
 }
 
 // haltOnFailure halts or undoes a generation that fails on a machine, and reports whether it did. It resumes a halted rollout if that machine
@@ -59,7 +49,7 @@ func (w *planner) haltOnFailure() bool {
 				why, failure = w.failsToMove(s), s.Move.Failure
 			}
 		case w.balancerRejects(s):
-			why, failure = fmt.Sprintf("%s was not healthy within %s: %s", s.Name, Deadline(w.Policy), findings.Line(s.Unbalanced)), s.Unbalanced
+			why, failure = fmt.Sprintf("%s was not healthy within %s: %s", s.Name, poolview.Deadline(w.Policy), findings.Line(s.Unbalanced)), s.Unbalanced
 		case othersToCome && w.failsSoonAfter(s):
 			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, findings.Line(s.Failure))
 		}
@@ -89,13 +79,13 @@ func (w *planner) balancerRejects(s Slot) bool {
 		return false
 	}
 	since := s.Unbalanced.GetSince().AsTime()
-	return since.After(w.Committed) && w.due(later(since, w.Since).Add(Deadline(w.Policy)))
+	return since.After(w.Committed) && w.due(later(since, w.Since).Add(poolview.Deadline(w.Policy)))
 }
 
 // inMaintenance reports whether a machine's state may be the work of a person or a run, which says nothing about the generation.
 func (w *planner) inMaintenance(s Slot) bool {
 	cameLater := w.Since.After(s.Released) && s.Failure.GetSince().AsTime().After(w.Since)
-	return s.Hold != nil || !cameLater && !w.due(s.Released.Add(Deadline(w.Policy)))
+	return s.Hold != nil || !cameLater && !w.due(s.Released.Add(poolview.Deadline(w.Policy)))
 }
 
 // recovered reports whether the reason for the halt is gone: its slot has proven the generation, or is no longer silent.
@@ -122,7 +112,7 @@ func (w *planner) failsToProve(s Slot) string {
 	if !w.overdue(s) {
 		return ""
 	}
-	why := fmt.Sprintf("%s was not proven within %s", s.Name, Deadline(w.Policy))
+	why := fmt.Sprintf("%s was not proven within %s", s.Name, poolview.Deadline(w.Policy))
 	if s.Failure != nil {
 		why += ": " + findings.Line(s.Failure)
 	}
@@ -152,7 +142,7 @@ func (w *planner) lasts(f *provisionrv1.Failure) bool {
 
 // overdue reports whether a machine has missed the deadline of its turn or, if it needs none, of its change.
 func (w *planner) overdue(s Slot) bool {
-	deadline := Deadline(w.Policy)
+	deadline := poolview.Deadline(w.Policy)
 	switch {
 	case !s.WatchedUntil.IsZero(), s.Turn.GetStage() == provisionrv1.Turn_STAGE_LEAVING:
 		return false
@@ -171,6 +161,6 @@ func (w *planner) failsSoonAfter(s Slot) bool {
 
 // soonAfterProof reports whether a machine's failure began within the deadline after it last proved a generation.
 func (w *planner) soonAfterProof(s Slot) bool {
-	soon := max(Deadline(w.Policy), w.Policy.GetHealthyFor().AsDuration())
+	soon := max(poolview.Deadline(w.Policy), w.Policy.GetHealthyFor().AsDuration())
 	return s.Failure.GetSince().AsTime().Before(s.ProvenAt.Add(soon))
 }

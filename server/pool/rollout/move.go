@@ -41,7 +41,7 @@ func (w *planner) failsToMove(s Slot) string {
 	if m.Failure != nil {
 		cause = findings.Line(m.Failure)
 	}
-	switch deadline := Deadline(w.Policy); {
+	switch deadline := poolview.Deadline(w.Policy); {
 	case fails:
 		return fmt.Sprintf("%s cannot move to %s: %s", s.Name, m.To, cause)
 	case !m.Behind.IsZero() && w.due(later(m.Behind, w.Since).Add(deadline)):

@@ -178,7 +178,7 @@ func (w *planner) grantTurns() {
 }
 
 func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
-	deadline := w.now.Add(Deadline(w.Policy))
+	deadline := w.now.Add(poolview.Deadline(w.Policy))
 	w.budget.Remove(s.Slot)
 	s.Turn = &provisionrv1.Turn{}
 	w.budget.Add(s.Slot)
@@ -283,6 +283,9 @@ func (w *planner) resize() {
 func (w *planner) markDone() {
 	if w.Done || w.Settled != w.Generation || w.Members != w.Size || len(w.Slots) == 0 {
 		return
+	}
+	if w.Halted != "" || w.doubtful {
+		return // The pool is not up to date while it is halted, or while the last turn waits for its checks.
 	}
 	for _, s := range w.Slots {
 		if !s.AtRest || s.Proven != w.Generation || s.Unbalanced != nil {

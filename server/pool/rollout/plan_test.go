@@ -262,6 +262,10 @@ func TestPlan(t *testing.T) {
 				p.Slots[i].IgnoresTurns = true
 			}
 		}},
+		{name: "not done while halted", change: func(p *rollout.Pool) { p.Generation, p.Halted = 1, "asked for by ann" }},
+		{name: "not done before the checks of the last turn", want: "ask", change: func(p *rollout.Pool) {
+			p.Generation, p.Asks, p.Slots[2].Turn = 1, true, &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
+		}},
 		{name: "done", want: "done", change: func(p *rollout.Pool) { p.Generation = 1 }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -11,6 +11,7 @@
 //   - [Slot.OutOfService] alone says whether a slot counts against the [Budget].
 //   - A view that was updated slot by slot equals one that is made anew.
 //   - [Statuses] gives the status of a view that is made anew.
+//   - Whether a pool is done is decided only by its [Pool.Conditions], and every wait ends by [Statuses.Verdict].
 //   - A proof whose observer is silent is missing, not proven: see [Proofs].
 //   - Nothing is decided by the text of a message.
 //

@@ -49,28 +49,3 @@ func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provis
 		this = next
 	}
 }
-
-// Await tells those who wait for a generation whether the pool is ready with it. If not, it returns why, and whether waiting is
-// pointless because the generation was halted, rolled back or superseded.
-func (st *Statuses) Await(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) (obstacle string, final bool) {
-	outcome, status := Outcome(s, p, generation), st.Of(s, p)
-	switch {
-	case outcome.GetEndedBy() != 0:
-		return outcome.GetMessage(), true
-	case status.GetState() == StateReady:
-		return rebooting(s, p), false
-	case outcome.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_HALTED:
-		return outcome.GetMessage(), true
-	}
-	return fmt.Sprintf("pool %s is %s: %s", p.GetMetadata().GetName(), status.GetState(), status.GetMessage()), false
-}
-
-// rebooting names a machine that is ready only by the proofs of its last boot, or returns "".
-func rebooting(s *state.Snapshot, p *provisionrv1.Pool) string {
-	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
-		if status := m.GetStatus(); status.GetPhase() == ready && status.GetReboot() != nil {
-			return m.GetSpec().GetSlot() + " is rebooting"
-		}
-	}
-	return ""
-}

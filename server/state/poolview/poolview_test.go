@@ -97,13 +97,6 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-func TestWaitsOutlastAReboot(t *testing.T) {
-	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: ready}, &status{Phase: ready, Reboot: &provisionrv1.Reboot{}})
-	if got, final := new(poolview.Statuses).Await(s.Read(), s.pool, 1); got != "web-2 is rebooting" || final {
-		t.Errorf("got %q, final %t, want to wait for web-2", got, final)
-	}
-}
-
 // TestBudgetExamples follows the examples in the comment of Budget.
 func TestBudgetExamples(t *testing.T) {
 	up, turn := func() *status { return &status{Phase: ready} }, &provisionrv1.Turn{}

@@ -25,20 +25,17 @@ const (
 const maxFailures = 10
 
 // Status sums a pool up for people. Replacements count as machines, but do not affect the pool's state because they are not in service yet.
-func (v *Pool) Status() *provisionrv1.PoolStatus {
-	return v.status(v.census(v.snapshot.MachinesOf(v.record.GetMetadata().GetName())))
-}
+// It leaves out the [Pool.Conditions], which depend on the time.
+func (v *Pool) Status() *provisionrv1.PoolStatus { return v.status(v.survey(v.fullCensus(), Goal{})) }
 
-func (v *Pool) status(c census) *provisionrv1.PoolStatus {
-	p := v.record
-	c.delay = v.delay(c)
-	generation, size := p.GetMetadata().GetGeneration(), p.GetSpec().GetSize()
+func (v *Pool) status(s *survey) *provisionrv1.PoolStatus {
+	p, c := v.record, s.census
 	status := &provisionrv1.PoolStatus{
 		Machines: uint32(c.machines), Available: uint32(v.Available), UpToDate: uint32(v.UpToDate), Ready: uint32(v.UpToDate),
 		Behind: uint32(v.Available - v.UpToDate), Outlook: outlook(v.snapshot, p), Places: places(v.snapshot, p, uint32(c.machines)),
 		Backups: backupStatus(v.snapshot, p),
 	}
-	if p.GetMetadata().GetDeleted() != nil || p.GetFleet().GetExpired() {
+	if s.deletion() != nil {
 		status.State, status.Message = StateDeleting, join(fmt.Sprintf("%d machines left to delete", c.machines), cmp.Or(c.delay, c.unconfirmed))
 		return status
 	}
@@ -46,12 +43,8 @@ func (v *Pool) status(c census) *provisionrv1.PoolStatus {
 	status.Outlook = append(status.Outlook, slices.DeleteFunc(c.holds, func(line string) bool { return line == c.delay })...)
 	status.Failures = slices.Concat(c.failures, c.warnings)
 	status.Failures = status.Failures[:min(len(status.Failures), maxFailures)]
-	least := size
-	if p.GetSpec().MinSize != nil {
-		least = min(size, p.GetSpec().GetMinSize())
-	}
-	switch unfinished := status.UpToDate < least || state.Wanted(p, nil) != generation; {
-	case unfinished && p.GetRollout().GetHalted() != "":
+	switch unfinished := s.unfinishedRollout() != nil; {
+	case s.halt() != nil:
 		status.State, status.Message = StateDegraded, c.delay
 	case unfinished && c.down != "":
 		status.State, status.Message = StateDegraded, join(c.down, c.delay)
@@ -61,8 +54,8 @@ func (v *Pool) status(c census) *provisionrv1.PoolStatus {
 		status.State, status.Message = StateProgressing, join(v.progress(c), c.delay)
 	default:
 		status.State, status.Message = StateReady, cmp.Or(c.down, cmp.Or(accountFaults(v.snapshot, p)...), c.remark(p))
-		if why := v.Health(); why != "" && v.UpToDate > 0 {
-			status.State, status.Message = StateDegraded, why
+		if s.failingCheck != nil {
+			status.State, status.Message = StateDegraded, s.failingCheck.message
 		}
 	}
 	return status
@@ -90,7 +83,12 @@ func (v *Pool) delay(c census) string {
 	if halted := p.GetRollout().GetHalted(); halted != "" {
 		return "the rollout is halted: " + halted
 	}
-	if c.delay == "" && c.free > 0 && p.GetMetadata().GetDeleted() == nil {
+	return cmp.Or(c.delay, c.noRoom)
+}
+
+// lackOfRoom says why the free slots cannot get machines, or returns "".
+func (v *Pool) lackOfRoom(c census) string {
+	if p := v.record; c.free > 0 && p.GetMetadata().GetDeleted() == nil {
 		settled := v.snapshot.PoolAt(p, state.Wanted(p, nil))
 		for _, name := range spec.Providers(settled.GetSpec()) {
 			if err := v.snapshot.Room(state.At(settled, name)); err != nil {
@@ -98,7 +96,7 @@ func (v *Pool) delay(c census) string {
 			}
 		}
 	}
-	return c.delay
+	return ""
 }
 
 // census holds what a pool's status says beside the view's sums.
@@ -111,11 +109,32 @@ type census struct {
 	holds []string
 	// unconfirmed says why a machine without an instance is not gone yet.
 	unconfirmed string
+	// noRoom says why the free slots cannot get machines.
+	noRoom string
+	// records holds all slots by index, and nil for an index that is not in use.
+	records []*slotRecord
 }
 
 // counts are the numbers of a census. held counts the ready machines whose change waits for a later wave or a hold, and free the
 // slots that need a machine.
 type counts struct{ machines, replacements, held, free int }
+
+// fullCensus reads all machines of the pool.
+func (v *Pool) fullCensus() census {
+	machines := slices.Collect(v.snapshot.MachinesOf(v.record.GetMetadata().GetName()))
+	c, byIndex, top := v.census(slices.Values(machines)), map[uint32][]*provisionrv1.Machine{}, uint32(0)
+	for _, m := range machines {
+		index := m.GetSpec().GetIndex()
+		byIndex[index], top = append(byIndex[index], m), max(top, index)
+	}
+	if len(v.slots) > 0 {
+		top = max(top, v.slots[len(v.slots)-1].Index)
+	}
+	for index := range top + 1 {
+		c.records = append(c.records, recordOf(v.record, v.Slot(index), byIndex[index]))
+	}
+	return c
+}
 
 // census counts the machines and the view's slots. Replacements and former holders can be blocked too, so the slots are not enough.
 func (v *Pool) census(machines iter.Seq[*provisionrv1.Machine]) (c census) {

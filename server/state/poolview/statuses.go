@@ -3,6 +3,7 @@ package poolview
 import (
 	"slices"
 	"sync"
+	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -10,7 +11,7 @@ import (
 
 // Statuses answers repeated questions for the status of pools. It reads again only the slots that were written in between, and the few
 // that the status quotes. It reads all of a pool after the pool was written or a row was deleted, and if the pool has a pool-wide
-// check. It keeps about 80 bytes for each slot, and no snapshot. The zero value is ready, and safe for concurrent use.
+// check. It keeps about 250 bytes for each slot, and no snapshot. The zero value is ready, and safe for concurrent use.
 type Statuses struct {
 	mu sync.Mutex
 	// mark and level are those of the snapshot that was asked about last.
@@ -29,7 +30,8 @@ type ledger struct {
 
 // entry is what one slot and its machines add to a status.
 type entry struct {
-	slot string
+	slot   string
+	record *slotRecord
 	counts
 	available, upToDate int
 	says                topics
@@ -41,10 +43,20 @@ type entry struct {
 // most maxFailures texts of a kind, so of the slots with the same topics no more than the first maxFailures matter.
 type topics struct{ blocked, unconfirmed, delay, down, hold, failure, warning, worst bool }
 
-// Of returns the same as Of(s, p).Status().
-func (st *Statuses) Of(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.PoolStatus {
+// Of returns the same as Of(s, p).Status(), with the [Pool.Conditions].
+func (st *Statuses) Of(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) *provisionrv1.PoolStatus {
+	v, c := st.view(s, p)
+	survey := v.survey(c, Goal{})
+	status := v.status(survey)
+	status.Conditions, _ = survey.conditions(now)
+	return status
+}
+
+// view returns a pool's census, and a view with all sums and at least the slots that a status may quote.
+func (st *Statuses) view(s *state.Snapshot, p *provisionrv1.Pool) (*Pool, census) {
 	if len(poolWideChecks(s, p)) > 0 {
-		return Of(s, p).Status() // Their results are proofs, whose writes cannot be followed.
+		v := Of(s, p) // Their results are proofs, whose writes cannot be followed.
+		return v, v.fullCensus()
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -55,7 +67,7 @@ func (st *Statuses) Of(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Po
 		l = newLedger(s, p)
 		st.pools[name] = l
 	}
-	return l.status(s)
+	return l.view(s)
 }
 
 // follow marks what differs between the previous snapshot and s, which may be the older one.
@@ -108,11 +120,12 @@ func (l *ledger) mark(index uint32, slot string) {
 	l.entries[index] = entry{slot: slot, stale: true}
 }
 
-// status takes its texts from a view of the slots that may be quoted, and its numbers from the entries.
-func (l *ledger) status(s *state.Snapshot) *provisionrv1.PoolStatus {
+// view takes its texts from the slots that may be quoted, and its numbers from the entries.
+func (l *ledger) view(s *state.Snapshot) (*Pool, census) {
 	var (
 		sum      counts
 		machines []*provisionrv1.Machine
+		records  = make([]*slotRecord, len(l.entries))
 	)
 	v, quoted := &Pool{snapshot: s, record: l.record}, map[topics]int{}
 	for i := range l.entries {
@@ -120,6 +133,7 @@ func (l *ledger) status(s *state.Snapshot) *provisionrv1.PoolStatus {
 		if e.stale || e.readsRuns && l.runsChanged {
 			*e = l.read(s, uint32(i), e.slot)
 		}
+		records[i] = e.record
 		sum = counts{sum.machines + e.machines, sum.replacements + e.replacements, sum.held + e.held, sum.free + e.free}
 		v.Available, v.UpToDate = v.Available+e.available, v.UpToDate+e.upToDate
 		if e.says == (topics{}) || quoted[e.says] == maxFailures {
@@ -133,26 +147,28 @@ func (l *ledger) status(s *state.Snapshot) *provisionrv1.PoolStatus {
 	}
 	l.runsChanged = false
 	c := v.census(slices.Values(machines))
-	c.counts = sum
-	return v.status(c)
+	c.counts, c.records = sum, records
+	return v, c
 }
 
 // read takes the census of one slot.
 func (l *ledger) read(s *state.Snapshot, index uint32, name string) entry {
 	var c census
-	e := entry{slot: name}
-	for m := range s.MachinesAt(l.record.GetMetadata().GetName(), index) {
+	e, machines := entry{slot: name}, slices.Collect(s.MachinesAt(l.record.GetMetadata().GetName(), index))
+	for _, m := range machines {
 		c.countMachine(s, m)
 		e.readsRuns = e.readsRuns || m.GetStatus().GetTurn() != nil || m.GetStatus().GetPhase() == draining
 	}
 	e.says.blocked, e.says.unconfirmed, c.delay = c.delay != "", c.unconfirmed != "", ""
+	var slot Slot
 	if row := s.Slot(name); row != nil {
-		slot, sums := SlotOf(s, l.record, row), Pool{}
+		var sums Pool
+		slot = SlotOf(s, l.record, row)
 		c.countSlot(l.record, slot)
 		sums.count(slot, 1)
 		e.available, e.upToDate, e.says.worst = sums.Available, sums.UpToDate, slot.worst()
 	}
-	e.counts = c.counts
+	e.counts, e.record = c.counts, recordOf(l.record, slot, machines)
 	e.says.delay, e.says.down, e.says.hold = c.delay != "", c.down != "", len(c.holds) > 0
 	e.says.failure, e.says.warning = len(c.failures) > 0, len(c.warnings) > 0
 	return e

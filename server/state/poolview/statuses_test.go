@@ -90,7 +90,10 @@ func TestFollowedStatusEqualsAFreshOne(t *testing.T) {
 			}
 			for _, snapshot := range []*state.Snapshot{s.Read(), earlier}[:1+step%2] {
 				p := snapshot.Pool("web")
-				if got, want := statuses.Of(snapshot, p), poolview.Of(snapshot, p).Status(); !proto.Equal(got, want) {
+				fresh := poolview.Of(snapshot, p)
+				want := fresh.Status()
+				want.Conditions = fresh.Conditions(noon)
+				if got := statuses.Of(snapshot, p, noon); !proto.Equal(got, want) {
 					t.Fatalf("trouble 1 in %d, step %d:\ngot  %v\nwant %v", times, step, got, want)
 				}
 			}
@@ -101,10 +104,10 @@ func TestFollowedStatusEqualsAFreshOne(t *testing.T) {
 // reportAndAsk returns a function that writes one machine and asks for the pool's status.
 func reportAndAsk(size int) func() {
 	s, statuses := readyScene(size), new(poolview.Statuses)
-	statuses.Of(s.Read(), s.pool)
+	statuses.Of(s.Read(), s.pool, noon)
 	return func() {
 		s.machine(1, &status{Phase: degraded})
-		statuses.Of(s.Read(), s.pool)
+		statuses.Of(s.Read(), s.pool, noon)
 	}
 }
 
@@ -123,7 +126,7 @@ func TestForgettingAMachineCostsOtherPoolsNothing(t *testing.T) {
 			tx := s.Begin()
 			tx.Delete(m)
 			s.commit(tx)
-			statuses.Of(s.Read(), s.pool)
+			statuses.Of(s.Read(), s.pool, noon)
 		})
 	}
 	if small, large := cost(20), cost(500); large > 2*small {

@@ -1,0 +1,167 @@
+package poolview
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Short names of the conditions.
+const (
+	Available = provisionrv1.ConditionType_CONDITION_TYPE_AVAILABLE
+	UpToDate  = provisionrv1.ConditionType_CONDITION_TYPE_UP_TO_DATE
+	Settled   = provisionrv1.ConditionType_CONDITION_TYPE_SETTLED
+	Stalled   = provisionrv1.ConditionType_CONDITION_TYPE_STALLED
+)
+
+// Short names of their reasons.
+const (
+	asExpected         = provisionrv1.ConditionReason_CONDITION_REASON_AS_EXPECTED
+	poolDeleting       = provisionrv1.ConditionReason_CONDITION_REASON_DELETING
+	tooFewMachines     = provisionrv1.ConditionReason_CONDITION_REASON_TOO_FEW_MACHINES
+	checksFailing      = provisionrv1.ConditionReason_CONDITION_REASON_CHECKS_FAILING
+	machinesBehind     = provisionrv1.ConditionReason_CONDITION_REASON_MACHINES_BEHIND
+	machinesRestarting = provisionrv1.ConditionReason_CONDITION_REASON_MACHINES_RESTARTING
+	agentSilent        = provisionrv1.ConditionReason_CONDITION_REASON_AGENT_SILENT
+	oldMachinesRemain  = provisionrv1.ConditionReason_CONDITION_REASON_OLD_MACHINES_REMAIN
+	rolloutPaused      = provisionrv1.ConditionReason_CONDITION_REASON_PAUSED
+	rolloutHalted      = provisionrv1.ConditionReason_CONDITION_REASON_HALTED
+	machinesFailing    = provisionrv1.ConditionReason_CONDITION_REASON_MACHINES_FAILING
+	lossRefused        = provisionrv1.ConditionReason_CONDITION_REASON_LOSS_REFUSED
+)
+
+// An obstacle keeps a pool from being available, up to date or settled.
+type obstacle struct {
+	reason           provisionrv1.ConditionReason
+	message, command string
+	failure          *provisionrv1.SlotFailure
+}
+
+func because(reason provisionrv1.ConditionReason, format string, args ...any) *obstacle {
+	return &obstacle{reason: reason, message: fmt.Sprintf(format, args...)}
+}
+
+// Conditions returns the pool's conditions for its current generation.
+func (v *Pool) Conditions(now time.Time) []*provisionrv1.Condition {
+	conditions, _ := v.survey(v.fullCensus(), Goal{}).conditions(now)
+	return conditions
+}
+
+// conditions is the one place that decides whether a pool is done. It also returns the failure that holds the pool up, if there is one.
+func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisionrv1.SlotFailure) {
+	deleting, halt, refusal := s.deletion(), s.halt(), s.refusedLoss(now)
+	unavailable := cmp.Or(deleting, s.shortage(), s.failingCheck)
+	outdated := cmp.Or(deleting, halt, s.unfinishedRollout(), s.restart, s.failingCheck)
+	if outdated == nil || s.goal.Condition == Available && unavailable == nil {
+		silence := s.silence() // It is asked last, because listing the connected agents is expensive.
+		outdated = cmp.Or(outdated, silence)
+		if s.goal.Condition == Available {
+			unavailable = cmp.Or(unavailable, silence)
+		}
+	}
+	unsettled := cmp.Or(outdated, refusal, s.leftover, s.unfinishedGrowth())
+	var stall *obstacle
+	if unsettled != nil && deleting == nil {
+		stall = cmp.Or(halt, refusal, s.lastingFailure(now))
+	}
+
+	proven := fmt.Sprintf("generation %d is proven on %d of %d machines", s.goal.Generation, s.proven, s.pool.GetSpec().GetSize())
+	conditions := []*provisionrv1.Condition{
+		s.condition(Available, unavailable == nil, unavailable, s.readyCount()),
+		s.condition(UpToDate, outdated == nil, outdated, proven),
+		s.condition(Settled, unsettled == nil, unsettled, proven),
+		s.condition(Stalled, stall != nil, stall, "the pool is not stalled"),
+	}
+	if stall != nil {
+		return conditions, stall.failure
+	}
+	return conditions, s.firstFailure()
+}
+
+// condition builds a condition that an obstacle explains, or else the given message.
+func (s *survey) condition(kind provisionrv1.ConditionType, status bool, o *obstacle, message string) *provisionrv1.Condition {
+	o = cmp.Or(o, &obstacle{reason: asExpected, message: message})
+	return &provisionrv1.Condition{
+		Type: kind, Status: status, Reason: o.reason, Message: o.message, Command: o.command, ObservedGeneration: s.goal.Generation,
+	}
+}
+
+func (s *survey) deletion() *obstacle {
+	if s.pool.GetMetadata().GetDeleted() == nil && !s.pool.GetFleet().GetExpired() {
+		return nil
+	}
+	return because(poolDeleting, "the pool is being deleted")
+}
+
+func (s *survey) halt() *obstacle {
+	r, meta := s.pool.GetRollout(), s.pool.GetMetadata()
+	if r.GetHalted() == "" {
+		return nil
+	}
+	o := because(rolloutHalted, "generation %d of pool %s is halted: %s", meta.GetGeneration(), meta.GetName(), r.GetHalted())
+	o.command, o.failure = "provisionr rollout status "+meta.GetName(), findings.OnSlot(r.GetFailed(), r.GetFailure())
+	return o
+}
+
+func (s *survey) readyCount() string {
+	return fmt.Sprintf("%d of %d machines are ready", s.ready, s.pool.GetSpec().GetSize())
+}
+
+func (s *survey) shortage() *obstacle {
+	if s.ready >= s.least {
+		return nil
+	}
+	return because(tooFewMachines, "%s", join(s.readyCount(), cmp.Or(s.census.down, s.census.delay)))
+}
+
+// unfinishedRollout returns nil once enough machines have proven the generation, and none is behind.
+func (s *survey) unfinishedRollout() *obstacle {
+	behind := s.behind > 0 || state.Wanted(s.pool, nil) < s.goal.Generation
+	if !behind && s.enough() {
+		return nil
+	}
+	r, resume := s.pool.GetRollout(), "provisionr rollout resume "
+	progress := s.view.progress(s.census)
+	o := because(machinesBehind, "%s", join(progress, cmp.Or(s.census.down, s.census.delay, r.GetWait().GetMessage())))
+	switch {
+	case !behind:
+		o.reason = tooFewMachines
+	case s.view.snapshot.Cluster().GetPaused() != "":
+		o = &obstacle{reason: rolloutPaused, message: join(progress, "all rollouts are paused"), command: resume + "--all"}
+	case r.GetPaused() != "":
+		o = &obstacle{reason: rolloutPaused, message: join(progress, "the rollout is paused"), command: resume + s.pool.GetMetadata().GetName()}
+	case r.GetWait().GetKind() == provisionrv1.WaitKind_WAIT_KIND_APPROVAL:
+		o.reason, o.command = rolloutPaused, resume+s.pool.GetMetadata().GetName()
+	}
+	return o
+}
+
+// unfinishedGrowth reports a pool that grows in steps and is between two of them.
+func (s *survey) unfinishedGrowth() *obstacle {
+	if members := int(state.Members(s.pool)); members < s.size && s.proven >= members {
+		return because(machinesBehind, "the pool has grown to %d of %d machines", members, s.size)
+	}
+	return nil
+}
+
+// silence reports a machine that counts as ready although its agent is gone. It will either return or be marked unreachable soon, and no
+// wait may succeed before that.
+func (s *survey) silence() *obstacle {
+	if s.goal.Connected == nil {
+		return nil
+	}
+	for _, r := range s.census.records {
+		if r == nil || !r.Ready || !r.stays || s.goal.Connected(r.Holder.GetMetadata().GetName()) {
+			continue
+		}
+		mayHaveFinishedJob := len(s.pool.GetSpec().GetJobs().GetDone()) > 0 && s.provedDuringWait(r.Holder)
+		if !mayHaveFinishedJob {
+			return because(agentSilent, "%s", NotConnected(r.Holder))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,117 @@
+package poolview
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
+)
+
+// StallAfter is how long machines may fail without any progress before their pool is stalled. It allows for failures that pass.
+const StallAfter = time.Minute
+
+// refusedLoss reports the first machine that waits for a person to allow its deletion.
+func (s *survey) refusedLoss(now time.Time) *obstacle {
+	for _, m := range s.refused {
+		// The warning outlives the approval by a moment, which must not fail a wait that follows the approval.
+		if f := loss.Recorded(s.view.snapshot, m, now).Wait(s.view.snapshot, now); f != nil {
+			return &obstacle{lossRefused, f.GetCause(), f.GetCommand(), findings.OnSlot(m.GetSpec().GetSlot(), f)}
+		}
+	}
+	return nil
+}
+
+// inTheWay returns the slots that keep the pool from being settled.
+func (s *survey) inTheWay() []*slotRecord {
+	if s.enough() {
+		return s.awaited
+	}
+	return slices.Concat(s.awaited, s.excused)
+}
+
+// firstFailure returns the failure of the first slot that keeps the pool from being settled, or nil.
+func (s *survey) firstFailure() *provisionrv1.SlotFailure {
+	for _, r := range s.inTheWay() {
+		if r.Failure != nil {
+			return findings.OnSlot(r.Name, r.Failure)
+		}
+	}
+	return nil
+}
+
+// lastingFailure reports a failing machine that the pool waits for, once nothing has progressed for [StallAfter] and no machine is
+// within a deadline.
+func (s *survey) lastingFailure(now time.Time) *obstacle {
+	fails := func(r *slotRecord) bool {
+		// A machine that only recovers its slot's data for a move may well fail with the pool's spec.
+		return r.Fails() && (state.Served(r.Holder) || r.Silent || r.Holder.GetStatus().GetEvidence() != nil || !awaitsMove(s.pool, r.Holder))
+	}
+	slots, rollout := s.inTheWay(), s.pool.GetRollout()
+	first := slices.IndexFunc(slots, fails)
+	if first < 0 || recent(now, rollout.GetSince()) {
+		return nil
+	}
+	watched := s.census.records
+	neverRests := renews(s.pool) || s.pool.GetSpec().GetScaling() != nil
+	if neverRests && !slices.ContainsFunc(slots, func(r *slotRecord) bool { return !fails(r) }) {
+		watched = slots // What the other machines do is no progress.
+	}
+	if slices.ContainsFunc(watched, func(r *slotRecord) bool { return r != nil && r.progresses(s.pool, now) }) {
+		return nil
+	}
+	r, status := slots[first], slots[first].Holder.GetStatus()
+	o := because(machinesFailing, "%s fails: %s", r.Name, cmp.Or(findings.Line(r.Failure), status.GetAgent().GetMessage(), status.GetReason()))
+	o.command, o.failure = "provisionr describe machine "+r.Name, findings.OnSlot(r.Name, r.Failure)
+	return o
+}
+
+// progresses reports whether something has happened in a slot lately, or one of its machines still has time for what it is doing.
+func (r *slotRecord) progresses(p *provisionrv1.Pool, now time.Time) bool {
+	ahead := func(deadline *timestamppb.Timestamp) bool { return deadline.AsTime().After(now) }
+	if r.StartsUntil(p, now) != nil || r.Fails() && recent(now, r.Failure.GetSince()) {
+		return true
+	}
+	return slices.ContainsFunc(r.machines, func(m *provisionrv1.Machine) bool {
+		status := m.GetStatus()
+		hasTime := ahead(status.GetDeadline()) || ahead(status.GetTurn().GetDeadline()) || ahead(status.GetReboot().GetDeadline())
+		return recent(now, status.GetSince()) || recent(now, status.GetProvenAt()) || hasTime && !(m == r.Holder && r.Fails())
+	})
+}
+
+func recent(now time.Time, t *timestamppb.Timestamp) bool { return now.Sub(t.AsTime()) < StallAfter }
+
+// Fails reports whether the slot's machine is down or cannot apply its configuration, other than on purpose.
+func (s Slot) Fails() bool {
+	onPurpose := s.Hold != nil || s.Leaving || findings.Audits(s.Failure)
+	return !onPurpose && (s.Down || s.Holder.GetStatus().GetAgent().GetFailed() || SeverityOf(s.Failure) == Final)
+}
+
+// Deadline returns how long a machine may take to be proven again.
+func Deadline(policy *provisionrv1.RolloutPolicy) time.Duration {
+	if d := policy.GetDeadline(); d != nil {
+		return d.AsDuration()
+	}
+	return 10 * time.Minute
+}
+
+// StartsUntil returns until when a machine may take to come up with a change, or nil if that is not what it is doing.
+func (s Slot) StartsUntil(p *provisionrv1.Pool, now time.Time) *timestamppb.Timestamp {
+	r, since := p.GetRollout(), s.Failure.GetSince().AsTime()
+	if s.Failure == nil || SeverityOf(s.Failure) != Starting || !s.Served || r.GetHalted() != "" {
+		return nil
+	}
+	deadline := s.Turn.GetDeadline()
+	if deadline == nil && s.Proven != s.Wanted && since.After(r.GetSince().AsTime()) {
+		deadline = timestamppb.New(since.Add(Deadline(p.GetSpec().GetRollout())))
+	}
+	if !now.Before(deadline.AsTime()) {
+		return nil
+	}
+	return deadline
+}

@@ -1,0 +1,244 @@
+package poolview
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
+)
+
+// A slotRecord is a slot with all of its machines, including replacements and those that are gone.
+type slotRecord struct {
+	// resting is set if the slot has one machine, which is up to date and has nothing to do. A survey only counts such a slot.
+	resting bool
+	// stays is false if the pool's size leaves no room for the slot.
+	stays bool
+	Slot
+	machines []*provisionrv1.Machine
+}
+
+// recordOf returns the record of a slot, or nil if there is neither a slot nor a machine.
+func recordOf(p *provisionrv1.Pool, slot Slot, machines []*provisionrv1.Machine) *slotRecord {
+	if slot.Name == "" && len(machines) == 0 {
+		return nil
+	}
+	r, status := &slotRecord{Slot: slot, machines: machines, stays: slot.Member && state.Stays(p, slot.Index)}, slot.Holder.GetStatus()
+	alone := !slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool { return m != slot.Holder && m.GetStatus().GetPhase() != gone })
+	busy := slot.disturbed() || len(status.GetAgent().GetInterrupts()) > 0 || dismissed(slot.Holder) || hasRefusal(slot.Holder)
+	r.resting = r.stays && slot.UpToDate && alone && !busy && !slot.Fails()
+	return r
+}
+
+// dismissed reports whether somebody has asked to replace or delete a machine.
+func dismissed(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetReplace() != "" || m.GetMetadata().GetDeleted() != nil
+}
+
+func hasRefusal(m *provisionrv1.Machine) bool {
+	return slices.ContainsFunc(m.GetStatus().GetWarnings(), loss.IsRefusal)
+}
+
+// A survey measures all slots of a pool against one generation.
+type survey struct {
+	view   *Pool
+	pool   *provisionrv1.Pool
+	census census
+	goal   Goal
+	// size is the pool's size without the growth that came after the goal. least is how many of these machines must be ready.
+	size, least int
+	// change returns the revision that introduced what the goal gives to machines. Those in between only resized the pool, for example.
+	change func() *provisionrv1.Revision
+
+	// ready counts the machines that are ready and not rebooting, and proven the ready ones that have the generation. renewing counts the
+	// slots that proved it during the wait and whose machines are now being replaced as a matter of routine.
+	ready, proven, renewing, behind int
+	// Each of these is the first obstacle of its kind. A leftover only keeps the pool from being settled.
+	restart, leftover, failingCheck *obstacle
+	// awaited are the slots that keep the pool from being settled. excused are those that do so only if too few machines are ready.
+	awaited, excused []*slotRecord
+	// refused are the machines with a warning that they may not be deleted.
+	refused []*provisionrv1.Machine
+}
+
+func (v *Pool) survey(c census, goal Goal) *survey {
+	p := v.record
+	c.noRoom = v.lackOfRoom(c)
+	c.delay = v.delay(c)
+	goal.Generation = cmp.Or(goal.Generation, p.GetMetadata().GetGeneration())
+	s := &survey{view: v, pool: p, census: c, goal: goal}
+	s.change = sync.OnceValue(func() *provisionrv1.Revision { return firstWithSameContent(v.snapshot, p, goal.Generation) })
+	s.size = int(min(p.GetSpec().GetSize(), v.snapshot.PoolAt(p, goal.Generation).GetSpec().GetSize()))
+	s.least = s.size
+	if p.GetSpec().MinSize != nil {
+		s.least = min(s.size, int(p.GetSpec().GetMinSize()))
+	}
+	for _, r := range c.records {
+		switch {
+		case r == nil:
+		case r.resting:
+			s.ready++
+			s.proven++
+		default:
+			s.addSlot(r)
+		}
+	}
+	if why := v.Health(); why != "" && v.Available > 0 {
+		s.failingCheck = because(checksFailing, "%s", why)
+	}
+	return s
+}
+
+// firstWithSameContent returns the oldest revision from which nothing has changed on machines up to a generation.
+func firstWithSameContent(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) (first *provisionrv1.Revision) {
+	for _, r := range slices.Backward(s.RevisionsOf(p)) {
+		switch {
+		case r.GetGeneration() > generation:
+		case first == nil, r.GetGeneration()+r.GetResizes()+1 == first.GetGeneration() && state.SameOnMachines(r, first):
+			first = r
+		default:
+			return first
+		}
+	}
+	return first
+}
+
+// enough reports whether minSize machines have proven the generation.
+func (s *survey) enough() bool { return s.proven+s.renewing >= s.least && s.proven >= min(1, s.least) }
+
+func (s *survey) addSlot(r *slotRecord) {
+	s.ready += when(r.Member && r.Ready && !r.Interrupting, 1)
+	for _, m := range r.machines {
+		if hasRefusal(m) {
+			s.refused = append(s.refused, m)
+		}
+		if s.leftover == nil && s.mustGo(r, m) {
+			s.leftover = because(oldMachinesRemain, "%s", join("the old machine of "+m.GetSpec().GetSlot()+" is not gone yet", s.census.delay))
+		}
+	}
+	if !r.stays {
+		return
+	}
+	var awaited bool
+	if hasServed := r.Ready || r.Proven != 0; hasServed && !r.Leaving {
+		awaited = s.addMachine(r)
+	} else {
+		awaited = s.addVacancy(r)
+	}
+	if awaited {
+		s.awaited = append(s.awaited, r)
+	} else if !r.Ready {
+		s.excused = append(s.excused, r)
+	}
+}
+
+// addMachine counts a slot whose machine is or was in service, and reports whether the pool waits for it.
+func (s *survey) addMachine(r *slotRecord) bool {
+	provedEarlier := r.Proven >= s.goal.Generation && r.Proven < s.pool.GetMetadata().GetGeneration()
+	switch {
+	case r.UpToDate, r.Ready && provedEarlier && r.Unbalanced == nil && !awaitsMove(s.pool, r.Holder):
+		s.proven++
+	case r.Ready, r.Proven < s.change().GetGeneration():
+		s.behind++
+		return true
+	}
+	switch {
+	case r.Interrupting:
+		note(&s.restart, machinesRestarting, r.Name, "is rebooting")
+	case r.Turn != nil:
+		note(&s.restart, machinesRestarting, r.Name, "has its turn: "+r.Turn.GetReason())
+	case r.Ready && len(r.Holder.GetStatus().GetAgent().GetInterrupts()) > 0:
+		note(&s.leftover, machinesRestarting, r.Name, "waits for its turn to restart a service")
+	default:
+		return false
+	}
+	return true
+}
+
+// note records an obstacle in a slot, unless an earlier slot has one.
+func note(first **obstacle, reason provisionrv1.ConditionReason, slot, what string) {
+	if *first == nil {
+		*first = because(reason, "%s %s", slot, what)
+	}
+}
+
+// addVacancy counts a slot whose next machine has yet to come up, and reports whether the pool waits for it.
+func (s *survey) addVacancy(r *slotRecord) bool {
+	last := r.lastInService()
+	overtaken := s.goal.Generation < s.pool.GetMetadata().GetGeneration()
+	switch {
+	case last != nil && s.leftWithoutChange(last):
+		s.behind++ // The change may yet fail on the next machine.
+		return true
+	case last != nil && s.routine(last):
+		s.renewing += when(s.provedDuringWait(last) && !r.Fails() && !r.launchFailed(), 1)
+	case r.launchFailed(), r.Holder == nil && s.census.noRoom != "":
+	case overtaken && (r.Holder == nil || r.Holder.GetSpec().GetPoolGeneration() > s.goal.Generation):
+		// A later generation asks for this machine.
+	default:
+		note(&s.leftover, machinesBehind, r.Name, "is not ready yet")
+		return true
+	}
+	return false
+}
+
+// lastInService returns the machine that served in the slot last, or nil.
+func (r *slotRecord) lastInService() (last *provisionrv1.Machine) {
+	for _, m := range r.machines {
+		if r.Served && state.Served(m) && (last == nil || m.GetStatus().GetProvenAt().AsTime().After(last.GetStatus().GetProvenAt().AsTime())) {
+			last = m
+		}
+	}
+	return last
+}
+
+// launchFailed reports whether the slot has no machine because one could not be launched.
+func (r *slotRecord) launchFailed() bool {
+	status := r.Holder.GetStatus()
+	if r.Holder == nil || r.Leaving {
+		return slices.ContainsFunc(r.machines, func(m *provisionrv1.Machine) bool { return findings.Leaves(m) && !state.Served(m) })
+	}
+	refused := status.GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING && (r.Failure != nil || status.GetAttempt() > 1)
+	return refused || status.GetPhase() == failed
+}
+
+// leftWithoutChange reports whether a machine left during the rollout without having proven the change, and not at its provider's will.
+func (s *survey) leftWithoutChange(m *provisionrv1.Machine) bool {
+	status := m.GetStatus()
+	goneBefore := status.GetPhase() == gone && status.GetSince().AsTime().Before(s.change().GetAt().AsTime())
+	return status.GetProvenGeneration() < s.change().GetGeneration() && !goneBefore && status.GetNotice() == nil
+}
+
+func (s *survey) provedDuringWait(m *provisionrv1.Machine) bool {
+	status, started := m.GetStatus(), s.goal.Started
+	return !started.IsZero() && status.GetProvenGeneration() >= s.goal.Generation && status.GetProvenAt().AsTime().After(started)
+}
+
+// renews reports whether a pool replaces machines although nothing has changed or failed. It may never be without such a replacement.
+func renews(p *provisionrv1.Pool) bool {
+	return state.MachineTTL(p.GetSpec()) != nil || len(p.GetSpec().GetJobs().GetDone()) > 0 || p.GetSpec().GetSpot() != nil
+}
+
+// routine reports whether replacing a machine is part of the pool's normal work, and neither a change nor a person has asked for it.
+func (s *survey) routine(m *provisionrv1.Machine) bool {
+	return renews(s.pool) && !dismissed(m) && m.GetStatus().GetProvenGeneration() >= s.change().GetGeneration()
+}
+
+// mustGo reports whether a machine must be gone before the pool is settled.
+func (s *survey) mustGo(r *slotRecord, m *provisionrv1.Machine) bool {
+	switch {
+	case m.GetStatus().GetPhase() == gone:
+		return false
+	case r.stays && m == r.Holder && !r.Leaving:
+		return dismissed(m)
+	case m.GetSpec().GetPoolGeneration() != s.pool.GetMetadata().GetGeneration() && s.view.snapshot.Misplaced(s.pool, m) != "":
+		return true
+	case !r.stays:
+		// An autoscaler may always have a machine draining. Only those beyond its maximum are part of a change.
+		return dismissed(m) || m.GetSpec().GetIndex() > s.pool.GetSpec().GetScaling().GetMax()
+	}
+	return state.Served(m) && !s.routine(m)
+}

@@ -1,0 +1,79 @@
+package poolview
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Short names of the results of a wait.
+const (
+	Reached    = provisionrv1.WaitResult_WAIT_RESULT_REACHED
+	Halted     = provisionrv1.WaitResult_WAIT_RESULT_HALTED
+	RolledBack = provisionrv1.WaitResult_WAIT_RESULT_ROLLED_BACK
+	Superseded = provisionrv1.WaitResult_WAIT_RESULT_SUPERSEDED
+	Deleted    = provisionrv1.WaitResult_WAIT_RESULT_DELETED
+	// Undecided is what a caller gets whose time runs out now.
+	Undecided = provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT
+)
+
+// Goal is what somebody waits for.
+type Goal struct {
+	Pool, UID  string
+	Generation uint64
+	// Condition is Available, UpToDate or Settled.
+	Condition provisionrv1.ConditionType
+	// Started is when the wait began.
+	Started time.Time
+	// Connected reports whether a machine's agent has a session. If it is nil, all count as connected.
+	Connected func(machineID string) bool
+}
+
+// NewGoal returns the goal that the pool which has this name now settles with a generation. 0 stands for the current one.
+func NewGoal(s *state.Snapshot, pool string, generation uint64, now time.Time) Goal {
+	meta := s.Pool(pool).GetMetadata()
+	return Goal{Pool: pool, UID: meta.GetUid(), Generation: cmp.Or(generation, meta.GetGeneration()), Condition: Settled, Started: now}
+}
+
+// Verdict returns how a wait ends if it ends now.
+func (st *Statuses) Verdict(s *state.Snapshot, goal Goal, now time.Time) *provisionrv1.WaitResponse {
+	out := &provisionrv1.WaitResponse{Uid: goal.UID, Generation: goal.Generation, Started: timestamppb.New(goal.Started)}
+	is := func(result provisionrv1.WaitResult, format string, args ...any) *provisionrv1.WaitResponse {
+		out.Result, out.Message = result, fmt.Sprintf(format, args...)
+		return out
+	}
+	p := s.Pool(goal.Pool)
+	if p == nil || p.GetMetadata().GetUid() != goal.UID {
+		return is(Deleted, "pool %s has been deleted", goal.Pool)
+	}
+	view, census := st.view(s, p)
+	out.Conditions, out.Failure = view.survey(census, goal).conditions(now)
+	wanted, stalled := findings.Condition(out.Conditions, goal.Condition), findings.Condition(out.Conditions, Stalled)
+
+	switch outcome := Outcome(s, p, goal.Generation); {
+	case wanted.GetReason() == poolDeleting:
+		return is(Deleted, "pool %s has been deleted", goal.Pool)
+	case outcome.GetEndedBy() != 0 && goal.Condition != Available: // A pool is available with any generation.
+		out.EndedBy, out.Failure = outcome.GetEndedBy(), outcome.GetFailure()
+		if outcome.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK {
+			return is(RolledBack, "%s", outcome.GetMessage())
+		}
+		return is(Superseded, "%s", outcome.GetMessage())
+	case wanted.GetStatus():
+		out.Failure = nil
+		return is(Reached, "pool %s is ready: %s", goal.Pool, wanted.GetMessage())
+	case stalled.GetReason() == rolloutHalted:
+		return is(Halted, "%s", stalled.GetMessage())
+	case stalled.GetReason() == lossRefused:
+		return is(Halted, "pool %s waits for `%s`: %s", goal.Pool, stalled.GetCommand(), stalled.GetMessage())
+	case stalled.GetStatus() && now.Sub(goal.Started) >= StallAfter: // The caller may have mended the cause just before the wait.
+		return is(Halted, "pool %s is not becoming ready; the servers keep retrying: %s", goal.Pool, stalled.GetMessage())
+	}
+	return is(Undecided, "pool %s is not ready yet: %s", goal.Pool, wanted.GetMessage())
+}

@@ -1,0 +1,128 @@
+package poolview_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
+
+func ago(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(noon.Add(-d)) }
+
+// waiting is a pool of three with a minSize of 1, and a wait for its generation 2 that began ten minutes ago.
+type waiting struct {
+	*scene
+	goal poolview.Goal
+}
+
+// newWaiting returns a pool in which the first two machines have proven the generation.
+func newWaiting(third *status) *waiting {
+	w := &waiting{scene: newScene(&provisionrv1.PoolSpec{MinSize: new(uint32(1))}, &status{}, &status{}, &status{})}
+	w.put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: w.pool.Spec, Proven: true})
+	w.apply(func(s *provisionrv1.PoolSpec) { s.Provider, s.Variables = "local", map[string]string{"colour": "red"} })
+	for i, st := range []*status{{Phase: ready, ProvenGeneration: 2}, {Phase: ready, ProvenGeneration: 2}, third} {
+		w.machine(i+1, &status{Phase: st.Phase})
+		m := proto.CloneOf(w.Read().Machine(fmt.Sprint("m-", i+1)))
+		m.Status = st
+		w.put(m)
+	}
+	w.goal = poolview.NewGoal(w.Read(), "web", 0, noon.Add(-10*time.Minute))
+	return w
+}
+
+// apply starts a generation that is released to all machines.
+func (w *waiting) apply(change func(*provisionrv1.PoolSpec)) {
+	w.pool = proto.CloneOf(w.pool)
+	change(w.pool.Spec)
+	w.pool.Metadata.Generation++
+	w.pool.Rollout = &provisionrv1.Rollout{Settled: w.pool.Metadata.Generation, Members: w.pool.Spec.Size}
+	w.put(w.pool, &provisionrv1.Revision{Pool: "web", Generation: w.pool.Metadata.Generation, Spec: w.pool.Spec, At: ago(time.Hour)})
+}
+
+func TestVerdict(t *testing.T) {
+	const draining, pending = provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_PENDING
+	const reached, behind = "REACHED AS_EXPECTED", "TIMED_OUT MACHINES_BEHIND"
+	done, leaving := &status{Phase: ready, ProvenGeneration: 2}, &status{Phase: draining, ProvenGeneration: 2}
+	broken := &status{Phase: degraded, ProvenGeneration: 1}
+	refused := &status{Phase: ready, ProvenGeneration: 2, Warnings: []*provisionrv1.Failure{{Subject: "deletion"}}}
+	shrink := func(w *waiting) { w.pool.Spec.Size, w.pool.Rollout.Members = 2, 2 }
+	renew := func(w *waiting) { w.pool.Spec.MachineTtl, w.pool.Spec.MinSize = durationpb.New(time.Hour), nil }
+	protect := func(w *waiting) {
+		shrink(w)
+		w.pool.Spec.Safety = &provisionrv1.Safety{Protect: true}
+		tx := w.Begin()
+		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelLosses})
+		w.commit(tx)
+	}
+	for _, tt := range []struct {
+		name  string
+		third *status
+		then  func(*waiting)
+		// want is the result, and the reason of Stalled if that holds, or else of Settled.
+		want string
+	}{
+		{"all are proven", done, nil, reached},
+		{"one is behind", &status{Phase: ready, ProvenGeneration: 1}, nil, behind},
+		{"one is booting", &status{Phase: booting}, nil, behind},
+		{"one cannot be launched", &status{Phase: pending, Failure: &provisionrv1.Failure{}}, nil, reached},
+		{"one went down with the change proven", &status{Phase: unreachable, ProvenGeneration: 2}, nil, reached},
+		{"the last one is being replaced", &status{Phase: draining, ProvenGeneration: 1}, nil, behind},
+		{"a turn", &status{Phase: ready, ProvenGeneration: 2, Turn: &provisionrv1.Turn{}}, nil, "TIMED_OUT MACHINES_RESTARTING"},
+		{"a reboot", &status{Phase: ready, ProvenGeneration: 2, Reboot: &provisionrv1.Reboot{}}, nil, "TIMED_OUT MACHINES_RESTARTING"},
+		{"an agent is gone", done, func(w *waiting) { w.goal.Connected = func(id string) bool { return id != "m-3" } }, "TIMED_OUT AGENT_SILENT"},
+		{"a halt in the last wave", done, func(w *waiting) { w.pool.Rollout.Halted = "it fails" }, "HALTED HALTED"},
+		{"a pause", &status{Phase: ready, ProvenGeneration: 1}, func(w *waiting) { w.pool.Rollout.Paused = "ann" }, "TIMED_OUT PAUSED"},
+		{"a lasting failure", broken, nil, "HALTED MACHINES_FAILING"},
+		{"a lasting failure and a new wait", broken, func(w *waiting) { w.goal.Started = noon }, "TIMED_OUT MACHINES_FAILING"},
+		{"a new failure", &status{Phase: degraded, ProvenGeneration: 1, Since: ago(time.Second)}, nil, behind},
+		{"a slow start", &status{Phase: degraded, ProvenGeneration: 1, Failure: &provisionrv1.Failure{
+			Kind: provisionrv1.FailureKind_FAILURE_KIND_STARTING, Since: ago(5 * time.Minute),
+		}}, nil, behind},
+		{"available despite a failure", broken, func(w *waiting) { w.goal.Condition = poolview.Available }, "REACHED MACHINES_FAILING"},
+		{"a shrink", leaving, shrink, "TIMED_OUT OLD_MACHINES_REMAIN"},
+		{"a finished shrink", &status{Phase: provisionrv1.Phase_PHASE_GONE}, shrink, reached},
+		{"a shrink of a protected pool", refused, protect, "HALTED LOSS_REFUSED"},
+		{"just after unprotect", refused, func(w *waiting) { protect(w); w.pool.Spec.Safety = nil }, "TIMED_OUT OLD_MACHINES_REMAIN"},
+		{"the autoscaler shrinks", leaving, func(w *waiting) { shrink(w); w.pool.Spec.Scaling = &provisionrv1.Scaling{Max: 5} }, reached},
+		{"the pool grows later", done, func(w *waiting) {
+			w.pool.Spec.MinSize = nil
+			w.apply(func(s *provisionrv1.PoolSpec) { s.Size = 4 })
+			w.put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-4"}, Pool: "web", Index: 4})
+		}, reached},
+		{"an aged machine was proven during the wait", &status{Phase: draining, ProvenGeneration: 2, ProvenAt: ago(time.Minute)}, renew, reached},
+		{"an aged machine was proven before the wait", leaving, renew, "TIMED_OUT TOO_FEW_MACHINES"},
+		{"another change", done, func(w *waiting) { w.apply(func(s *provisionrv1.PoolSpec) { s.Variables = nil }) }, "SUPERSEDED AS_EXPECTED"},
+		{"a deletion", done, func(w *waiting) { w.pool.Metadata.Deleted = ago(0) }, "DELETED DELETING"},
+		{"another pool has the name", done, func(w *waiting) { w.goal.UID = "earlier" }, "DELETED UNSPECIFIED"},
+	} {
+		w := newWaiting(tt.third)
+		if tt.then != nil {
+			tt.then(w)
+		}
+		verdict := new(poolview.Statuses).Verdict(w.Read(), w.goal, noon)
+		telling := findings.Condition(verdict.Conditions, poolview.Stalled)
+		if !telling.GetStatus() {
+			telling = findings.Condition(verdict.Conditions, poolview.Settled)
+		}
+		got := verdict.Result.String()[len("WAIT_RESULT_"):] + " " + telling.GetReason().String()[len("CONDITION_REASON_"):]
+		if got != tt.want {
+			t.Errorf("%s: got %s (%s), want %s", tt.name, got, verdict.Message, tt.want)
+		}
+	}
+}
+
+func TestPoolWithAMachineBehindIsNotReady(t *testing.T) {
+	if got := newWaiting(&status{Phase: ready, ProvenGeneration: 1}).view().Status(); got.GetState() != poolview.StateProgressing {
+		t.Errorf("got %v, want a pool that is progressing although minSize machines are up to date", got)
+	}
+}
