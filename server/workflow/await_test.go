@@ -1,0 +1,44 @@
+package workflow
+
+import (
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/status/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+const waitForWeb = `{name: wait, wait: {ready: 0s, pool: web}}`
+
+func TestScaleStepEndsWhenTheOldMachineIsGone(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.launch(`{name: shrink, scale: {pool: web, size: "1"}}`)
+		w.reaches(runstate.Succeeded, "")
+		if n := len(w.Instances()); n != 1 {
+			t.Errorf("got %d instances, want 1", n)
+		}
+	})
+}
+
+func TestWaitStepFailsAfterAHalt(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.steerRollout(&raftlogv1.SteerRollout{Pool: "web", Halted: new("asked for by ann")})
+		w.launch(waitForWeb)
+		w.reaches(runstate.Failed, "is halted")
+	})
+}
+
+func TestWaitStepDoesNotWaitForItsOwnTurn(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.launch(onWeb(`waves: ["1"], steps: [{run: [x]}, {wait: {ready: 0s, pool: web}}]`))
+		w.reaches(runstate.Succeeded, "")
+	})
+}
+
+func TestWaitStepDoesNotWaitForItsOwnDrain(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.triggered(`{event: MachineDraining, parameters: {x: MACHINE}}`, waitForWeb)
+		w.Pool("web", 1, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{MustDrain: true} })
+		w.reaches(runstate.Succeeded, "")
+	})
+}
