@@ -49,7 +49,8 @@ func (w *planner) haltOnFailure() bool {
 				why, failure = w.failsToMove(s), s.Move.Failure
 			}
 		case w.balancerRejects(s):
-			why, failure = fmt.Sprintf("%s was not healthy within %s: %s", s.Name, poolview.Deadline(w.Policy), findings.Line(s.Unbalanced)), s.Unbalanced
+			why = fmt.Sprintf("%s was not healthy within %s: %s", s.Name, poolview.Deadline(w.Policy), findings.Line(s.Unbalanced))
+			failure = s.Unbalanced
 		case othersToCome && w.failsSoonAfter(s):
 			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, findings.Line(s.Failure))
 		}

@@ -69,7 +69,7 @@ func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisio
 		stall = cmp.Or(halt, refusal, s.lastingFailure(now))
 	}
 
-	proven := fmt.Sprintf("generation %d is proven on %d of %d machines", s.goal.Generation, s.proven, s.pool.GetSpec().GetSize())
+	proven := fmt.Sprintf("%d of %d machines are up to date", s.proven, s.pool.GetSpec().GetSize())
 	conditions := []*provisionrv1.Condition{
 		s.condition(Available, unavailable == nil, unavailable, s.readyCount()),
 		s.condition(UpToDate, outdated == nil, outdated, proven),
@@ -154,13 +154,13 @@ func (s *survey) silence() *obstacle {
 	if s.goal.Connected == nil {
 		return nil
 	}
-	for _, r := range s.census.records {
-		if r == nil || !r.Ready || !r.stays || s.goal.Connected(r.Holder.GetMetadata().GetName()) {
+	for m := range s.view.snapshot.MachinesOf(s.pool.GetMetadata().GetName()) {
+		if m.GetStatus().GetPhase() != ready || s.goal.Connected(m.GetMetadata().GetName()) {
 			continue
 		}
-		mayHaveFinishedJob := len(s.pool.GetSpec().GetJobs().GetDone()) > 0 && s.provedDuringWait(r.Holder)
+		mayHaveFinishedJob := len(s.pool.GetSpec().GetJobs().GetDone()) > 0 && s.provedDuringWait(m)
 		if !mayHaveFinishedJob {
-			return because(agentSilent, "%s", NotConnected(r.Holder))
+			return because(agentSilent, "%s", NotConnected(m))
 		}
 	}
 	return nil

@@ -61,8 +61,10 @@ func (s *survey) lastingFailure(now time.Time) *obstacle {
 	neverRests := renews(s.pool) || s.pool.GetSpec().GetScaling() != nil
 	if neverRests && !slices.ContainsFunc(slots, func(r *slotRecord) bool { return !fails(r) }) {
 		watched = slots // What the other machines do is no progress.
+	} else if now.Sub(time.Unix(s.census.restingSince, 0)) < StallAfter {
+		return nil
 	}
-	if slices.ContainsFunc(watched, func(r *slotRecord) bool { return r != nil && r.progresses(s.pool, now) }) {
+	if slices.ContainsFunc(watched, func(r *slotRecord) bool { return r.progresses(s.pool, now) }) {
 		return nil
 	}
 	r, status := slots[first], slots[first].Holder.GetStatus()

@@ -111,13 +111,27 @@ type census struct {
 	unconfirmed string
 	// noRoom says why the free slots cannot get machines.
 	noRoom string
-	// records holds all slots by index, and nil for an index that is not in use.
+	// records holds the slots that are not resting, by index.
 	records []*slotRecord
 }
 
 // counts are the numbers of a census. held counts the ready machines whose change waits for a later wave or a hold, and free the
 // slots that need a machine.
-type counts struct{ machines, replacements, held, free int }
+type counts struct {
+	machines, replacements, held, free int
+	// resting counts the slots that are up to date and have nothing to do. restingSince is the Unix time when the last one became so.
+	resting      int
+	restingSince int64
+}
+
+func (c *counts) add(o *counts) {
+	c.machines += o.machines
+	c.replacements += o.replacements
+	c.held += o.held
+	c.free += o.free
+	c.resting += o.resting
+	c.restingSince = max(c.restingSince, o.restingSince)
+}
 
 // fullCensus reads all machines of the pool.
 func (v *Pool) fullCensus() census {
@@ -131,7 +145,7 @@ func (v *Pool) fullCensus() census {
 		top = max(top, v.slots[len(v.slots)-1].Index)
 	}
 	for index := range top + 1 {
-		c.records = append(c.records, recordOf(v.record, v.Slot(index), byIndex[index]))
+		c.addRecord(v.record, v.Slot(index), byIndex[index])
 	}
 	return c
 }

@@ -11,7 +11,7 @@ import (
 
 // Statuses answers repeated questions for the status of pools. It reads again only the slots that were written in between, and the few
 // that the status quotes. It reads all of a pool after the pool was written or a row was deleted, and if the pool has a pool-wide
-// check. It keeps about 250 bytes for each slot, and no snapshot. The zero value is ready, and safe for concurrent use.
+// check. It keeps about 120 bytes for each idle slot, and no snapshot. The zero value is ready, and safe for concurrent use.
 type Statuses struct {
 	mu sync.Mutex
 	// mark and level are those of the snapshot that was asked about last.
@@ -30,8 +30,8 @@ type ledger struct {
 
 // entry is what one slot and its machines add to a status.
 type entry struct {
-	slot   string
-	record *slotRecord
+	slot    string
+	records []*slotRecord
 	counts
 	available, upToDate int
 	says                topics
@@ -125,7 +125,7 @@ func (l *ledger) view(s *state.Snapshot) (*Pool, census) {
 	var (
 		sum      counts
 		machines []*provisionrv1.Machine
-		records  = make([]*slotRecord, len(l.entries))
+		records  []*slotRecord
 	)
 	v, quoted := &Pool{snapshot: s, record: l.record}, map[topics]int{}
 	for i := range l.entries {
@@ -133,8 +133,10 @@ func (l *ledger) view(s *state.Snapshot) (*Pool, census) {
 		if e.stale || e.readsRuns && l.runsChanged {
 			*e = l.read(s, uint32(i), e.slot)
 		}
-		records[i] = e.record
-		sum = counts{sum.machines + e.machines, sum.replacements + e.replacements, sum.held + e.held, sum.free + e.free}
+		sum.add(&e.counts)
+		if e.records != nil {
+			records = append(records, e.records...)
+		}
 		v.Available, v.UpToDate = v.Available+e.available, v.UpToDate+e.upToDate
 		if e.says == (topics{}) || quoted[e.says] == maxFailures {
 			continue
@@ -168,7 +170,8 @@ func (l *ledger) read(s *state.Snapshot, index uint32, name string) entry {
 		sums.count(slot, 1)
 		e.available, e.upToDate, e.says.worst = sums.Available, sums.UpToDate, slot.worst()
 	}
-	e.counts, e.record = c.counts, recordOf(l.record, slot, machines)
+	c.addRecord(l.record, slot, machines)
+	e.counts, e.records = c.counts, c.records
 	e.says.delay, e.says.down, e.says.hold = c.delay != "", c.down != "", len(c.holds) > 0
 	e.says.failure, e.says.warning = len(c.failures) > 0, len(c.warnings) > 0
 	return e

@@ -13,24 +13,24 @@ import (
 
 // A slotRecord is a slot with all of its machines, including replacements and those that are gone.
 type slotRecord struct {
-	// resting is set if the slot has one machine, which is up to date and has nothing to do. A survey only counts such a slot.
-	resting bool
 	// stays is false if the pool's size leaves no room for the slot.
 	stays bool
 	Slot
 	machines []*provisionrv1.Machine
 }
 
-// recordOf returns the record of a slot, or nil if there is neither a slot nor a machine.
-func recordOf(p *provisionrv1.Pool, slot Slot, machines []*provisionrv1.Machine) *slotRecord {
-	if slot.Name == "" && len(machines) == 0 {
-		return nil
-	}
-	r, status := &slotRecord{Slot: slot, machines: machines, stays: slot.Member && state.Stays(p, slot.Index)}, slot.Holder.GetStatus()
+// addRecord adds a slot for a survey. If it has one machine, which is up to date and has nothing to do, it is only counted.
+func (c *census) addRecord(p *provisionrv1.Pool, slot Slot, machines []*provisionrv1.Machine) {
+	stays, agent := slot.Member && state.Stays(p, slot.Index), slot.Holder.GetStatus().GetAgent()
 	alone := !slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool { return m != slot.Holder && m.GetStatus().GetPhase() != gone })
-	busy := slot.disturbed() || len(status.GetAgent().GetInterrupts()) > 0 || dismissed(slot.Holder) || hasRefusal(slot.Holder)
-	r.resting = r.stays && slot.UpToDate && alone && !busy && !slot.Fails()
-	return r
+	busy := slot.disturbed() || len(agent.GetInterrupts()) > 0 || dismissed(slot.Holder) || hasRefusal(slot.Holder)
+	switch {
+	case stays && slot.UpToDate && alone && !busy && !slot.Fails():
+		c.resting++
+		c.restingSince = max(c.restingSince, slot.ProvenAt.Unix(), slot.Holder.GetStatus().GetSince().GetSeconds())
+	case slot.Name != "" || !alone:
+		c.records = append(c.records, &slotRecord{stays, slot, machines})
+	}
 }
 
 // dismissed reports whether somebody has asked to replace or delete a machine.
@@ -76,15 +76,9 @@ func (v *Pool) survey(c census, goal Goal) *survey {
 	if p.GetSpec().MinSize != nil {
 		s.least = min(s.size, int(p.GetSpec().GetMinSize()))
 	}
+	s.ready, s.proven = c.resting, c.resting
 	for _, r := range c.records {
-		switch {
-		case r == nil:
-		case r.resting:
-			s.ready++
-			s.proven++
-		default:
-			s.addSlot(r)
-		}
+		s.addSlot(r)
 	}
 	if why := v.Health(); why != "" && v.Available > 0 {
 		s.failingCheck = because(checksFailing, "%s", why)
@@ -149,9 +143,9 @@ func (s *survey) addMachine(r *slotRecord) bool {
 	case r.Interrupting:
 		note(&s.restart, machinesRestarting, r.Name, "is rebooting")
 	case r.Turn != nil:
-		note(&s.restart, machinesRestarting, r.Name, "has its turn: "+r.Turn.GetReason())
+		note(&s.restart, machinesRestarting, r.Name, "is being interrupted: "+r.Turn.GetReason())
 	case r.Ready && len(r.Holder.GetStatus().GetAgent().GetInterrupts()) > 0:
-		note(&s.leftover, machinesRestarting, r.Name, "waits for its turn to restart a service")
+		note(&s.leftover, machinesRestarting, r.Name, "waits until it may restart a service")
 	default:
 		return false
 	}
