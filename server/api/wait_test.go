@@ -31,6 +31,7 @@ func TestWaitEndsWithTheLastMachine(t *testing.T) {
 	for _, id := range machines {
 		c.proves(id, 2)
 	}
+	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
 	<-ended
 }
 

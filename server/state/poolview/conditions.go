@@ -63,7 +63,7 @@ func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisio
 			unavailable = cmp.Or(unavailable, silence)
 		}
 	}
-	unsettled := cmp.Or(outdated, refusal, s.leftover, s.unfinishedGrowth())
+	unsettled := cmp.Or(outdated, refusal, s.leftover, s.unfinishedGrowth(), s.unrecordedProof(now))
 	var stall *obstacle
 	if unsettled != nil && deleting == nil {
 		stall = cmp.Or(halt, refusal, s.lastingFailure(now))
@@ -146,6 +146,18 @@ func (s *survey) unfinishedGrowth() *obstacle {
 		return because(machinesBehind, "the pool has grown to %d of %d machines", members, s.size)
 	}
 	return nil
+}
+
+// unrecordedProof keeps a wait from ending just before the leader records that the generation is proven. If the caller's next change came
+// first, the generation would count as superseded: PoolReady would not fire, and an undo would skip it. The leader needs a moment at
+// which no agent is at work, so this gives up after [StallAfter].
+func (s *survey) unrecordedProof(now time.Time) *obstacle {
+	current := s.view.snapshot.Revision(s.pool.GetMetadata().GetName(), s.pool.GetMetadata().GetGeneration())
+	justFinished := len(s.census.records) == 0 && s.census.cameToRestLately(now)
+	if s.goal.Started.IsZero() || !justFinished || current.GetGeneration() != s.goal.Generation || current.GetProven() {
+		return nil
+	}
+	return because(machinesBehind, "all machines have the change, and the servers are about to record that")
 }
 
 // silence reports a machine that counts as ready although its agent is gone. It will either return or be marked unreachable soon, and no

@@ -61,7 +61,7 @@ func (s *survey) lastingFailure(now time.Time) *obstacle {
 	neverRests := renews(s.pool) || s.pool.GetSpec().GetScaling() != nil
 	if neverRests && !slices.ContainsFunc(slots, func(r *slotRecord) bool { return !fails(r) }) {
 		watched = slots // What the other machines do is no progress.
-	} else if now.Sub(time.Unix(s.census.restingSince, 0)) < StallAfter {
+	} else if s.census.cameToRestLately(now) {
 		return nil
 	}
 	if slices.ContainsFunc(watched, func(r *slotRecord) bool { return r.progresses(s.pool, now) }) {
@@ -84,6 +84,10 @@ func (r *slotRecord) progresses(p *provisionrv1.Pool, now time.Time) bool {
 		hasTime := ahead(status.GetDeadline()) || ahead(status.GetTurn().GetDeadline()) || ahead(status.GetReboot().GetDeadline())
 		return recent(now, status.GetSince()) || recent(now, status.GetProvenAt()) || hasTime && !(m == r.Holder && r.Fails())
 	})
+}
+
+func (c *counts) cameToRestLately(now time.Time) bool {
+	return now.Sub(time.Unix(c.restingSince, 0)) < StallAfter
 }
 
 func recent(now time.Time, t *timestamppb.Timestamp) bool { return now.Sub(t.AsTime()) < StallAfter }

@@ -73,6 +73,7 @@ func TestVerdict(t *testing.T) {
 	}{
 		{"all are proven", done, nil, reached},
 		{"one is behind", &status{Phase: ready, ProvenGeneration: 1}, nil, behind},
+		{"the leader has yet to record it", &status{Phase: ready, ProvenGeneration: 2, ProvenAt: ago(time.Second)}, nil, behind},
 		{"one is booting", &status{Phase: booting}, nil, behind},
 		{"one cannot be launched", &status{Phase: pending, Failure: &provisionrv1.Failure{}}, nil, reached},
 		{"one went down with the change proven", &status{Phase: unreachable, ProvenGeneration: 2}, nil, reached},
