@@ -2682,11 +2682,12 @@ type PoolStatus struct {
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// What lifetimes, jobs and automatic scaling are doing and will do next, one sentence each.
 	Outlook []string `protobuf:"bytes,10,rep,name=outlook,proto3" json:"outlook,omitempty"`
-	// The number of ready machines that have not proven the current generation.
+	// The number of ready machines that are not up to date.
 	Behind uint32 `protobuf:"varint,11,opt,name=behind,proto3" json:"behind,omitempty"`
 	// The number of machines that are ready, whichever generation they run.
 	Available uint32 `protobuf:"varint,12,opt,name=available,proto3" json:"available,omitempty"`
-	// The number of ready machines on which the current generation is proven.
+	// The number of ready machines on which the current generation is proven, and on which no change fails or waits for a turn or for
+	// the end of a hold.
 	UpToDate uint32 `protobuf:"varint,13,opt,name=up_to_date,json=upToDate,proto3" json:"up_to_date,omitempty"`
 	// The first machines that fail, then those with a warning; at most ten.
 	Failures []*SlotFailure `protobuf:"bytes,14,rep,name=failures,proto3" json:"failures,omitempty"`

@@ -13669,7 +13669,7 @@ components:
             type: string
           type: array
         behind:
-          description: The number of ready machines that have not proven the current generation.
+          description: The number of ready machines that are not up to date.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -13713,7 +13713,7 @@ components:
           description: One of ready, progressing, degraded or deleting.
           type: string
         upToDate:
-          description: The number of ready machines on which the current generation is proven.
+          description: The number of ready machines on which the current generation is proven, and on which no change fails or waits for a turn or for the end of a hold.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -13757,7 +13757,7 @@ components:
             - array
             - "null"
         behind:
-          description: The number of ready machines that have not proven the current generation.
+          description: The number of ready machines that are not up to date.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -13819,7 +13819,7 @@ components:
             - string
             - "null"
         upToDate:
-          description: The number of ready machines on which the current generation is proven.
+          description: The number of ready machines on which the current generation is proven, and on which no change fails or waits for a turn or for the end of a hold.
           format: int64
           maximum: 4294967295
           minimum: 0
