@@ -80,6 +80,20 @@ func ExampleIfMatch() {
 	}
 }
 
+// Resize a pool, and wait until its new machines are ready or its old ones are gone.
+func ExampleClient_Wait() {
+	if _, err := c.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: "web", Size: 3}); err != nil {
+		log.Fatal(err)
+	}
+	verdict, err := c.Wait(ctx, &provisionrv1.WaitRequest{Pool: "web", Timeout: durationpb.New(2 * time.Hour)})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if verdict.Result != provisionrv1.WaitResult_WAIT_RESULT_REACHED {
+		log.Fatal(verdict.Message)
+	}
+}
+
 // Keep the backends of a load balancer current.
 func ExampleClient_Watch() {
 	backends := map[string]string{}
