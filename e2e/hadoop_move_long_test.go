@@ -26,7 +26,6 @@ func TestHadoopMoves(t *testing.T) {
 	began := time.Now()
 	h.edit("  size: 2\n", "  size: 2\n  provider: far\n")
 	h.apply()
-	h.waitReady(hadoopWorkers, 2)
 	t.Logf("the move took %s", time.Since(began).Round(time.Second))
 
 	for slot, m := range h.bySlot(hadoopWorkers) {

@@ -64,8 +64,9 @@ func NewApply(o *session.Options) *cobra.Command {
 		Long: `Create or update all objects in a manifest, atomically.
 
 The command shows the plan, starting with anything it would remove, and asks for confirmation. It
-then reports progress until the change is proven on every machine. By default one machine gets the
-change first, and service restarts stay within safety.maxUnavailable.
+then reports progress until every machine has the change and the old machines of a shrink or a move
+are gone. By default one machine gets the change first, and service restarts stay within
+safety.maxUnavailable.
 
 Given a file from "provisionr plan --out PLAN", it applies exactly that plan without asking, or nothing
 if the plan's effects have changed.
@@ -142,7 +143,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 			return err
 		}
 	}
-	goals := goalsOf(pools, false)
+	goals := goalsOf(pools)
 	if n == 0 {
 		recordOrigins(ctx, c, plan.GetVersion(), objects, req.Origins)
 	} else {

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
-	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
@@ -20,36 +22,34 @@ type goal struct {
 	pool string
 	// generation is 0 for the one that the pool has when the wait begins.
 	generation uint64
-	// settled asks for more than a proven generation: the pool itself must be ready, without surplus machines.
-	settled bool
-
-	stall stallDetector
+	// verdict is the latest answer of the servers, or nil.
+	verdict *provisionrv1.WaitResponse
 	// rolledBack is the result of the wait if the first generation was rolled back. The wait then follows the rollback.
 	rolledBack error
 }
 
-func goalsOf(pools []string, settled bool) []*goal {
+func goalsOf(pools []string) []*goal {
 	var goals []*goal
 	for _, pool := range pools {
-		goals = append(goals, &goal{pool: pool, settled: settled})
+		goals = append(goals, &goal{pool: pool})
 	}
 	return goals
 }
 
-// untilReady waits until every goal is proven. It fails as soon as one is halted or superseded. If one is rolled back, it says so
+// untilReady waits until every goal is reached. It fails as soon as one is halted or superseded. If one is rolled back, it says so
 // at once, and fails when the rollback has ended.
 func untilReady(ctx context.Context, c *session.Client, s render.Streams, f waitFlags, goals ...*goal) error {
 	if len(goals) == 0 {
 		return nil
 	}
-	w := &poolWaiter{client: c, streams: s}
+	w := &poolWaiter{client: c, streams: s, goals: goals}
 	for _, g := range goals {
 		w.pools = append(w.pools, g.pool)
 	}
-	err := w.until(ctx, f, func(ctx context.Context, now scene) (bool, error) {
+	err := w.until(ctx, f, func(ctx context.Context, _ scene) (bool, error) {
 		all := true
 		for _, g := range goals {
-			reached, err := w.reached(ctx, g, now)
+			reached, err := w.reached(ctx, g)
 			if err != nil {
 				return false, err
 			}
@@ -63,69 +63,60 @@ func untilReady(ctx context.Context, c *session.Client, s render.Streams, f wait
 	return err
 }
 
-// reached reports whether the wait for a goal is over, and fails if it is in vain.
-func (w *poolWaiter) reached(ctx context.Context, g *goal, now scene) (bool, error) {
-	p, r := now.pool(g.pool), now.rollout(g.pool)
-	if p == nil || p.GetMetadata().GetDeleted() != nil {
+// reached asks the servers whether a goal is reached, and fails if it cannot be.
+func (w *poolWaiter) reached(ctx context.Context, g *goal) (bool, error) {
+	verdict, err := w.client.Wait(ctx, &provisionrv1.WaitRequest{
+		Pool: g.pool, Uid: g.verdict.GetUid(), Generation: g.generation, Started: g.verdict.GetStarted(),
+		Timeout: durationpb.New(0), // The display sets the pace.
+	})
+	if errs.Is(err, errs.NotFound) || verdict.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_DELETED {
+		g.verdict = nil
 		return false, errs.New(errs.NotFound, "cannot wait for pool %s: it has been deleted", g.pool)
-	}
-	g.generation = cmp.Or(g.generation, p.GetMetadata().GetGeneration())
-	if r.GetGeneration() > g.generation {
-		own, err := w.client.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: g.pool, Generation: g.generation})
-		if err != nil {
-			return false, err
-		}
-		// Older servers report no outcome. Their pool's current generation has to stand for this one.
-		switch outcome := own.GetOutcome(); outcome.GetState() {
-		case provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK:
-			w.followRollback(g, outcome)
-			return false, nil
-		case provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED:
-			return false, errs.New(errs.Conflict, "%s", findings.Ending(g.pool, outcome)).
-				WithHint("`provisionr rollout history %s` shows who changed what", g.pool)
-		case provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN:
-			if !g.settled {
-				return true, nil
-			}
-			g.generation = r.GetGeneration()
-		}
-	}
-	if err := g.stall.checkStalled(r, time.Now()); err != nil {
+	} else if err != nil {
 		return false, err
 	}
-	surplus := g.settled && p.GetStatus().GetMachines() > p.GetSpec().GetSize()
-	if p.GetStatus().GetState() != "ready" || surplus || !generationProven(p, now) {
+	g.verdict, g.generation = verdict, verdict.GetGeneration()
+	switch verdict.GetResult() {
+	case provisionrv1.WaitResult_WAIT_RESULT_REACHED:
+		return true, nil
+	case provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT:
+		if slices.ContainsFunc(verdict.GetConditions(), awaitsAgent) {
+			w.display.note(verdict.GetMessage()) // The table still shows that machine as ready.
+		}
 		return false, nil
+	case provisionrv1.WaitResult_WAIT_RESULT_ROLLED_BACK:
+		w.followRollback(g)
+		return false, nil
+	case provisionrv1.WaitResult_WAIT_RESULT_SUPERSEDED:
+		return false, errs.New(errs.Conflict, "the change to pool %s was superseded by a newer one before it reached all machines", g.pool).
+			WithHint("`provisionr rollout history %s` shows who changed what", g.pool)
 	}
-	doubted, err := inDoubt(ctx, w.client, g.pool)
-	if len(doubted) > 0 {
-		w.display.note("waiting for the agent of " + fold.Names(doubted))
-	}
-	return err == nil && len(doubted) == 0, err
+	return false, w.haltError(ctx, g)
 }
 
-// inDoubt names the machines of a pool whose phase is still ready although their agents are gone. Each either returns or becomes
-// unreachable soon, and no wait may succeed before.
-func inDoubt(ctx context.Context, c *session.Client, pool string) ([]string, error) {
-	list, err := c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: pool})
-	silent := map[string]bool{}
-	for _, p := range list.GetProofs() {
-		if p.GetMissing() != nil {
-			silent[p.GetObserver()] = true
+func awaitsAgent(c *provisionrv1.Condition) bool {
+	return c.GetReason() == provisionrv1.ConditionReason_CONDITION_REASON_AGENT_SILENT
+}
+
+// haltError explains why a goal needs somebody to act, with the failures of its machines.
+func (w *poolWaiter) haltError(ctx context.Context, g *goal) error {
+	r, err := w.client.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: g.pool})
+	if err != nil {
+		return err
+	}
+	why := g.verdict.GetMessage()
+	if r.GetState() == "halted" {
+		why = fmt.Sprintf("the change to pool %s is halted", g.pool)
+		if r.GetFailure() == nil {
+			why += ": " + r.GetReason()
 		}
 	}
-	var names []string
-	for _, m := range render.SortedMachines(list.GetMachines()) {
-		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY && silent[m.GetMetadata().GetName()] {
-			names = append(names, findings.Name(m))
-		}
-	}
-	return names, err
+	return rolloutError(r, why)
 }
 
 // followRollback reports that a goal was rolled back, and turns it to the generation that does so.
-func (w *poolWaiter) followRollback(g *goal, outcome *provisionrv1.GenerationOutcome) {
-	ending, f := findings.Ending(g.pool, outcome), outcome.GetFailure()
+func (w *poolWaiter) followRollback(g *goal) {
+	ending, f := fmt.Sprintf("the change to pool %s was rolled back", g.pool), g.verdict.GetFailure()
 	w.display.meter.Aside(func() {
 		render.WriteFailures(w.streams.Err, findings.Past(f.GetSlot(), f.GetFailure()))
 		fmt.Fprintf(w.streams.Err, "%s; waiting for the rollback\n", ending)
@@ -134,68 +125,9 @@ func (w *poolWaiter) followRollback(g *goal, outcome *provisionrv1.GenerationOut
 		// The rollback's progress scrolls the failure away.
 		ending += ": " + render.Clean(findings.Headline(f.GetSlot(), f.GetFailure()))
 	}
-	g.generation = outcome.GetEndedBy()
+	g.generation = g.verdict.GetEndedBy()
 	g.rolledBack = errs.New(errs.Conflict, "%s", ending).
-		WithHint("`provisionr diff %s %d %d` shows what was taken back", g.pool, outcome.GetEndedBy(), outcome.GetGeneration())
-}
-
-// generationProven reports whether a pool's current generation is proven on all of its existing machines. Machines that cannot be
-// launched yet are ignored, because the pool's state already reflects whether it has enough.
-func generationProven(p *provisionrv1.Pool, now scene) bool {
-	generation := p.GetMetadata().GetGeneration()
-	r := now.rollout(p.GetMetadata().GetName())
-	if r == nil {
-		return true
-	}
-	if r.GetGeneration() != generation || r.GetSettled() != generation {
-		return false
-	}
-	for _, m := range now.machines {
-		s := m.GetStatus()
-		// Until an upgrade has raised the feature level, servers record no proven generation.
-		proven := cmp.Or(s.GetProvenGeneration(), s.GetAgent().GetPoolGeneration())
-		behind := s.GetPhase() == provisionrv1.Phase_PHASE_READY && (proven < generation || s.GetReboot() != nil)
-		if m.GetSpec().GetPool() == r.GetPool() && (s.GetTurn() != nil || behind) {
-			return false
-		}
-	}
-	return true
-}
-
-// stallTimeout is how long machines may fail without any progress before a wait gives up. It allows for transient failures.
-const stallTimeout = time.Minute
-
-// stallDetector detects rollouts in which machines fail and nothing progresses.
-type stallDetector struct {
-	what  string
-	since time.Time
-}
-
-// checkStalled returns an error if the rollout needs an operator: it is halted, or machines have been failing without progress.
-// While a machine is within its deadline, the servers decide when to give up.
-func (s *stallDetector) checkStalled(r *provisionrv1.RolloutStatus, now time.Time) error {
-	if r.GetState() == "halted" {
-		why := fmt.Sprintf("generation %d of pool %s is halted", r.GetGeneration(), r.GetPool())
-		if r.GetFailure() == nil {
-			why += ": " + r.GetReason()
-		}
-		return rolloutError(r, why)
-	}
-	var what strings.Builder
-	failing, working := false, false
-	for _, m := range r.GetMachines() {
-		fmt.Fprintln(&what, m.GetMachine(), m.GetState(), m.GetProven())
-		failing = failing || m.GetState() == "failing"
-		working = working || hasTime(m) && now.Before(m.GetDeadline().AsTime())
-	}
-	if !failing || working || what.String() != s.what {
-		s.what, s.since = what.String(), now
-		return nil
-	}
-	if now.Sub(s.since) < stallTimeout {
-		return nil
-	}
-	return rolloutError(r, fmt.Sprintf("pool %s is not becoming ready; the servers keep retrying", r.GetPool()))
+		WithHint("`provisionr diff %s %d %d` shows what was taken back", g.pool, g.verdict.GetEndedBy(), g.verdict.GetGeneration())
 }
 
 // maxFailures bounds the failures that are printed for the rollout of a few machines. They mostly have one cause.

@@ -72,16 +72,11 @@ func (d *display) note(text string) {
 }
 
 // finish ends a wait with the table of machines and a line for each pool.
-func (d *display) finish(now scene) {
+func (d *display) finish(now scene, goals []*goal) {
 	d.meter.Close()
 	writeMachines(d.out, now.machines, render.Folds(now.slots(), d.full))
 	for _, p := range now.pools {
-		s := p.GetStatus()
-		line := fmt.Sprintf("pool %s is %s: %s", p.GetMetadata().GetName(), render.OrDash(s.GetState()), findings.Figures(p))
-		if s.GetState() != "ready" && s.GetMessage() != "" {
-			line += ": " + render.Clean(s.GetMessage())
-		}
-		fmt.Fprintln(d.out, line)
+		fmt.Fprintln(d.out, render.Clean(lastLine(p, goals)))
 	}
 }
 

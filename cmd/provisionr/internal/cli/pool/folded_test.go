@@ -71,7 +71,7 @@ func logOf(t *testing.T, seconds int, full bool, at func(second int) scene) stri
 			time.Sleep(time.Second)
 			synctest.Wait()
 		}
-		d.finish(at(seconds))
+		d.finish(at(seconds), []*goal{{pool: "web"}})
 	})
 	return out.String()
 }

@@ -65,6 +65,8 @@ type poolWaiter struct {
 	client  *session.Client
 	streams render.Streams
 	pools   []string
+	// goals is empty if the pools are to disappear.
+	goals   []*goal
 	display *display
 }
 
@@ -93,10 +95,10 @@ func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.C
 		}
 		switch {
 		case ok:
-			w.display.finish(now)
+			w.finish(bounded, now)
 			return nil
 		case bounded.Err() != nil:
-			w.display.finish(now)
+			w.finish(bounded, now)
 			return w.waitError(ctx, f, now)
 		case errs.Is(errs.FromRPC(err), errs.Timeout):
 			// Either our deadline passed or the server was slow. The next iteration finds out which.
@@ -107,12 +109,21 @@ func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.C
 			index = 0
 			times.Sleep(bounded, time.Second)
 		case err != nil:
-			w.display.finish(now)
+			w.finish(bounded, now)
 			return err
 		default:
 			times.Sleep(bounded, max(minPollInterval, time.Duration(now.listed)*pollIntervalPerMachine))
 		}
 	}
+}
+
+// finish shows the pools for the last time. It reads them again, because the verdict is newer than the last scene.
+func (w *poolWaiter) finish(ctx context.Context, last scene) {
+	if now, _, err := w.pollScene(ctx, 0); err == nil {
+		last = now
+		w.display.update(now)
+	}
+	w.display.finish(last, w.goals)
 }
 
 const (

@@ -47,7 +47,7 @@ it is halted, rolled back or superseded.`,
 					for _, p := range rollouts {
 						pools = append(pools, p.GetPool())
 					}
-					return untilReady(ctx, c, o.Streams, bound, goalsOf(pools, false)...)
+					return untilReady(ctx, c, o.Streams, bound, goalsOf(pools)...)
 				}
 				return render.List(o.Streams, f, rolloutView(), rollouts)
 			}

@@ -59,7 +59,7 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 			if !wait {
 				return nil
 			}
-			return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0], settled: true})
+			return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0]})
 		})(cmd, args)
 	}
 	cmd.ValidArgsFunction = object.CompleteNames(o, "pools")

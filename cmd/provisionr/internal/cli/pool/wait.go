@@ -39,7 +39,7 @@ func NewWait(o *session.Options) *cobra.Command {
 		Short: "Wait until objects are ready, deleted or have certain values",
 		Long: `Wait until the named objects, or all selected objects of a kind, meet a condition:
 
-  ready         a machine is ready and undisturbed, or a pool is ready and its latest change is proven
+  ready         a machine is ready and undisturbed, or a pool is up to date and its old machines are gone
   deleted       the objects that existed at the start are gone
   FIELD=VALUE   a field selector, with fields as "provisionr get -o yaml" shows them
 
@@ -144,7 +144,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		return err
 	}
 	if rollout {
-		return untilReady(bounded, c, s, f.wait, goalsOf(slices.Sorted(maps.Keys(subjects)), true)...)
+		return untilReady(bounded, c, s, f.wait, goalsOf(slices.Sorted(maps.Keys(subjects)))...)
 	}
 	fmt.Fprintf(s.Out, "%s: %s\n", text.Count(len(subjects), v.Kind), f.condition)
 	return nil
@@ -175,7 +175,7 @@ func failuresAmong(machines object.Set) []progress.Failure {
 	return s.failures()
 }
 
-// doubtedAmong names those of the machines that are [inDoubt].
+// doubtedAmong names those of the machines that are [findings.ReadyButSilent].
 func doubtedAmong(ctx context.Context, c *session.Client, machines object.Set) ([]string, error) {
 	slots := map[string][]string{}
 	for _, object := range machines {
@@ -184,10 +184,11 @@ func doubtedAmong(ctx context.Context, c *session.Client, machines object.Set) (
 	}
 	var all []string
 	for pool, wanted := range slots {
-		doubted, err := inDoubt(ctx, c, pool)
+		proofs, err := c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: pool})
 		if err != nil {
 			return nil, err
 		}
+		doubted := findings.ReadyButSilent(proofs)
 		all = append(all, slices.DeleteFunc(doubted, func(name string) bool { return !slices.Contains(wanted, name) })...)
 	}
 	return all, nil

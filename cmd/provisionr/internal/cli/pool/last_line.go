@@ -1,0 +1,48 @@
+package pool
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// lastLine says how a pool stands at the end of a wait. It calls the pool ready only if its goal was reached.
+func lastLine(p *provisionrv1.Pool, goals []*goal) string {
+	name, status := p.GetMetadata().GetName(), p.GetStatus()
+	i := slices.IndexFunc(goals, func(g *goal) bool { return g.pool == name })
+	if i < 0 || p.GetMetadata().GetDeleted() != nil {
+		return fmt.Sprintf("pool %s is being deleted: %s", name, status.GetMessage())
+	}
+	size, upToDate := p.GetSpec().GetSize(), findings.UpToDate(status)
+	count, message := upToDateText(upToDate, size), status.GetMessage()
+	if p.GetRollout().GetHalted() != "" {
+		message = "" // The error that follows explains the halt.
+	}
+	switch {
+	case goals[i].verdict.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_REACHED:
+		return fmt.Sprintf("pool %s has not finished changing: %s", name, cmp.Or(message, count))
+	case goals[i].rolledBack != nil:
+		return fmt.Sprintf("pool %s is ready again, but without the change", name)
+	case upToDate < size && message != "":
+		return fmt.Sprintf("pool %s is ready: %s; %s", name, count, message)
+	}
+	return fmt.Sprintf("pool %s is ready: %s", name, count)
+}
+
+// upToDateText returns a clause such as "2 of 3 machines are up to date".
+func upToDateText(n, size uint32) string {
+	switch {
+	case size == 0:
+		return "its size is 0"
+	case size == 1 && n == 0:
+		return "its machine is not up to date"
+	case size == 1:
+		return "its machine is up to date"
+	case n == 1:
+		return fmt.Sprintf("1 of %d machines is up to date", size)
+	}
+	return fmt.Sprintf("%d of %d machines are up to date", n, size)
+}
