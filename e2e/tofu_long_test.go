@@ -11,6 +11,8 @@ import (
 	"testing"
 )
 
+const openTofuPackage = "opentofu=1.11.5"
+
 // tofu is a real OpenTofu or Terraform in a copy of the provider's example.
 type tofu struct {
 	*dev
@@ -18,7 +20,7 @@ type tofu struct {
 }
 
 // Safeguard: OpenTofu takes over no existing object, warns of lost machines, and keeps an omitted size and a zone's records.
-func TestOpenTofu(t *testing.T)  { liveWith(t, "tofu", "opentofu=1.11.5") }
+func TestOpenTofu(t *testing.T)  { liveWith(t, "tofu", openTofuPackage) }
 func TestTerraform(t *testing.T) { liveWith(t, "terraform", "terraform=1.15.5") }
 
 // condaForge returns the path of a program, from the PATH or else from a package.
@@ -32,11 +34,17 @@ func condaForge(t *testing.T, name, pkg string) string {
 	return strings.TrimSpace(string(program))
 }
 
+// buildTofuProvider returns a directory of plugins that holds the provider.
+func buildTofuProvider(t *testing.T) string {
+	plugins := t.TempDir()
+	output(t, "make", "-C", repo, "tofu-provider", "PLUGINS="+plugins)
+	return plugins
+}
+
 // liveWith takes the example through its life with a program from a package of conda-forge, against a server with simulated machines.
 func liveWith(t *testing.T, name, pkg string) {
 	program := condaForge(t, name, pkg)
-	plugins := t.TempDir()
-	output(t, "make", "-C", repo, "tofu-provider", "PLUGINS="+plugins)
+	plugins := buildTofuProvider(t)
 	f := &tofu{startServers(t, "", 1), program, string(read(t, filepath.Join(repo, "client/terraform/example/main.tf")))}
 	f.pv("apply", "--yes", "-f", f.manifest(strings.ReplaceAll(simulatedLocal, "127.94.1.", "127.94.43.")))
 	f.run(0, "init -plugin-dir "+plugins)
@@ -54,6 +62,7 @@ func liveWith(t *testing.T, name, pkg string) {
 	f.repairsDrift()
 	f.outdatedPlanLosesNothing()
 	f.leavesUnmanagedPartsAlone()
+	f.outdatedPlanSparesNewMachines()
 	f.reportsFailures()
 	f.run(0, "destroy -auto-approve", "Effects on pool web", "5 destroyed")
 	if zones := f.pv("get", "zones"); strings.Contains(zones, "shop") {
@@ -103,6 +112,20 @@ func (f *tofu) leavesUnmanagedPartsAlone() {
 	f.run(0, planChanges)
 }
 
+// Safeguard: OpenTofu neither replaces nor destroys a machine that its plan did not show.
+func (f *tofu) outdatedPlanSparesNewMachines() {
+	upgraded := *f
+	upgraded.config = strings.Replace(f.config, `"12"`, `"13"`, 1)
+	upgraded.run(0, "plan -out saved", `machine_losses = "replace web-`)
+	f.pv("scale", "web", "3", "--wait")
+	upgraded.run(1, "apply saved", "inconsistent final plan", "machine_losses")
+
+	f.run(0, "plan -destroy -out saved")
+	f.pv("scale", "web", "4", "--wait")
+	f.run(1, "apply saved", "has changed since the plan", "delete web-4")
+	f.run(0, applyChanges, "web-4.shop.internal")
+}
+
 func (f *tofu) reportsFailures() {
 	good := f.config
 	f.config = strings.Replace(good, "silent_after", "silentAfter", 1)
@@ -116,15 +139,20 @@ func (f *tofu) reportsFailures() {
 	f.run(0, planChanges, "The rollout of pool web is halted")
 }
 
+func (f *tofu) commandIn(dir, command string) *exec.Cmd {
+	cmd := exec.CommandContext(f.t.Context(), f.program, strings.Fields(command)...)
+	cmd.Dir, cmd.Env = dir, append(f.env(), "TF_CLI_ARGS=-no-color", "TF_INPUT=0", "TF_CLI_CONFIG_FILE="+os.DevNull)
+	cmd.Env = append(cmd.Env, "CHECKPOINT_DISABLE=1") // Terraform would ask its makers for a newer version.
+	return cmd
+}
+
 // run checks the exit code of a command, and that it prints the texts, however it wraps and aligns them.
 func (f *tofu) run(code int, command string, texts ...string) {
 	f.t.Helper()
 	if err := os.WriteFile(filepath.Join(f.dir, "main.tf"), []byte(f.config), 0o600); err != nil {
 		f.t.Fatal(err)
 	}
-	cmd := exec.CommandContext(f.t.Context(), f.program, strings.Fields(command)...)
-	cmd.Dir, cmd.Env = f.dir, append(f.env(), "TF_CLI_ARGS=-no-color", "TF_INPUT=0", "TF_CLI_CONFIG_FILE="+os.DevNull)
-	cmd.Env = append(cmd.Env, "CHECKPOINT_DISABLE=1") // Terraform would ask its makers for a newer version.
+	cmd := f.commandIn(f.dir, command)
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState.ExitCode() != code {
 		f.t.Fatalf("%s: %v, want exit code %d\n%s", command, err, code, out)

@@ -16,8 +16,8 @@ func newPool() resource.Resource {
 			pool, err := api.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
 			return &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: pool}}, err
 		},
-		delete: func(ctx context.Context, api *client.Client, name string) error {
-			_, err := api.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: name})
+		delete: func(ctx context.Context, api *client.Client, name, fingerprint string) error {
+			_, err := api.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: name, Fingerprint: fingerprint})
 			return err
 		},
 	}}
@@ -33,8 +33,8 @@ func newNetwork() resource.Resource {
 			}
 			return &provisionrv1.Object{Kind: &provisionrv1.Object_Network{Network: network}}, err
 		},
-		delete: func(ctx context.Context, api *client.Client, name string) error {
-			_, err := api.Infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: "networks", Name: name})
+		delete: func(ctx context.Context, api *client.Client, name, fingerprint string) error {
+			_, err := api.Infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: "networks", Name: name, Fingerprint: fingerprint})
 			return err
 		},
 	}
@@ -47,8 +47,8 @@ func newZone() resource.Resource {
 			zone, err := api.Infra.GetZone(ctx, &provisionrv1.GetObjectRequest{Name: name})
 			return &provisionrv1.Object{Kind: &provisionrv1.Object_Zone{Zone: zone}}, err
 		},
-		delete: func(ctx context.Context, api *client.Client, name string) error {
-			_, err := api.Infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: "zones", Name: name})
+		delete: func(ctx context.Context, api *client.Client, name, fingerprint string) error {
+			_, err := api.Infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: "zones", Name: name, Fingerprint: fingerprint})
 			return err
 		},
 	}
@@ -61,8 +61,8 @@ func newWorkflow() resource.Resource {
 			workflow, err := api.Workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: name})
 			return &provisionrv1.Object{Kind: &provisionrv1.Object_Workflow{Workflow: workflow}}, err
 		},
-		delete: func(ctx context.Context, api *client.Client, name string) error {
-			_, err := api.Workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: name})
+		delete: func(ctx context.Context, api *client.Client, name, fingerprint string) error {
+			_, err := api.Workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: name, Fingerprint: fingerprint})
 			return err
 		},
 	}

@@ -26,7 +26,7 @@ type object struct {
 	// empty is an object of the kind.
 	empty  *provisionrv1.Object
 	get    func(ctx context.Context, api *client.Client, name string) (*provisionrv1.Object, error)
-	delete func(ctx context.Context, api *client.Client, name string) error
+	delete func(ctx context.Context, api *client.Client, name, fingerprint string) error
 }
 
 // part returns the metadata or the spec of an object.
@@ -105,8 +105,8 @@ func (r *object) updated(ctx context.Context, v tftypes.Value) (*provisionrv1.Ob
 }
 
 // apply returns the generation that the object has now, if it is a pool and the servers tell.
-func (r *object) apply(ctx context.Context, o *provisionrv1.Object) (generation uint64, err error) {
-	req := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}}
+func (r *object) apply(ctx context.Context, o *provisionrv1.Object, fingerprint string) (generation uint64, err error) {
+	req := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}, Fingerprint: fingerprint}
 	if o.GetPool() != nil {
 		module, _ := os.Getwd() // A provider runs in the root module. The origin is of use without it too.
 		// The plugin protocol does not tell whether it is Terraform that calls.
@@ -126,7 +126,7 @@ func (r *object) Create(ctx context.Context, req resource.CreateRequest, resp *r
 func (r *object) create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) (generation uint64) {
 	o, err := r.parse(req.Plan.Raw)
 	if err == nil {
-		generation, err = r.apply(client.IfAbsent(ctx), o)
+		generation, err = r.apply(client.IfAbsent(ctx), o, "")
 		err = withImportHint(err, spec.Name(o))
 	}
 	if !failed(&resp.Diagnostics, "Cannot create the "+r.kind(), err) {
@@ -140,13 +140,10 @@ func (r *object) Update(ctx context.Context, req resource.UpdateRequest, resp *r
 }
 
 func (r *object) update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) (generation uint64) {
-	o, err := r.updated(ctx, req.Plan.Raw)
-	if err == nil {
-		err = r.refuseUnplannedLosses(ctx, req.State.Raw, o)
-	}
-	if err == nil {
-		generation, err = r.apply(ctx, o)
-	}
+	err := retryIfStale(func() (err error) {
+		generation, err = r.updateAsPlanned(ctx, req)
+		return err
+	})
 	if !failed(&resp.Diagnostics, "Cannot update the "+r.kind(), err) {
 		resp.State.Raw = req.Plan.Raw
 	}
@@ -159,6 +156,7 @@ func (r *object) Read(ctx context.Context, req resource.ReadRequest, resp *resou
 
 // read returns the object, or nil if it is gone or cannot be read.
 func (r *object) read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) *provisionrv1.Object {
+	resp.Diagnostics.Append(resp.Private.SetKey(ctx, plannedDeletion, nil)...) // An earlier run may have left it in the state.
 	live, err := r.get(ctx, r.api, nameOf(req.State.Raw))
 	if errs.Is(err, errs.NotFound) || spec.Metadata(live).GetDeleted() != nil {
 		resp.State.RemoveResource(ctx)
@@ -193,7 +191,7 @@ func (r *object) refresh(prior tftypes.Value, live *provisionrv1.Object) tftypes
 }
 
 func (r *object) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
-	if err := r.delete(ctx, r.api, nameOf(req.State.Raw)); !errs.Is(err, errs.NotFound) {
+	if err := retryIfStale(func() error { return r.deleteAsPlanned(ctx, req) }); !errs.Is(err, errs.NotFound) {
 		failed(&resp.Diagnostics, "Cannot delete the "+r.kind(), err)
 	}
 }

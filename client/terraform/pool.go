@@ -11,7 +11,9 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
 	"github.com/hashicorp/terraform-plugin-framework/tfsdk"
+	"github.com/hashicorp/terraform-plugin-framework/types"
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
@@ -34,6 +36,9 @@ func (r *poolResource) Schema(ctx context.Context, req resource.SchemaRequest, r
 	output := schema.StringAttribute{Computed: true}
 	resp.Schema.Attributes["wait"] = schema.StringAttribute{
 		Optional: true, Description: "How long to wait until the pool is ready or deleted; 0s does not wait. Default: " + defaultWait + ".",
+	}
+	resp.Schema.Attributes[machineLosses] = schema.StringAttribute{
+		Computed: true, Description: "In a plan: the machines that the update deletes or replaces. The apply fails if they have changed.",
 	}
 	resp.Schema.Attributes["machines"] = schema.ListNestedAttribute{
 		Computed: true, Description: "The machines that have an address and are not leaving, by number.",
@@ -68,11 +73,10 @@ func (r *poolResource) Update(ctx context.Context, req resource.UpdateRequest, r
 }
 
 func (r *poolResource) finish(ctx context.Context, generation uint64, state *tfsdk.State, diagnostics *diag.Diagnostics) {
-	err := r.await(ctx, state.Raw, "ready", func(ctx context.Context, pool *provisionrv1.Pool) (bool, error) {
-		generation = cmp.Or(generation, pool.GetMetadata().GetGeneration())
-		return proven(ctx, r.api.Rollouts, pool, generation)
-	})
-	failed(diagnostics, "The pool was applied, but the change is not proven", err)
+	if !as[members](state.Raw)[machineLosses].IsKnown() {
+		diagnostics.Append(state.SetAttribute(ctx, path.Root(machineLosses), types.StringNull())...)
+	}
+	failed(diagnostics, "The pool was applied, but is not ready", r.awaitChange(ctx, state.Raw, generation))
 	r.listMachines(ctx, state, diagnostics)
 }
 
@@ -81,6 +85,7 @@ func (r *poolResource) Read(ctx context.Context, req resource.ReadRequest, resp 
 	if pool == nil {
 		return
 	}
+	resp.Diagnostics.Append(resp.State.SetAttribute(ctx, path.Root(machineLosses), types.StringNull())...)
 	// The configuration matches what is stored, so OpenTofu itself would only say that there is nothing to do.
 	if why, name := pool.GetRollout().GetHalted(), nameOf(req.State.Raw); why != "" {
 		resp.Diagnostics.AddWarning("The rollout of pool "+name+" is halted",
@@ -94,74 +99,54 @@ func (r *poolResource) Delete(ctx context.Context, req resource.DeleteRequest, r
 	if r.object.Delete(ctx, req, resp); resp.Diagnostics.HasError() {
 		return
 	}
-	never := func(context.Context, *provisionrv1.Pool) (bool, error) { return false, nil }
-	if err := r.await(ctx, req.State.Raw, "gone", never); !errs.Is(err, errs.NotFound) {
-		failed(&resp.Diagnostics, "The pool is still being deleted", err)
-	}
+	failed(&resp.Diagnostics, "The pool is still being deleted", r.awaitDeletion(ctx, req.State.Raw))
 }
 
-// proven reports whether a generation is proven on a pool. It fails if that generation is halted, rolled back or superseded.
-func proven(ctx context.Context, rollouts provisionrv1.RolloutServiceClient, pool *provisionrv1.Pool, generation uint64) (bool, error) {
-	name, current := pool.GetMetadata().GetName(), pool.GetMetadata().GetGeneration()
-	refuse := func(why string, f *provisionrv1.SlotFailure) error {
-		if !strings.Contains(why, findings.Line(f.GetFailure())) {
-			why += "\n\n" + findings.Headline(f.GetSlot(), f.GetFailure())
-		}
-		for _, line := range f.GetFailure().GetEvidence() {
-			why += "\n  " + line
-		}
-		return errs.New(errs.Conflict, "%s", why).WithHint("see `provisionr rollout status %s`", name)
+// awaitChange fails unless the pool is done with a generation within the resource's wait.
+func (r *poolResource) awaitChange(ctx context.Context, v tftypes.Value, generation uint64) error {
+	wait, err := waitOf(v)
+	if err != nil || wait == 0 {
+		return err
 	}
-	if current < generation {
-		return false, nil // The watch is behind.
+	verdict, err := r.api.Wait(ctx, &provisionrv1.WaitRequest{Pool: nameOf(v), Generation: generation, Timeout: durationpb.New(wait)})
+	if err != nil || verdict.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_REACHED {
+		return err
 	}
-	if current > generation {
-		// Older servers report no outcome. Their pool's current generation has to stand for this one.
-		status, err := rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: name, Generation: generation})
-		switch outcome := status.GetOutcome(); {
-		case err != nil:
-			return false, err
-		case findings.Ended(outcome):
-			return false, refuse(findings.Ending(name, outcome), outcome.GetFailure())
-		case outcome.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN:
-			return true, nil
-		}
+	why, f := verdict.GetMessage(), verdict.GetFailure()
+	if verdict.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT {
+		why = "waiting took longer than " + wait.String() + ": " + why
 	}
-	ready, rollout := pool.GetStatus().GetState() == "ready", pool.GetRollout()
-	if !ready && rollout.GetHalted() != "" {
-		failure := &provisionrv1.SlotFailure{Slot: rollout.GetFailed(), Failure: rollout.GetFailure()}
-		return false, refuse("pool "+name+" is not ready: "+pool.GetStatus().GetMessage(), failure)
+	if !strings.Contains(why, findings.Line(f.GetFailure())) {
+		why += "\n\n" + findings.Headline(f.GetSlot(), f.GetFailure())
 	}
-	return ready, nil
+	for _, line := range f.GetFailure().GetEvidence() {
+		why += "\n  " + line
+	}
+	return errs.New(errs.Conflict, "%s", why).WithHint("see `provisionr rollout status %s`", nameOf(v))
 }
 
-// await returns when done accepts the pool and no machine reboots. It fails if done does, the pool is gone, or the resource's wait is over.
-func (r *poolResource) await(ctx context.Context, v tftypes.Value, state string, done func(context.Context, *provisionrv1.Pool) (bool, error)) error {
+// awaitDeletion fails unless the pool is gone within the resource's wait.
+func (r *poolResource) awaitDeletion(ctx context.Context, v tftypes.Value) error {
 	wait, err := waitOf(v)
 	if err != nil || wait == 0 {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	var seen watched
-	for change, err := range r.api.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{"pools", "machines"}, Pool: nameOf(v)}) {
+	var pool *provisionrv1.Pool
+	for change, err := range r.api.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{"pools"}, Pool: nameOf(v)}) {
 		if errs.Is(err, errs.Timeout) {
 			break
 		} else if err != nil {
 			return err
 		}
 		if change.GetBookmark() == nil {
-			seen.update(change)
-			continue
-		}
-		if seen.pool == nil {
-			return errs.New(errs.NotFound, "pool %s has been deleted", nameOf(v))
-		}
-		if ok, err := done(ctx, seen.pool); err != nil || ok && len(seen.rebooting) == 0 {
-			return err
+			pool = change.GetPut().GetPool()
+		} else if pool == nil {
+			return nil
 		}
 	}
-	return errs.New(errs.Conflict, "pool %s is not %s: %s", nameOf(v), state, seen.obstacle()).
+	return errs.New(errs.Conflict, "pool %s is not gone: %s", nameOf(v), cmp.Or(pool.GetStatus().GetMessage(), "the wait is over")).
 		WithHint("see `provisionr rollout status %s`", nameOf(v))
 }
 
