@@ -21,6 +21,8 @@ type rolloutView struct {
 	Failure *failureView
 	// Previous is set if the generation before this one was never proven.
 	Previous *ending
+	// Enough is set if the pool is done although its rollout goes on for the machines that minSize excuses.
+	Enough   bool
 	Waves    []wave
 	Actions  []link
 	Remedies []*provisionrv1.Remedy
@@ -146,6 +148,8 @@ func poolRollout(ctx context.Context, r *request, pool *provisionrv1.Pool, p *pa
 			return err
 		}
 	}
+	present := pool.GetMetadata().GetGeneration() == status.GetGeneration()
+	v.Enough = present && findings.Settled(pool.GetStatus()) && findings.UpToDate(pool.GetStatus()) < pool.GetSpec().GetSize()
 	active := func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" || m.GetState() == "turn" }
 	var rows []rolloutRow
 	for _, m := range lists.FirstIf(status.GetMachines(), active) {
