@@ -16,10 +16,15 @@ const maxAutomaticDeletions = 256
 
 // permit is the gate that every deletion of a machine, disk or instance passes before a provider is called.
 func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.Error {
-	if refusal := l.Refusal(&a.Snapshot, permission); refusal != nil {
-		return errs.New(errs.Conflict, "%s", refusal.GetCause()).WithHint("%s", refusal.GetNext())
+	refusal := l.Refusal(&a.Snapshot, permission)
+	if refusal == nil {
+		return nil
 	}
-	return nil
+	why := refusal.GetCause()
+	if l.Machine != nil {
+		why = "nothing permits the deletion of " + l.Name // The state stores errors, so this must not follow the wording of plans.
+	}
+	return errs.New(errs.Conflict, "%s", why).WithHint("%s", refusal.GetNext())
 }
 
 // permitLeaving takes a machine through the gate as it begins to leave, and notes the permission in its record, which the caller stores.
