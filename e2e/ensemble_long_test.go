@@ -221,17 +221,6 @@ func TestEnsembleFails(t *testing.T) {
 	})
 }
 
-// each runs a shell command on the first three machines and returns the first line of what each prints.
-func (e *ensemble) each(command string) (lines string) {
-	e.t.Helper()
-	for _, name := range members(3) {
-		out, _ := e.try("exec", name, "--", "sh", "-c", command)
-		line, _, _ := strings.Cut(out, "\n")
-		lines += line + "\n"
-	}
-	return lines
-}
-
 // midway waits until a machine is being changed.
 func (e *ensemble) midway() {
 	e.t.Helper()

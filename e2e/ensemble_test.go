@@ -150,3 +150,14 @@ func (e *ensemble) unharmed(t *testing.T, byHand lived, before, after int, chang
 
 // longestStall is the longest that another election may take. It has a random part, and this host other work.
 func (l lived) longestStall() time.Duration { return 2*l.stall + time.Second }
+
+// each runs a shell command on the first three machines and returns the first line of what each prints.
+func (e *ensemble) each(command string) (lines string) {
+	e.t.Helper()
+	for _, name := range members(3) {
+		out, _ := e.try("exec", name, "--", "sh", "-c", command)
+		line, _, _ := strings.Cut(out, "\n")
+		lines += line + "\n"
+	}
+	return lines
+}
