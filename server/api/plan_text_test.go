@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/provisionr/provisionr/internal/status/plantext"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
 var updatePlans = flag.Bool("update", false, "write the plans in testdata/plans anew")
@@ -109,6 +111,61 @@ func TestPlanDeniesNoInterruptionThatItCannotRuleOut(t *testing.T) {
 	got := c.changes(c.objectWith("Pool", "web", webServerSpec+", timezone: UTC"))[0]
 	sameLines(t, "interruptions", got.Overview.Interruptions,
 		"it is not known whether services are interrupted on web-[1-3]: the agent is not connected")
+}
+
+// planSays checks that the plan for pool web contains a text, and returns the plan.
+func (c *cluster) planSays(fields, want string) string {
+	c.t.Helper()
+	got := planAsText(c.changes(c.objectWith("Pool", "web", fields))...)
+	if !strings.Contains(got, want) {
+		c.t.Errorf("the plan lacks %q:\n%s", want, got)
+	}
+	return got
+}
+
+func TestPlanAsksDegradedMachines(t *testing.T) {
+	c := withReadyPool(t, "web", webServerSpec, "restart nginx.service")
+	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
+		Id:   c.store.Read().Slot("web-1").GetHolder(),
+		From: []provisionrv1.Phase{provisionrv1.Phase_PHASE_READY}, To: provisionrv1.Phase_PHASE_DEGRADED,
+	}}})
+	c.planSays(webServerSpec+", timezone: UTC", "restart nginx.service on 3 machines")
+}
+
+func TestPlanAdmitsWhatMachinesCouldNotCheck(t *testing.T) {
+	c := withReadyPool(t, "web", webServerSpec, "")
+	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
+		result := &agentv1.PreviewResult{Differences: []*agentv1.ResourceChange{{Error: "systemd does not answer"}}}
+		return &agentv1.Answer{Kind: &agentv1.Answer_Preview{Preview: result}}, nil
+	}
+	c.planSays(webServerSpec+", timezone: UTC", "It is not known whether services are interrupted on web-[1-3]")
+}
+
+func TestPlanCountsAnotherEndpointPortAsALoss(t *testing.T) {
+	c := withReadyPool(t, "web", webServerSpec+", endpoints: [{service: http, port: 80}]", "")
+	c.planSays(webServerSpec+", endpoints: [{service: http, port: 81}]", "! The SRV records of _http._tcp.web.")
+	c.planSays(webServerSpec+", endpoints: [{service: admin, port: 81}, {service: http, port: 80}]", "No service is interrupted")
+}
+
+func TestPlanNamesARequestedReplacement(t *testing.T) {
+	c := withReadyPool(t, "web", webServerSpec, "")
+	_, err := provisionrv1.NewMachineServiceClient(c.as(operator)).ReplaceMachine(t.Context(), &provisionrv1.ReplaceMachineRequest{Name: "web-1"})
+	c.ok(err)
+	if got := c.planSays(webServerSpec+", timezone: UTC", "request to replace web-1 still stands"); strings.Contains(got, "No service") {
+		t.Errorf("the plan denies the interruption:\n%s", got)
+	}
+}
+
+func TestPlanWarnsOfAClosedWindow(t *testing.T) {
+	c := withReadyPool(t, "web", webServerSpec, "")
+	opens := time.Now().UTC().AddDate(0, 0, 3)
+	window := `, rollout: {windows: [{from: "01:00", to: "02:00", days: [` + strings.ToLower(opens.Format("Mon")) + `]}]}`
+	c.planSays(webServerSpec+window, "wait until "+opens.Format(time.DateOnly)+"T01:00:00Z")
+}
+
+func TestPlanSummarizesEntriesWithoutNames(t *testing.T) {
+	c, _, _ := twoClouds(t)
+	c.planSays(webServerSpec+", endpoints: [{service: http, port: 80}]", "endpoints[0]: service http")
 }
 
 func TestGrowingAPoolNamesTheRestartsThatFollow(t *testing.T) {

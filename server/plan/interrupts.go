@@ -11,7 +11,6 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // Sample is the machines of a pool that predict what a change interrupts.
@@ -46,12 +45,14 @@ func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected 
 		switch status := r.After.Machine(p.Id).GetStatus(); {
 		case old[p.Machine]:
 			e.silent(p.Machine, agentTooOld)
-		case p.Error != "" || !poolview.Works(r.After.Machine(p.Id)):
-			// It will be replaced, or is not in service.
+		case p.Error != "":
+			// It is created, replaced or deleted, not updated.
 		case role < provisionrv1.Role_ROLE_OPERATOR:
 			e.silent(p.Machine, "previewing a manifest on machines requires the operator role")
 		case !connected[p.Id]:
 			e.silent(p.Machine, "the agent is not connected")
+		case status.GetAgent() == nil:
+			e.silent(p.Machine, "the agent has not reported yet")
 		case !status.GetAgent().GetTakesTurns():
 			e.silent(p.Machine, "the agent is from an older release and restarts services without waiting for other machines")
 		case len(e.Ask) == limit:
@@ -70,6 +71,12 @@ func (e *Sample) silent(machine, why string) {
 func (e *Sample) add(p *provisionrv1.MachinePlan) {
 	if p.GetError() != "" {
 		e.silent(p.GetMachine(), p.GetError())
+		return
+	}
+	interrupts := slices.ContainsFunc(p.Resources, func(r *provisionrv1.ResourcePlan) bool { return r.Interrupts != "" })
+	unchecked := slices.ContainsFunc(p.Resources, func(r *provisionrv1.ResourcePlan) bool { return r.Error != "" })
+	if unchecked && !interrupts {
+		e.silent(p.GetMachine(), "some settings could not be checked, which `provisionr plan --machines` lists")
 		return
 	}
 	e.asked++

@@ -62,6 +62,7 @@ func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object
 	case before.GetPool() != nil:
 		was, is := before.GetPool(), object.GetPool()
 		lost.poolNames(snapshot, after, was, is)
+		lost.endpoints(snapshot, was, is)
 		lost.balancers(was, is)
 		lost.accounts(was.GetSpec(), is.GetSpec())
 		lost.access(was.GetSpec(), is.GetSpec())
@@ -105,6 +106,19 @@ func (l *listing) poolNames(snapshot, after *state.Snapshot, was, is *provisionr
 	}
 	l.roles(snapshot, was, is)
 	l.values(snapshot.Zone(snapshot.ZoneName(was)), was.GetSpec().GetRecords(), is.GetSpec().GetRecords())
+}
+
+// endpoints lists the SRV records that get another port. DNS follows the newest spec, whatever the machines have.
+func (l *listing) endpoints(snapshot *state.Snapshot, was, is *provisionrv1.Pool) {
+	name := func(e *provisionrv1.PoolEndpoint) string { return state.EndpointName(was.GetMetadata().GetName(), e) }
+	listed := byKey(is.GetSpec().GetEndpoints(), name)
+	for _, old := range was.GetSpec().GetEndpoints() {
+		if now := listed[name(old)]; now != nil && now.GetPort() != old.GetPort() {
+			l.add("the SRV records of %s change from port %d to %d for all machines at once, without waiting for the rollout; "+
+				"to keep clients working, first let the service listen on the new port too",
+				fullName(snapshot, state.NameOwner{Zone: snapshot.ZoneName(was), Name: name(old)}), old.GetPort(), now.GetPort())
+		}
+	}
 }
 
 // balancers lists the groups that a pool's machines leave, also by moving to another provider.

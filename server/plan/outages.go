@@ -58,6 +58,14 @@ func (r *Plan) describeOutage(pool *provisionrv1.Pool, o outcome, say sayer, c *
 	}
 }
 
+// describeRequestedReplacement names a replacement that the change does not cause, because the change may end its wait.
+func (r *Plan) describeRequestedReplacement(o outcome, say sayer, c *provisionrv1.Change) {
+	if o.Cause == replace.Asked && o.Differs == "" && !leaving(o.machine) {
+		say(&OverviewOf(c).Interruptions, "an earlier request to replace SLOTS still stands: the replacement may interrupt %s, and %s",
+			servicesOf(r.Before.Pool(c.Name)), o.Lost())
+	}
+}
+
 // describeInterruptions completes what a plan says of interruptions, as far as that is possible without asking machines.
 func (r *Plan) describeInterruptions(c *provisionrv1.Change) {
 	reachesMachines := slices.Contains([]string{"Pool", "Network", "Vpn", "Zone"}, c.Kind)

@@ -46,17 +46,19 @@ func describeFields(c *provisionrv1.Change) {
 	}
 }
 
-// summarize reduces each list of a new pool to the names of its entries. Disks and firewall rules get a line each, with their settings.
+// summarize reduces each list of a new pool to the names of its entries. Firewall rules and entries without names get a line each,
+// with their settings.
 func summarize(fields []*provisionrv1.FieldChange) (summary []*provisionrv1.FieldChange) {
 	parts := map[string][]string{}
 	for _, f := range fields {
 		path, rest, _ := strings.Cut(f.Path, "[")
 		part, setting, inList := strings.Cut(rest, "].")
+		named := strings.Trim(part, "0123456789") != ""
 		switch {
 		case !inList:
 			summary = append(summary, f)
 			continue
-		case strings.Count(path, ".") == 1:
+		case named && strings.Count(path, ".") == 1:
 		case setting == "name":
 			continue
 		default:

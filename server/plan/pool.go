@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/manifest/firewall"
 	"github.com/provisionr/provisionr/internal/manifest/lint"
@@ -11,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/network/routes"
+	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replace"
@@ -66,6 +68,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		r.describeDisks(then, o, said.of(o.slot), c)
 		if o.stays {
 			r.describeInterim(then, o.To.GetIndex(), &said, c)
+			r.describeRequestedReplacement(o, said.of(o.slot), c)
 		}
 		if o.stays && undone != nil {
 			r.describeUndo(then, undone, o, said.of(o.slot), c)
@@ -102,6 +105,10 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 	if respecified && future.Paused(then) {
 		c.Outlook = append(c.Outlook, "the pool is paused: its machines get this after `provisionr rollout resume`, "+
 			"but its DNS names, its new roles and new entries of its cloud firewall apply at once")
+	}
+	if open, next := rollout.Within(then.GetSpec().GetRollout().GetWindows(), r.Now); respecified && !open {
+		c.Warnings = append(c.Warnings, "the maintenance window is closed: restarts and replacements of working machines wait until "+
+			next.Format(time.RFC3339))
 	}
 	if deleted > 0 && state.Protected(then) {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool is still shrinking, which now waits for `provisionr unprotect %s`", name))
