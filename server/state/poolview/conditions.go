@@ -125,8 +125,11 @@ func (s *survey) unfinishedRollout() *obstacle {
 		return nil
 	}
 	r, resume := s.pool.GetRollout(), "provisionr rollout resume "
-	progress := s.view.progress(s.census)
-	o := because(machinesBehind, "%s", join(progress, cmp.Or(s.census.down, s.census.delay, r.GetWait().GetMessage())))
+	progress, delay := s.view.progress(s.census), s.census.delay
+	if r.GetWait().GetKind() == provisionrv1.WaitKind_WAIT_KIND_WINDOW || len(s.census.holds) > 0 {
+		delay = cmp.Or(r.GetWait().GetMessage(), delay) // An agent knows only that it waits for its turn. The leader knows why.
+	}
+	o := because(machinesBehind, "%s", join(progress, cmp.Or(s.census.down, delay, r.GetWait().GetMessage())))
 	switch {
 	case !behind:
 		o.reason = tooFewMachines

@@ -58,7 +58,7 @@ func (s *survey) lastingFailure(now time.Time) *obstacle {
 		return nil
 	}
 	watched := s.census.records
-	neverRests := renews(s.pool) || s.pool.GetSpec().GetScaling() != nil
+	neverRests := renews(s.pool) || autoscales(s.pool)
 	if neverRests && !slices.ContainsFunc(slots, func(r *slotRecord) bool { return !fails(r) }) {
 		watched = slots // What the other machines do is no progress.
 	} else if s.census.cameToRestLately(now) {

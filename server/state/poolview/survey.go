@@ -48,7 +48,7 @@ type survey struct {
 	pool   *provisionrv1.Pool
 	census census
 	goal   Goal
-	// size is the pool's size without the growth that came after the goal. least is how many of these machines must be ready.
+	// size is the pool's size without what an autoscaler added after the goal. least is how many of these machines must be ready.
 	size, least int
 	// change returns the revision that introduced what the goal gives to machines. Those in between only resized the pool, for example.
 	change func() *provisionrv1.Revision
@@ -68,10 +68,17 @@ func (v *Pool) survey(c census, goal Goal) *survey {
 	p := v.record
 	c.noRoom = v.lackOfRoom(c)
 	c.delay = v.delay(c)
-	goal.Generation = cmp.Or(goal.Generation, p.GetMetadata().GetGeneration())
+	current := p.GetMetadata().GetGeneration()
+	goal.Generation = cmp.Or(goal.Generation, current)
+	if goal.Generation < current && !autoscales(p) && firstWithSameContent(v.snapshot, p, current).GetGeneration() <= goal.Generation {
+		goal.Generation = current // A resize continues the generation, so the wait follows it.
+	}
 	s := &survey{view: v, pool: p, census: c, goal: goal}
 	s.change = sync.OnceValue(func() *provisionrv1.Revision { return firstWithSameContent(v.snapshot, p, goal.Generation) })
-	s.size = int(min(p.GetSpec().GetSize(), v.snapshot.PoolAt(p, goal.Generation).GetSpec().GetSize()))
+	s.size = int(p.GetSpec().GetSize())
+	if autoscales(p) {
+		s.size = min(s.size, int(v.snapshot.PoolAt(p, goal.Generation).GetSpec().GetSize()))
+	}
 	s.least = s.size
 	if p.GetSpec().MinSize != nil {
 		s.least = min(s.size, int(p.GetSpec().GetMinSize()))
@@ -85,6 +92,8 @@ func (v *Pool) survey(c census, goal Goal) *survey {
 	}
 	return s
 }
+
+func autoscales(p *provisionrv1.Pool) bool { return p.GetSpec().GetScaling() != nil }
 
 // firstWithSameContent returns the oldest revision from which nothing has changed on machines up to a generation.
 func firstWithSameContent(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) (first *provisionrv1.Revision) {
@@ -162,7 +171,7 @@ func note(first **obstacle, reason provisionrv1.ConditionReason, slot, what stri
 // addVacancy counts a slot whose next machine has yet to come up, and reports whether the pool waits for it.
 func (s *survey) addVacancy(r *slotRecord) bool {
 	last := r.lastInService()
-	overtaken := s.goal.Generation < s.pool.GetMetadata().GetGeneration()
+	overtaken := autoscales(s.pool) && s.goal.Generation < s.pool.GetMetadata().GetGeneration()
 	switch {
 	case last != nil && s.leftWithoutChange(last):
 		s.behind++ // The change may yet fail on the next machine.

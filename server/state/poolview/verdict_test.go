@@ -2,6 +2,7 @@ package poolview_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,6 +58,11 @@ func TestVerdict(t *testing.T) {
 	refused := &status{Phase: ready, ProvenGeneration: 2, Warnings: []*provisionrv1.Failure{{Subject: "deletion"}}}
 	shrink := func(w *waiting) { w.pool.Spec.Size, w.pool.Rollout.Members = 2, 2 }
 	renew := func(w *waiting) { w.pool.Spec.MachineTtl, w.pool.Spec.MinSize = durationpb.New(time.Hour), nil }
+	grow := func(w *waiting) {
+		w.pool.Spec.MinSize = nil
+		w.apply(func(s *provisionrv1.PoolSpec) { s.Size = 4 })
+		w.put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-4"}, Pool: "web", Index: 4})
+	}
 	protect := func(w *waiting) {
 		shrink(w)
 		w.pool.Spec.Safety = &provisionrv1.Safety{Protect: true}
@@ -95,10 +101,16 @@ func TestVerdict(t *testing.T) {
 		{"a shrink of a protected pool", refused, protect, "HALTED LOSS_REFUSED"},
 		{"just after unprotect", refused, func(w *waiting) { protect(w); w.pool.Spec.Safety = nil }, "TIMED_OUT OLD_MACHINES_REMAIN"},
 		{"the autoscaler shrinks", leaving, func(w *waiting) { shrink(w); w.pool.Spec.Scaling = &provisionrv1.Scaling{Max: 5} }, reached},
-		{"the pool grows later", done, func(w *waiting) {
-			w.pool.Spec.MinSize = nil
-			w.apply(func(s *provisionrv1.PoolSpec) { s.Size = 4 })
-			w.put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-4"}, Pool: "web", Index: 4})
+		{"the autoscaler grows the pool", done, func(w *waiting) { w.pool.Spec.Scaling = &provisionrv1.Scaling{Max: 5}; grow(w) }, reached},
+		{"a person grows the pool", done, grow, behind},
+		{"the pool has settled with a person's size", done, func(w *waiting) {
+			grow(w)
+			w.machine(4, &status{Phase: ready})
+			for m := range w.Read().MachinesOf("web") {
+				m = proto.CloneOf(m)
+				m.Status.ProvenGeneration = 3
+				w.put(m)
+			}
 		}, reached},
 		{"an aged machine was proven during the wait", &status{Phase: draining, ProvenGeneration: 2, ProvenAt: ago(time.Minute)}, renew, reached},
 		{"an aged machine was proven before the wait", leaving, renew, "TIMED_OUT TOO_FEW_MACHINES"},
@@ -125,5 +137,18 @@ func TestVerdict(t *testing.T) {
 func TestPoolWithAMachineBehindIsNotReady(t *testing.T) {
 	if got := newWaiting(&status{Phase: ready, ProvenGeneration: 1}).view().Status(); got.GetState() != poolview.StateProgressing {
 		t.Errorf("got %v, want a pool that is progressing although minSize machines are up to date", got)
+	}
+}
+
+func TestVerdictSaysWhyAMachineGetsNoTurn(t *testing.T) {
+	for kind, hold := range map[provisionrv1.WaitKind]*provisionrv1.Hold{
+		provisionrv1.WaitKind_WAIT_KIND_WINDOW: nil, provisionrv1.WaitKind_WAIT_KIND_MACHINE: {Until: ago(-time.Hour)},
+	} {
+		w := newWaiting(&status{Phase: ready, ProvenGeneration: 1, Hold: hold})
+		w.machine(1, &status{Phase: ready, Agent: &provisionrv1.AgentStatus{Message: "waits for its turn"}})
+		w.pool.Rollout.Wait = &provisionrv1.RolloutWait{Kind: kind, Message: "the leader's reason"}
+		if got := new(poolview.Statuses).Verdict(w.Read(), w.goal, noon).Message; !strings.HasSuffix(got, "the leader's reason") {
+			t.Errorf("%v: got %q, want the leader's reason", kind, got)
+		}
 	}
 }
