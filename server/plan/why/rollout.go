@@ -98,7 +98,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 			failing[slot.Name] = line
 		}
 	}
-	e := explainer{RolloutStatus: out, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], all: history[""]}
+	e := explainer{RolloutStatus: out, snapshot: snapshot, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], all: history[""]}
 	for _, slot := range view.WorstFirst() {
 		if e.broken = failing[slot.Name]; e.broken != nil {
 			out.Failure = cmp.Or(out.Failure, findings.OnSlot(slot.Name, slot.Failure))
@@ -205,7 +205,8 @@ func interruption(m *provisionrv1.Machine, r replace.Decision) string {
 // explainer picks the most relevant reason for a rollout's state, and its remedies.
 type explainer struct {
 	*provisionrv1.RolloutStatus
-	pool *provisionrv1.Pool
+	snapshot *state.Snapshot
+	pool     *provisionrv1.Pool
 	// back is the generation to which a halted rollout can be rolled back, or 0.
 	back uint64
 	// broken is the machine that fails worst, or nil.
@@ -303,6 +304,9 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 	case one != nil:
 		e.is(RolloutProgressing, fmt.Sprintf("%s: %s", one.GetMachine(), one.GetReason()), one.GetSince())
 		e.Next = "once it passes its proofs, " + following(waiting+held)
+		if m := e.snapshot.Machine(one.GetId()); findings.Leaves(m) {
+			e.Next = afterLeaving(e.pool, m)
+		}
 	case e.held.Hold != nil && (wait.GetSlot() == e.held.Name || wait == nil && !e.held.UpToDate):
 		e.is(RolloutWaiting, e.held.Name+" is "+findings.Held(e.held.Hold), e.held.Hold.GetSince())
 		e.Next = "the rollout continues when the hold ends"
@@ -363,6 +367,18 @@ func (e *explainer) provenLast() *timestamppb.Timestamp {
 		}
 	}
 	return last
+}
+
+// afterLeaving says what happens next to a machine that is leaving.
+func afterLeaving(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
+	next := "it is deleted"
+	if state.Stays(p, m.GetSpec().GetIndex()) {
+		next = "it is replaced"
+	}
+	if p.GetSpec().GetJobs() != nil && m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_DRAINING {
+		next += ", after its job if it has one"
+	}
+	return next
 }
 
 func following(n int) string {

@@ -129,3 +129,20 @@ func TestAMachineWhoseDrainStopsItsServicesIsNotFailing(t *testing.T) {
 		}
 	}
 }
+
+func TestRolloutExpectsNoProofsFromADrainingMachine(t *testing.T) {
+	tx, m := state.New().Begin(), degraded()
+	defer tx.Abort()
+	m.Spec.Index, m.Status.Phase = 1, provisionrv1.Phase_PHASE_DRAINING
+	tx.Put(m)
+	tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-1"}, Pool: "web", Index: 1, Holder: "m-new"})
+	for want, spec := range map[string]*provisionrv1.PoolSpec{
+		"it is deleted": {}, "it is replaced": {Size: 1}, "it is deleted, after its job if it has one": {Jobs: &provisionrv1.Jobs{}},
+	} {
+		p := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Generation: 1}, Spec: spec}
+		tx.Put(p)
+		if got := Rollout(&tx.Snapshot, p, time.Time{}).GetNext(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
