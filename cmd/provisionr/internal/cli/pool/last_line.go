@@ -20,6 +20,8 @@ func lastLine(p *provisionrv1.Pool, goals []*goal) string {
 	count, message := upToDateText(upToDate, size), status.GetMessage()
 	if p.GetRollout().GetHalted() != "" {
 		message = "" // The error that follows explains the halt.
+	} else if verdict := goals[i].verdict; verdict.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT {
+		message = cmp.Or(findings.Condition(verdict.GetConditions(), provisionrv1.ConditionType_CONDITION_TYPE_SETTLED).GetMessage(), message)
 	}
 	switch {
 	case goals[i].verdict.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_REACHED:

@@ -169,20 +169,30 @@ func (w *poolWaiter) pollScene(ctx context.Context, index uint64) (scene, uint64
 }
 
 func (w *poolWaiter) waitError(ctx context.Context, f waitFlags, now scene) error {
-	names := strings.Join(w.pools, ", ")
+	names, rollbacks, ongoing := strings.Join(w.pools, ", "), "", "the change continues in the background"
+	for _, g := range w.goals {
+		if g.rolledBack != nil {
+			rollbacks += fmt.Sprintf("the change to pool %s was rolled back; ", g.pool)
+			if g.verdict.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_REACHED {
+				ongoing = "the rollback continues in the background"
+			}
+		}
+	}
 	if errors.Is(ctx.Err(), context.Canceled) {
-		fmt.Fprintf(w.streams.Err, "stopped watching %s: the change continues in the background\nhint: follow it with `provisionr rollout status`, or pause it with `provisionr rollout pause %s`\n", names, w.pools[0])
+		fmt.Fprintf(w.streams.Err, "stopped watching %s: %s%s\n", names, rollbacks, ongoing)
+		fmt.Fprintf(w.streams.Err, "hint: follow it with `provisionr rollout status`, or pause it with `provisionr rollout pause %s`\n", w.pools[0])
 		return session.ExitInterrupted
 	}
+	late := fmt.Sprintf("waiting for %s took longer than %s: %s", names, f.timeout, rollbacks)
 	for _, r := range now.rollouts {
 		if r.GetAsks() || r.GetState() == "paused" {
-			return rolloutError(r, fmt.Sprintf("waiting for %s took longer than %s: pool %s is %s: %s", names, f.timeout, r.GetPool(), r.GetState(), r.GetReason()))
+			return rolloutError(r, late+fmt.Sprintf("pool %s is %s: %s", r.GetPool(), r.GetState(), r.GetReason()))
 		}
 	}
 	var failures []*provisionrv1.SlotFailure
 	for _, r := range now.rollouts {
 		failures = append(failures, failuresIn(r)...)
 	}
-	return render.WithFailures(errs.New(errs.Timeout, "waiting for %s took longer than %s: the change continues in the background", names, f.timeout).
+	return render.WithFailures(errs.New(errs.Timeout, "%s", late+ongoing).
 		WithHint("`provisionr rollout status %s` shows what it is waiting for", w.pools[0]), failures)
 }
