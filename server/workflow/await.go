@@ -56,8 +56,10 @@ func (t target) unready(x *executor, goal *poolview.Goal) (problem string, final
 		return "", false
 	}
 	// This step is also how a run waits for a repair. So it outlasts failing machines, and gives an earlier step's fix time to end a halt.
-	halted := findings.Condition(verdict.GetConditions(), poolview.Stalled).GetReason() == provisionrv1.ConditionReason_CONDITION_REASON_HALTED
-	givesUp := halted && goal.Condition != poolview.Available && time.Since(goal.Started) >= poolview.StallAfter
+	stall := findings.Condition(verdict.GetConditions(), poolview.Stalled).GetReason()
+	halted := stall == provisionrv1.ConditionReason_CONDITION_REASON_HALTED && time.Since(goal.Started) >= poolview.StallAfter
+	refused := stall == provisionrv1.ConditionReason_CONDITION_REASON_LOSS_REFUSED && verdict.GetResult() == poolview.Halted
+	givesUp := (halted || refused) && goal.Condition != poolview.Available
 	return verdict.GetMessage(), givesUp || verdict.GetResult() == poolview.Deleted
 }
 

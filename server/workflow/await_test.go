@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"testing"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -25,6 +26,21 @@ func TestWaitStepFailsAfterAHalt(t *testing.T) {
 		w.steerRollout(&raftlogv1.SteerRollout{Pool: "web", Halted: new("asked for by ann")})
 		w.launch(waitForWeb)
 		w.reaches(runstate.Failed, "is halted")
+	})
+}
+
+func TestWaitStepFailsAtOnceIfADeletionIsRefused(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.steerRollout(&raftlogv1.SteerRollout{Pool: "web", Paused: new("until the pool is protected")})
+		w.Pool("web", 1)
+		w.Pool("web", 1, func(s *provisionrv1.PoolSpec) { s.Safety.Protect = true })
+		w.steerRollout(&raftlogv1.SteerRollout{Pool: "web", Paused: new("")})
+		began := time.Now()
+		w.launch(waitForWeb)
+		w.reaches(runstate.Failed, "provisionr unprotect web")
+		if took := time.Since(began); took >= time.Minute {
+			t.Errorf("the step failed after %s, want less than a minute", took)
+		}
 	})
 }
 
