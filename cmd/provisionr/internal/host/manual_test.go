@@ -86,7 +86,7 @@ func TestDocsPinnedImage(t *testing.T) {
 	s.expect(`get image debian-12-amd64 already`, adopt)
 	s.expect(`get image debian-11-amd64, and none is replaced; to go back: .* --id debian-12-amd64`, adopt, "--id", "debian-11-amd64")
 	s.write("pool.yaml", []byte(poolOnS1))
-	s.expect(`there is a newer image, debian-12-amd64`, "provisionr plan -f pool.yaml")
+	s.expect(`[Tt]here is a newer image, debian-12-amd64`, "provisionr plan -f pool.yaml")
 }
 
 func TestDocsCredentials(t *testing.T) {
