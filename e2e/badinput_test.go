@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"bytes"
 	"crypto/rand"
 	"crypto/tls"
 	"encoding/json"
@@ -302,7 +301,11 @@ func tokens(t *testing.T, d *dev) (secrets []string) {
 
 // manifests are refused where they are wrong; the exit codes of plan say what there is to do.
 func manifests(t *testing.T, d *dev) {
-	before := d.pv("cluster", "info", "-o", "json")
+	// The state's version would not do: the server records by itself that the provider absent does not answer.
+	objects := func() string {
+		return d.pv("get", "users", "-o", "name") + d.pv("get", "zones", "-o", "name") + d.pv("get", "pools", "-o", "name")
+	}
+	before := objects()
 	for _, tt := range []struct{ name, text, where, says string }{
 		{"unknown field", "apiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: p}\nspec:\n  size: 1\n  sise: 2\n", ":6:3: ", "sise"},
 		{"wrong type", "apiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: p}\nspec:\n  size: many\n", ":5:9: ", "size"},
@@ -325,7 +328,7 @@ func manifests(t *testing.T, d *dev) {
 	if code, out := d.code("apply", "--yes", "-f", missing); code != 1 || !strings.Contains(out, "nowhere") {
 		t.Errorf("an unknown provider: exit %d: %s", code, out)
 	}
-	if after := d.pv("cluster", "info", "-o", "json"); !bytes.Equal(index(t, before), index(t, after)) {
+	if after := objects(); after != before {
 		t.Errorf("what was refused changed the state:\n%s%s", before, after)
 	}
 
@@ -343,16 +346,6 @@ func manifests(t *testing.T, d *dev) {
 	if code, out := d.code("plan", "-f", good, "--server", "127.0.0.1:1"); code != 1 || !strings.Contains(out, "hint:") {
 		t.Errorf("a plan without a server: exit %d: %s", code, out)
 	}
-}
-
-// index is the part of the cluster's JSON that any change changes.
-func index(t *testing.T, info string) []byte {
-	t.Helper()
-	var parsed struct{ Version json.RawMessage }
-	if err := json.Unmarshal([]byte(info), &parsed); err != nil || len(parsed.Version) == 0 {
-		t.Fatalf("%v: %s", err, info)
-	}
-	return parsed.Version
 }
 
 // refused checks an error that has a kind and says what to do.
