@@ -28,16 +28,6 @@ type scene struct {
 	listed int
 }
 
-// pool returns a pool, or nil.
-func (s scene) pool(name string) *provisionrv1.Pool {
-	for _, p := range s.pools {
-		if p.GetMetadata().GetName() == name {
-			return p
-		}
-	}
-	return nil
-}
-
 // rollout returns a pool's rollout status, or nil if the servers report none.
 func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
 	for _, r := range s.rollouts {
