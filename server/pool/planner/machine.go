@@ -326,6 +326,9 @@ func (p *planner) planUnreachable(ps *poolState, m *provisionrv1.Machine) {
 		p.planSilence(ps, m)
 		return
 	}
+	if p.awaitsReportOfBoot(m) {
+		return
+	}
 	switch v, objection := p.judge(ps.poolOn(p, m), m); {
 	case v == refuted:
 		p.moveFor(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})

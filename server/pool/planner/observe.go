@@ -158,7 +158,7 @@ func (mem *Memory) trackPresence(m *provisionrv1.Machine, agents sessions, now t
 			seen.Back = now
 		}
 		seen = Presence{Connected: true, Back: seen.Back, Returned: seen.Returned}
-		if phase == unreachable {
+		if phase == unreachable && !before.Connected {
 			seen.Returned = now
 		}
 	case seen.SilentSince.IsZero():

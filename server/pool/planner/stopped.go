@@ -154,6 +154,15 @@ func (p *planner) bootsAfterStart(ps *poolState, m *provisionrv1.Machine) bool {
 	return status.GetStart().GetAccepted() && !asked.Before(status.GetSince().AsTime()) && !p.due(asked.Add(ps.safety.bootDeadline))
 }
 
+// awaitsReportOfBoot reports whether a machine that was off has connected, but its proofs are still those from before it stopped. They
+// must not return it to service. The wait is limited, because an agent that never stopped has nothing new to report.
+func (p *planner) awaitsReportOfBoot(m *provisionrv1.Machine) bool {
+	status := m.GetStatus()
+	wasOff := findings.Stopped(m) || status.GetStart().GetTryingSince() != nil || status.GetRestart().GetAccepted()
+	stale := status.GetAgent().GetReported().AsTime().Before(status.GetSince().AsTime())
+	return wasOff && stale && !p.due(p.Presence[m.GetMetadata().GetName()].Returned.Add(provingTime))
+}
+
 // describeStopped says what happens to a stopped or unlisted machine. loss says what a replacement costs, and pause how to prevent it.
 func (p *planner) describeStopped(ps *poolState, m *provisionrv1.Machine, r repair, loss, pause string) string {
 	switch at := state.Moment(r.at); {

@@ -198,3 +198,16 @@ func TestUnlistedMachineIsKeptWhileItAnswers(t *testing.T) {
 		s.is(t, "without an answer", 0, true)
 	})
 }
+
+func TestStartedMachineIsNotReadyOnItsOldProofs(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		s := w.readyToStop(ctx, nil)
+		w.cloud.PowerOff(s.id)
+		s.comesBack(t)
+
+		// The agents of this world have nothing new to report after a boot, so the leader waits as long as it ever does.
+		if waited := s.status().GetSince().AsTime().Sub(s.status().GetStart().GetSince().AsTime()); waited < 10*time.Second {
+			t.Errorf("the machine was ready %s after its start, want it to wait ten seconds for a report", waited)
+		}
+	})
+}
