@@ -21,8 +21,9 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 	case o.Via != nil && news:
 		say(&c.Warnings, "the data of SLOTS is at %s: the next machine starts there, and then moves to %s", o.From, o.To.GetProvider())
 	}
-	if o.Via != nil {
-		r.consent(loss.Replace, o) // This plan or an earlier one has said so.
+	// This plan or an earlier one has said that the slot moves. That also holds if it is scaled away now, and scaling brings it back.
+	if o.Via != nil || !o.stays && o.Copies {
+		r.consent(loss.Replace, o)
 	}
 	for _, d := range o.Disks {
 		changes := !slices.Contains(o.was.Disks, d) || o.was.Block != nil
