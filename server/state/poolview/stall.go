@@ -76,7 +76,10 @@ func (s *survey) lastingFailure(now time.Time) *obstacle {
 // progresses reports whether something has happened in a slot lately, or one of its machines still has time for what it is doing.
 func (r *slotRecord) progresses(p *provisionrv1.Pool, now time.Time) bool {
 	ahead := func(deadline *timestamppb.Timestamp) bool { return deadline.AsTime().After(now) }
-	if r.StartsUntil(p, now) != nil || r.Fails() && recent(now, r.Failure.GetSince()) {
+	// An agent's failure is in its report a moment before the leader records it for the machine.
+	agent := r.Holder.GetStatus().GetAgent()
+	justFailed := recent(now, cmp.Or(r.Failure.GetSince(), agent.GetFailure().GetSince(), agent.GetReported()))
+	if r.StartsUntil(p, now) != nil || r.Fails() && justFailed {
 		return true
 	}
 	return slices.ContainsFunc(r.machines, func(m *provisionrv1.Machine) bool {

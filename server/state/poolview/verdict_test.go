@@ -92,6 +92,9 @@ func TestVerdict(t *testing.T) {
 		{"a lasting failure", broken, nil, "HALTED MACHINES_FAILING"},
 		{"a lasting failure and a new wait", broken, func(w *waiting) { w.goal.Started = noon }, "TIMED_OUT MACHINES_FAILING"},
 		{"a new failure", &status{Phase: degraded, ProvenGeneration: 1, Since: ago(time.Second)}, nil, behind},
+		{"a failure that only the agent has reported so far", &status{
+			Phase: ready, ProvenGeneration: 1, Agent: &provisionrv1.AgentStatus{Failed: true, Reported: ago(time.Second)},
+		}, nil, behind},
 		{"a slow start", &status{Phase: degraded, ProvenGeneration: 1, Failure: &provisionrv1.Failure{
 			Kind: provisionrv1.FailureKind_FAILURE_KIND_STARTING, Since: ago(5 * time.Minute),
 		}}, nil, behind},
