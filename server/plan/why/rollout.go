@@ -408,6 +408,9 @@ func (e *explainer) halted() {
 		e.remedy(fmt.Sprintf("rolls back to the last configuration that worked (generation %d)", e.back), "provisionr rollout undo %s", e.Pool)
 	}
 	e.remedy("applies a corrected manifest, failing machines first", "provisionr apply -f FILE")
+	if e.paused != "" {
+		e.remedy("ends the cluster-wide pause, which also holds repairs back", "provisionr rollout resume --all")
+	}
 	e.remedy("tries the same change again", "provisionr rollout resume %s", e.Pool)
 	if e.broken != nil {
 		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", e.broken.GetMachine())
