@@ -40,6 +40,9 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 			r.consent(loss.LeaveDisk, o)
 			if soon && slices.Contains(state.KeptDisks(o.Via.GetHardware()), d.Number) {
 				say(&c.Losses, "until SLOTS has moved, it serves from all its old disks, with data that may be outdated on kept %s", d)
+			} else if soon && o.Copies && o.Via == nil {
+				say(&c.Losses, "if SLOTS loses its machine before it has moved, it may serve from its old disks again, "+
+					"with data that may be outdated on kept %s", d)
 			}
 		case d.Fate == replace.Returns && (soon || changes):
 			lose(DiskReturned, o.To.GetProvider(),

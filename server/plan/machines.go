@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -79,6 +80,26 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots,
 		}
 	}
 	r.describeDisks(pool, o, say, c)
+}
+
+// describeSetBack names the further losses of a slot that needs a new machine during the rollout. For example, db-1 has moved west and
+// db-2 has not, when a second change is applied. If db-1 then dies, its next machine belongs in the east at first, and moves again.
+func (r *Plan) describeSetBack(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
+	if o.machine == nil && r.Before.DiskHome(o.slot) == nil {
+		return
+	}
+	next := outcome{slot: o.slot, machine: replace.SetBack(r.After, pool, o.To.GetIndex()), stays: true}
+	if next.machine == nil {
+		return
+	}
+	next.Decision, next.was = decide(r.After, pool, next.machine), replace.Of(r.After, next.machine, time.Time{})
+	if why := cmp.Or(next.Differs, next.was.Differs); why != "" && o.Differs == "" {
+		say(&c.Warnings, "if SLOTS needs a new machine before the rollout ends, that one may be replaced again because %s, and %s", why, next.Lost())
+		r.consent(loss.Replace, o)
+	}
+	if next.Differs != "" && len(next.With(replace.LeftBehind)) > 0 && len(o.With(replace.LeftBehind)) == 0 {
+		r.describeDisks(pool, next, say, c)
+	}
 }
 
 // Machines returns an empty plan for each machine that a pool has or would have, by index. One that cannot be asked has an error.

@@ -68,6 +68,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		r.describeDisks(then, o, said.of(o.slot), c)
 		if o.stays {
 			r.describeInterim(then, o.To.GetIndex(), &said, c)
+			r.describeSetBack(then, o, said.of(o.slot), c)
 			r.describeRequestedReplacement(o, said.of(o.slot), c)
 		}
 		if o.stays && undone != nil {

@@ -135,6 +135,17 @@ func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisio
 	return next
 }
 
+// SetBack returns, as if it served already, the machine that a slot gets if it loses its own before the pool's rollout has ended. That
+// machine is made from the settled generation, even if the slot had got further. It returns nil if no rollout is under way.
+func SetBack(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
+	settled := state.Wanted(pool, nil)
+	if settled == pool.GetMetadata().GetGeneration() {
+		return nil
+	}
+	r := Decide(s, Slot{Pool: s.PoolAt(pool, settled), Index: index})
+	return foreseen(r.To, r.Set, settled)
+}
+
 // Successor returns, as if it served already, the machine that a slot is about to get with the generation that it has now, or nil.
 func Successor(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
 	holder := s.Machine(s.Slot(state.SlotNamed(pool.GetMetadata().GetName(), index)).GetHolder())
