@@ -88,7 +88,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 	}
 	a.names = true
 	a.fitVpn(present, pool)
-	a.recallDraining(pool)
+	a.recallDraining(present, pool)
 	return a.fitSlots(pool)
 }
 

@@ -7,11 +7,10 @@ import (
 )
 
 // recallDraining returns the draining machines of a changed pool to service if the reason for their deletion is gone, as when a person
-// takes a shrink back. A pool with steps before leaving is left alone, because those may have retired the machine already.
-func (a *applier) recallDraining(pool *provisionrv1.Pool) {
-	name, spec := pool.GetMetadata().GetName(), pool.GetSpec()
-	retires := len(spec.GetRollout().GetBeforeLeaving())+len(a.BeforeLeaving(name)) > 0 || spec.GetJobs() != nil
-	if retires || a.FeatureLevel() < state.LevelLosses {
+// takes a shrink back. A machine that has or had steps before leaving is left alone, because those may have retired it already.
+func (a *applier) recallDraining(present, pool *provisionrv1.Pool) {
+	name := pool.GetMetadata().GetName()
+	if retiresMachines(present) || retiresMachines(pool) || len(a.BeforeLeaving(name)) > 0 || a.FeatureLevel() < state.LevelLosses {
 		return
 	}
 	for m := range a.MachinesOf(name) {
@@ -22,10 +21,15 @@ func (a *applier) recallDraining(pool *provisionrv1.Pool) {
 	}
 }
 
+func retiresMachines(pool *provisionrv1.Pool) bool {
+	return len(pool.GetSpec().GetRollout().GetBeforeLeaving()) > 0 || pool.GetSpec().GetJobs() != nil
+}
+
 func (a *applier) isWantedAgain(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	slot, status := a.Slot(m.GetSpec().GetSlot()), m.GetStatus()
 	handsOver := slot.GetHolder() != m.GetMetadata().GetName() || slot.GetHeir() != "" || status.GetStandby() != nil
-	if handsOver || status.GetDeletedBy() == provisionrv1.Permission_PERMISSION_WORKFLOW {
+	mayBeRetired := retiresMachines(a.PoolAt(pool, status.GetProvenGeneration()))
+	if handsOver || mayBeRetired || status.GetDeletedBy() == provisionrv1.Permission_PERMISSION_WORKFLOW {
 		return false
 	}
 	l := loss.Recorded(&a.Snapshot, m, a.now.AsTime())

@@ -86,3 +86,19 @@ func TestShrinkCanBeTakenBack(t *testing.T) {
 		})
 	}
 }
+
+// Safeguard: A machine that may have been retired does not return to service, even if the step that retires it is removed too.
+func TestRetiredMachineIsNotCalledBack(t *testing.T) {
+	retires := func(s *provisionrv1.PoolSpec) {
+		s.Rollout = &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"retire"}}
+	}
+	moving(t, plain, nil, func(m *mover) {
+		m.to("a", retires, func(s *provisionrv1.PoolSpec) { s.Size = 2 })
+		m.after("MachineDraining", 1)
+		m.to("a")
+		m.arrives("a")
+		if made := m.events("MachineCreated"); made != 4 {
+			t.Errorf("%d machines were made, want a fourth in place of the retired one", made)
+		}
+	})
+}
