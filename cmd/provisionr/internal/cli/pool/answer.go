@@ -21,14 +21,11 @@ func writeAnswer(w io.Writer, answer string) {
 
 // poolAnswer says whether a pool is usable and whether it is done. It returns "" if the server is too old to report conditions.
 func poolAnswer(p *provisionrv1.Pool) string {
-	conditions := map[provisionrv1.ConditionType]*provisionrv1.Condition{}
-	for _, c := range p.GetStatus().GetConditions() {
-		conditions[c.GetType()] = c
-	}
+	conditions := p.GetStatus().GetConditions()
 	var (
-		available = conditions[provisionrv1.ConditionType_CONDITION_TYPE_AVAILABLE]
-		settled   = conditions[provisionrv1.ConditionType_CONDITION_TYPE_SETTLED]
-		stalled   = conditions[provisionrv1.ConditionType_CONDITION_TYPE_STALLED]
+		available = findings.Condition(conditions, provisionrv1.ConditionType_CONDITION_TYPE_AVAILABLE)
+		settled   = findings.Condition(conditions, provisionrv1.ConditionType_CONDITION_TYPE_SETTLED)
+		stalled   = findings.Condition(conditions, provisionrv1.ConditionType_CONDITION_TYPE_STALLED)
 		pool      = "Pool " + p.GetMetadata().GetName()
 	)
 	because := func(c *provisionrv1.Condition) string {
