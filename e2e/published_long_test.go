@@ -17,7 +17,6 @@ metadata: {name: web}
 spec:
   size: 1
   os: {distribution: debian, release: "12"}
-  bake: false
   packages: [nginx-light]
   services: [{name: nginx, restartOn: [/etc/nginx/conf.d]}]
   files: [{path: /etc/nginx/conf.d/a.conf, content: "server { listen %d; listen [::]:8181; return 200 hi; }\n"}]
