@@ -97,7 +97,8 @@ func (r *Plan) describeSetBack(pool *provisionrv1.Pool, o outcome, say sayer, c 
 		say(&c.Warnings, "if SLOTS needs a new machine before the rollout ends, that one may be replaced again because %s, and %s", why, next.Lost())
 		r.consent(loss.Replace, o)
 	}
-	if next.Differs != "" && len(next.With(replace.LeftBehind)) > 0 && len(o.With(replace.LeftBehind)) == 0 {
+	leavesDisk := func(o outcome) bool { return o.Differs != "" && o.Block == nil && len(o.With(replace.LeftBehind)) > 0 }
+	if leavesDisk(next) && !leavesDisk(o) {
 		r.describeDisks(pool, next, say, c)
 	}
 }
