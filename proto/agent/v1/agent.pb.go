@@ -326,7 +326,7 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104, 0}
 }
 
 type ConfirmRequest struct {
@@ -1675,8 +1675,11 @@ type Ask struct {
 	//
 	//	*Ask_Probe
 	//	*Ask_Preview
+	//	*Ask_CheckInstall
 	//	*Ask_ListResources
 	//	*Ask_ListUpdates
+	//	*Ask_ResolvePackages
+	//	*Ask_ListVersions
 	//	*Ask_Upgrade
 	//	*Ask_Reboot
 	//	*Ask_Examine
@@ -1752,6 +1755,15 @@ func (x *Ask) GetPreview() *Preview {
 	return nil
 }
 
+func (x *Ask) GetCheckInstall() *CheckInstall {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_CheckInstall); ok {
+			return x.CheckInstall
+		}
+	}
+	return nil
+}
+
 func (x *Ask) GetListResources() *ListResources {
 	if x != nil {
 		if x, ok := x.Kind.(*Ask_ListResources); ok {
@@ -1765,6 +1777,24 @@ func (x *Ask) GetListUpdates() *ListUpdates {
 	if x != nil {
 		if x, ok := x.Kind.(*Ask_ListUpdates); ok {
 			return x.ListUpdates
+		}
+	}
+	return nil
+}
+
+func (x *Ask) GetResolvePackages() *ResolvePackages {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_ResolvePackages); ok {
+			return x.ResolvePackages
+		}
+	}
+	return nil
+}
+
+func (x *Ask) GetListVersions() *ListVersions {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_ListVersions); ok {
+			return x.ListVersions
 		}
 	}
 	return nil
@@ -1854,12 +1884,24 @@ type Ask_Preview struct {
 	Preview *Preview `protobuf:"bytes,3,opt,name=preview,proto3,oneof"`
 }
 
+type Ask_CheckInstall struct {
+	CheckInstall *CheckInstall `protobuf:"bytes,80,opt,name=check_install,json=checkInstall,proto3,oneof"`
+}
+
 type Ask_ListResources struct {
 	ListResources *ListResources `protobuf:"bytes,21,opt,name=list_resources,json=listResources,proto3,oneof"`
 }
 
 type Ask_ListUpdates struct {
 	ListUpdates *ListUpdates `protobuf:"bytes,30,opt,name=list_updates,json=listUpdates,proto3,oneof"`
+}
+
+type Ask_ResolvePackages struct {
+	ResolvePackages *ResolvePackages `protobuf:"bytes,50,opt,name=resolve_packages,json=resolvePackages,proto3,oneof"`
+}
+
+type Ask_ListVersions struct {
+	ListVersions *ListVersions `protobuf:"bytes,70,opt,name=list_versions,json=listVersions,proto3,oneof"`
 }
 
 type Ask_Upgrade struct {
@@ -1898,9 +1940,15 @@ func (*Ask_Probe) isAsk_Kind() {}
 
 func (*Ask_Preview) isAsk_Kind() {}
 
+func (*Ask_CheckInstall) isAsk_Kind() {}
+
 func (*Ask_ListResources) isAsk_Kind() {}
 
 func (*Ask_ListUpdates) isAsk_Kind() {}
+
+func (*Ask_ResolvePackages) isAsk_Kind() {}
+
+func (*Ask_ListVersions) isAsk_Kind() {}
 
 func (*Ask_Upgrade) isAsk_Kind() {}
 
@@ -1926,9 +1974,12 @@ type Answer struct {
 	// Types that are valid to be assigned to Kind:
 	//
 	//	*Answer_Reached
+	//	*Answer_InstallObstacle
 	//	*Answer_Preview
 	//	*Answer_Resources
 	//	*Answer_Updates
+	//	*Answer_Resolution
+	//	*Answer_Versions
 	//	*Answer_Examination
 	//	*Answer_Task
 	//	*Answer_Output
@@ -1999,6 +2050,15 @@ func (x *Answer) GetReached() *ReachList {
 	return nil
 }
 
+func (x *Answer) GetInstallObstacle() string {
+	if x != nil {
+		if x, ok := x.Kind.(*Answer_InstallObstacle); ok {
+			return x.InstallObstacle
+		}
+	}
+	return ""
+}
+
 func (x *Answer) GetPreview() *PreviewResult {
 	if x != nil {
 		if x, ok := x.Kind.(*Answer_Preview); ok {
@@ -2021,6 +2081,24 @@ func (x *Answer) GetUpdates() *UpdateList {
 	if x != nil {
 		if x, ok := x.Kind.(*Answer_Updates); ok {
 			return x.Updates
+		}
+	}
+	return nil
+}
+
+func (x *Answer) GetResolution() *Resolution {
+	if x != nil {
+		if x, ok := x.Kind.(*Answer_Resolution); ok {
+			return x.Resolution
+		}
+	}
+	return nil
+}
+
+func (x *Answer) GetVersions() *VersionList {
+	if x != nil {
+		if x, ok := x.Kind.(*Answer_Versions); ok {
+			return x.Versions
 		}
 	}
 	return nil
@@ -2080,6 +2158,11 @@ type Answer_Reached struct {
 	Reached *ReachList `protobuf:"bytes,3,opt,name=reached,proto3,oneof"`
 }
 
+type Answer_InstallObstacle struct {
+	// The result of a CheckInstall: why the packages cannot be installed. Empty if nothing is known to prevent it.
+	InstallObstacle string `protobuf:"bytes,80,opt,name=install_obstacle,json=installObstacle,proto3,oneof"`
+}
+
 type Answer_Preview struct {
 	Preview *PreviewResult `protobuf:"bytes,4,opt,name=preview,proto3,oneof"`
 }
@@ -2090,6 +2173,14 @@ type Answer_Resources struct {
 
 type Answer_Updates struct {
 	Updates *UpdateList `protobuf:"bytes,30,opt,name=updates,proto3,oneof"`
+}
+
+type Answer_Resolution struct {
+	Resolution *Resolution `protobuf:"bytes,50,opt,name=resolution,proto3,oneof"`
+}
+
+type Answer_Versions struct {
+	Versions *VersionList `protobuf:"bytes,70,opt,name=versions,proto3,oneof"`
 }
 
 type Answer_Examination struct {
@@ -2114,11 +2205,17 @@ type Answer_Measurement struct {
 
 func (*Answer_Reached) isAnswer_Kind() {}
 
+func (*Answer_InstallObstacle) isAnswer_Kind() {}
+
 func (*Answer_Preview) isAnswer_Kind() {}
 
 func (*Answer_Resources) isAnswer_Kind() {}
 
 func (*Answer_Updates) isAnswer_Kind() {}
+
+func (*Answer_Resolution) isAnswer_Kind() {}
+
+func (*Answer_Versions) isAnswer_Kind() {}
 
 func (*Answer_Examination) isAnswer_Kind() {}
 
@@ -2571,7 +2668,9 @@ type Preview struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Desired *Desired               `protobuf:"bytes,1,opt,name=desired,proto3" json:"desired,omitempty"`
 	// All components of the proposed state.
-	Components    []*Component `protobuf:"bytes,2,rep,name=components,proto3" json:"components,omitempty"`
+	Components []*Component `protobuf:"bytes,2,rep,name=components,proto3" json:"components,omitempty"`
+	// Also ask the package manager what else it would install, upgrade and remove, which may take seconds.
+	Consequences  bool `protobuf:"varint,80,opt,name=consequences,proto3" json:"consequences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2620,6 +2719,58 @@ func (x *Preview) GetComponents() []*Component {
 	return nil
 }
 
+func (x *Preview) GetConsequences() bool {
+	if x != nil {
+		return x.Consequences
+	}
+	return false
+}
+
+// CheckInstall asks whether a new machine with the same repositories could install packages. No installed package changes.
+type CheckInstall struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Packages      []*Package             `protobuf:"bytes,1,rep,name=packages,proto3" json:"packages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckInstall) Reset() {
+	*x = CheckInstall{}
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckInstall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckInstall) ProtoMessage() {}
+
+func (x *CheckInstall) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckInstall.ProtoReflect.Descriptor instead.
+func (*CheckInstall) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *CheckInstall) GetPackages() []*Package {
+	if x != nil {
+		return x.Packages
+	}
+	return nil
+}
+
 type PreviewResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The resources that would change or could not be checked, in apply order.
@@ -2634,7 +2785,7 @@ type PreviewResult struct {
 
 func (x *PreviewResult) Reset() {
 	*x = PreviewResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2797,7 @@ func (x *PreviewResult) String() string {
 func (*PreviewResult) ProtoMessage() {}
 
 func (x *PreviewResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2810,7 @@ func (x *PreviewResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResult.ProtoReflect.Descriptor instead.
 func (*PreviewResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PreviewResult) GetDifferences() []*ResourceChange {
@@ -2695,7 +2846,7 @@ type Enforce struct {
 
 func (x *Enforce) Reset() {
 	*x = Enforce{}
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2707,7 +2858,7 @@ func (x *Enforce) String() string {
 func (*Enforce) ProtoMessage() {}
 
 func (x *Enforce) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2720,7 +2871,7 @@ func (x *Enforce) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enforce.ProtoReflect.Descriptor instead.
 func (*Enforce) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Enforce) GetDryRun() bool {
@@ -2746,7 +2897,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +2909,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +2922,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
 }
 
 type LeaveResult struct {
@@ -2784,7 +2935,7 @@ type LeaveResult struct {
 
 func (x *LeaveResult) Reset() {
 	*x = LeaveResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2796,7 +2947,7 @@ func (x *LeaveResult) String() string {
 func (*LeaveResult) ProtoMessage() {}
 
 func (x *LeaveResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2809,7 +2960,7 @@ func (x *LeaveResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResult.ProtoReflect.Descriptor instead.
 func (*LeaveResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LeaveResult) GetNotes() []string {
@@ -2828,7 +2979,7 @@ type ListResources struct {
 
 func (x *ListResources) Reset() {
 	*x = ListResources{}
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2840,7 +2991,7 @@ func (x *ListResources) String() string {
 func (*ListResources) ProtoMessage() {}
 
 func (x *ListResources) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2853,7 +3004,7 @@ func (x *ListResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResources.ProtoReflect.Descriptor instead.
 func (*ListResources) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 type ResourceList struct {
@@ -2866,7 +3017,7 @@ type ResourceList struct {
 
 func (x *ResourceList) Reset() {
 	*x = ResourceList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2878,7 +3029,7 @@ func (x *ResourceList) String() string {
 func (*ResourceList) ProtoMessage() {}
 
 func (x *ResourceList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2891,7 +3042,7 @@ func (x *ResourceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceList.ProtoReflect.Descriptor instead.
 func (*ResourceList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ResourceList) GetResources() []*ResourceChange {
@@ -2913,7 +3064,7 @@ type Upgrade struct {
 
 func (x *Upgrade) Reset() {
 	*x = Upgrade{}
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2925,7 +3076,7 @@ func (x *Upgrade) String() string {
 func (*Upgrade) ProtoMessage() {}
 
 func (x *Upgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2938,7 +3089,7 @@ func (x *Upgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upgrade.ProtoReflect.Descriptor instead.
 func (*Upgrade) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Upgrade) GetSha256() []byte {
@@ -2967,7 +3118,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2979,7 +3130,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +3143,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Reboot) GetReason() string {
@@ -3038,7 +3189,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3050,7 +3201,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3063,7 +3214,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Task) GetId() string {
@@ -3178,7 +3329,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3190,7 +3341,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3203,7 +3354,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TaskResult) GetState() string {
@@ -3306,7 +3457,7 @@ type UnmaskedOutput struct {
 
 func (x *UnmaskedOutput) Reset() {
 	*x = UnmaskedOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3469,7 @@ func (x *UnmaskedOutput) String() string {
 func (*UnmaskedOutput) ProtoMessage() {}
 
 func (x *UnmaskedOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3331,7 +3482,7 @@ func (x *UnmaskedOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnmaskedOutput.ProtoReflect.Descriptor instead.
 func (*UnmaskedOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UnmaskedOutput) GetOutput() []byte {
@@ -3380,7 +3531,7 @@ type Mask struct {
 
 func (x *Mask) Reset() {
 	*x = Mask{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3543,7 @@ func (x *Mask) String() string {
 func (*Mask) ProtoMessage() {}
 
 func (x *Mask) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3556,7 @@ func (x *Mask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mask.ProtoReflect.Descriptor instead.
 func (*Mask) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Mask) GetText() []byte {
@@ -3439,7 +3590,7 @@ type ReadOutput struct {
 
 func (x *ReadOutput) Reset() {
 	*x = ReadOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3451,7 +3602,7 @@ func (x *ReadOutput) String() string {
 func (*ReadOutput) ProtoMessage() {}
 
 func (x *ReadOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3464,7 +3615,7 @@ func (x *ReadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutput.ProtoReflect.Descriptor instead.
 func (*ReadOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReadOutput) GetTask() string {
@@ -3513,7 +3664,7 @@ type OutputPart struct {
 
 func (x *OutputPart) Reset() {
 	*x = OutputPart{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3525,7 +3676,7 @@ func (x *OutputPart) String() string {
 func (*OutputPart) ProtoMessage() {}
 
 func (x *OutputPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3538,7 +3689,7 @@ func (x *OutputPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputPart.ProtoReflect.Descriptor instead.
 func (*OutputPart) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *OutputPart) GetChunks() []*OutputChunk {
@@ -3591,7 +3742,7 @@ type OutputChunk struct {
 
 func (x *OutputChunk) Reset() {
 	*x = OutputChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3754,7 @@ func (x *OutputChunk) String() string {
 func (*OutputChunk) ProtoMessage() {}
 
 func (x *OutputChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3767,7 @@ func (x *OutputChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputChunk.ProtoReflect.Descriptor instead.
 func (*OutputChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *OutputChunk) GetData() []byte {
@@ -3659,7 +3810,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3671,7 +3822,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3684,7 +3835,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -3727,7 +3878,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3739,7 +3890,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3752,7 +3903,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -3781,7 +3932,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3793,7 +3944,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3806,7 +3957,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -3837,7 +3988,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +4000,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +4013,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -3913,7 +4064,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3925,7 +4076,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3938,7 +4089,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Check) GetName() string {
@@ -4027,7 +4178,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4039,7 +4190,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4052,7 +4203,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -4122,7 +4273,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4134,7 +4285,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4147,7 +4298,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Welcome) GetServer() string {
@@ -4192,7 +4343,7 @@ type Desired struct {
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4355,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4368,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -4273,7 +4424,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4285,7 +4436,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4298,7 +4449,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Update) GetHash() []byte {
@@ -4357,7 +4508,7 @@ type MemberUpdate struct {
 
 func (x *MemberUpdate) Reset() {
 	*x = MemberUpdate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4369,7 +4520,7 @@ func (x *MemberUpdate) String() string {
 func (*MemberUpdate) ProtoMessage() {}
 
 func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4382,7 +4533,7 @@ func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberUpdate.ProtoReflect.Descriptor instead.
 func (*MemberUpdate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MemberUpdate) GetPool() string {
@@ -4421,7 +4572,7 @@ type MemberChanges struct {
 
 func (x *MemberChanges) Reset() {
 	*x = MemberChanges{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4433,7 +4584,7 @@ func (x *MemberChanges) String() string {
 func (*MemberChanges) ProtoMessage() {}
 
 func (x *MemberChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4446,7 +4597,7 @@ func (x *MemberChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChanges.ProtoReflect.Descriptor instead.
 func (*MemberChanges) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *MemberChanges) GetPut() []*Member {
@@ -4485,7 +4636,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4497,7 +4648,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4510,7 +4661,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Hold) GetReason() string {
@@ -4547,7 +4698,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4559,7 +4710,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4572,7 +4723,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -4600,7 +4751,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4612,7 +4763,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4625,7 +4776,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -4653,7 +4804,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +4816,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +4829,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Component) GetHash() []byte {
@@ -4763,7 +4914,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4775,7 +4926,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4788,7 +4939,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -5041,7 +5192,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5053,7 +5204,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5066,7 +5217,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Copy) GetPaths() []string {
@@ -5119,7 +5270,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5282,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5295,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -5213,7 +5364,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5225,7 +5376,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5238,7 +5389,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *VpnMember) GetName() string {
@@ -5329,7 +5480,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5341,7 +5492,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5354,7 +5505,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -5393,7 +5544,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5405,7 +5556,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5418,7 +5569,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *VpnNode) GetName() string {
@@ -5523,7 +5674,7 @@ type Recipe struct {
 
 func (x *Recipe) Reset() {
 	*x = Recipe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5686,7 @@ func (x *Recipe) String() string {
 func (*Recipe) ProtoMessage() {}
 
 func (x *Recipe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5699,7 @@ func (x *Recipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recipe.ProtoReflect.Descriptor instead.
 func (*Recipe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Recipe) GetMachine() *MachineComponent {
@@ -5578,7 +5729,7 @@ type BakeResult struct {
 
 func (x *BakeResult) Reset() {
 	*x = BakeResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5741,7 @@ func (x *BakeResult) String() string {
 func (*BakeResult) ProtoMessage() {}
 
 func (x *BakeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +5754,7 @@ func (x *BakeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakeResult.ProtoReflect.Descriptor instead.
 func (*BakeResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BakeResult) GetError() string {
@@ -5630,7 +5781,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5642,7 +5793,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5655,7 +5806,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -5719,13 +5870,15 @@ type PoolComponent struct {
 	KeepHostname        bool              `protobuf:"varint,34,opt,name=keep_hostname,json=keepHostname,proto3" json:"keep_hostname,omitempty"`
 	// The ports that the pool publishes as SRV records, each once. An older agent ignores them.
 	PublishedPorts []*PublishedPort `protobuf:"bytes,40,rep,name=published_ports,json=publishedPorts,proto3" json:"published_ports,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Unset if the pool's packages are not locked.
+	PackageLock   *PackageLock `protobuf:"bytes,50,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5737,7 +5890,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5750,7 +5903,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -5998,6 +6151,13 @@ func (x *PoolComponent) GetPublishedPorts() []*PublishedPort {
 	return nil
 }
 
+func (x *PoolComponent) GetPackageLock() *PackageLock {
+	if x != nil {
+		return x.PackageLock
+	}
+	return nil
+}
+
 // PublishedPort is a port to which the pool's names send clients.
 type PublishedPort struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6012,7 +6172,7 @@ type PublishedPort struct {
 
 func (x *PublishedPort) Reset() {
 	*x = PublishedPort{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6024,7 +6184,7 @@ func (x *PublishedPort) String() string {
 func (*PublishedPort) ProtoMessage() {}
 
 func (x *PublishedPort) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6037,7 +6197,7 @@ func (x *PublishedPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishedPort.ProtoReflect.Descriptor instead.
 func (*PublishedPort) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PublishedPort) GetAssumption() string {
@@ -6101,7 +6261,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6113,7 +6273,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6126,7 +6286,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Backups) GetPaths() []string {
@@ -6303,7 +6463,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6315,7 +6475,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6328,7 +6488,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *BackupReport) GetSnapshot() string {
@@ -6386,7 +6546,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6398,7 +6558,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6411,7 +6571,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Command) GetName() string {
@@ -6534,7 +6694,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6546,7 +6706,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6559,7 +6719,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Timer) GetName() string {
@@ -6616,7 +6776,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6628,7 +6788,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6641,7 +6801,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Certificate) GetPath() string {
@@ -6687,7 +6847,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6699,7 +6859,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6712,7 +6872,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Repository) GetName() string {
@@ -6777,7 +6937,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6789,7 +6949,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6802,7 +6962,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Package) GetName() string {
@@ -6859,7 +7019,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6871,7 +7031,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6884,7 +7044,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Download) GetPath() string {
@@ -6970,7 +7130,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6982,7 +7142,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6995,7 +7155,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Group) GetName() string {
@@ -7040,7 +7200,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7052,7 +7212,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7065,7 +7225,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -7107,7 +7267,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7119,7 +7279,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7132,7 +7292,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *KernelModule) GetName() string {
@@ -7166,7 +7326,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7178,7 +7338,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7191,7 +7351,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -7224,7 +7384,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7236,7 +7396,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7249,7 +7409,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -7313,7 +7473,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7325,7 +7485,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7338,7 +7498,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -7373,7 +7533,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7385,7 +7545,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7398,7 +7558,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Route) GetTo() string {
@@ -7435,7 +7595,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7447,7 +7607,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7460,7 +7620,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -7519,7 +7679,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7531,7 +7691,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7544,7 +7704,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *File) GetPath() string {
@@ -7722,7 +7882,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7734,7 +7894,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7747,7 +7907,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -7773,7 +7933,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7785,7 +7945,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7798,7 +7958,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Part) GetLine() string {
@@ -7872,7 +8032,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7884,7 +8044,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7897,7 +8057,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *User) GetName() string {
@@ -8000,7 +8160,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8012,7 +8172,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8025,7 +8185,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -8078,7 +8238,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8090,7 +8250,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8103,7 +8263,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -8172,7 +8332,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8184,7 +8344,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8197,7 +8357,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -8242,7 +8402,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8254,7 +8414,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8267,7 +8427,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Service) GetName() string {
@@ -8386,7 +8546,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8398,7 +8558,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8411,7 +8571,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Dependency) GetPool() string {
@@ -8444,7 +8604,7 @@ type Initializer struct {
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8456,7 +8616,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8469,7 +8629,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -8525,7 +8685,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8537,7 +8697,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8550,7 +8710,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -8595,7 +8755,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8607,7 +8767,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8620,7 +8780,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Member) GetName() string {
@@ -8731,7 +8891,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8743,7 +8903,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8756,7 +8916,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -8883,7 +9043,7 @@ type Reclaim struct {
 
 func (x *Reclaim) Reset() {
 	*x = Reclaim{}
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8895,7 +9055,7 @@ func (x *Reclaim) String() string {
 func (*Reclaim) ProtoMessage() {}
 
 func (x *Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8908,7 +9068,7 @@ func (x *Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reclaim.ProtoReflect.Descriptor instead.
 func (*Reclaim) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Reclaim) GetAt() int64 {
@@ -8943,7 +9103,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8955,7 +9115,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8968,7 +9128,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -9030,14 +9190,16 @@ type Facts struct {
 	// Set if the machine is to be backed up.
 	Backup *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
 	// The port of sshd, if the machine's own configuration keeps it off its pool's.
-	SshPort       uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SshPort uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
+	// The digest of the machine's VersionList. Empty if that is empty or unknown.
+	PackagesDigest string `protobuf:"bytes,70,opt,name=packages_digest,json=packagesDigest,proto3" json:"packages_digest,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9049,7 +9211,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9062,7 +9224,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -9142,6 +9304,13 @@ func (x *Facts) GetSshPort() uint32 {
 	return 0
 }
 
+func (x *Facts) GetPackagesDigest() string {
+	if x != nil {
+		return x.PackagesDigest
+	}
+	return ""
+}
+
 type ReportAck struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -9154,7 +9323,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9166,7 +9335,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9179,7 +9348,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -9219,7 +9388,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9231,7 +9400,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9244,7 +9413,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -9334,7 +9503,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9346,7 +9515,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9359,7 +9528,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -9430,7 +9599,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9442,7 +9611,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9455,7 +9624,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Exec) GetId() string {
@@ -9495,7 +9664,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[106]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9507,7 +9676,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[106]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9520,7 +9689,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{106}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -9546,7 +9715,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[107]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9558,7 +9727,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[107]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9571,7 +9740,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{107}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -9662,7 +9831,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[108]
+	mi := &file_agent_v1_agent_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9674,7 +9843,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[108]
+	mi := &file_agent_v1_agent_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9687,7 +9856,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Verify) GetId() string {
@@ -9706,7 +9875,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[109]
+	mi := &file_agent_v1_agent_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9718,7 +9887,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[109]
+	mi := &file_agent_v1_agent_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9731,7 +9900,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{109}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -9745,7 +9914,7 @@ var File_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
-	"\x14agent/v1/agent.proto\x12\bagent.v1\x1a\x16agent/v1/updates.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"&\n" +
+	"\x14agent/v1/agent.proto\x12\bagent.v1\x1a\x13agent/v1/lock.proto\x1a\x16agent/v1/resolve.proto\x1a\x16agent/v1/updates.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"&\n" +
 	"\x0eConfirmRequest\x12\x14\n" +
 	"\x05ports\x18\x01 \x03(\rR\x05ports\"<\n" +
 	"\x0fConfirmResponse\x12)\n" +
@@ -9830,13 +9999,16 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x03ask\x18\t \x01(\v2\r.agent.v1.AskH\x00R\x03ask\x12*\n" +
 	"\x06update\x18\n" +
 	" \x01(\v2\x10.agent.v1.UpdateH\x00R\x06updateB\x06\n" +
-	"\x04kind\"\xe3\x04\n" +
+	"\x04kind\"\xa9\x06\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
 	"\x05probe\x18\x02 \x01(\v2\x0f.agent.v1.ProbeH\x00R\x05probe\x12-\n" +
-	"\apreview\x18\x03 \x01(\v2\x11.agent.v1.PreviewH\x00R\apreview\x12@\n" +
+	"\apreview\x18\x03 \x01(\v2\x11.agent.v1.PreviewH\x00R\apreview\x12=\n" +
+	"\rcheck_install\x18P \x01(\v2\x16.agent.v1.CheckInstallH\x00R\fcheckInstall\x12@\n" +
 	"\x0elist_resources\x18\x15 \x01(\v2\x17.agent.v1.ListResourcesH\x00R\rlistResources\x12:\n" +
-	"\flist_updates\x18\x1e \x01(\v2\x15.agent.v1.ListUpdatesH\x00R\vlistUpdates\x12-\n" +
+	"\flist_updates\x18\x1e \x01(\v2\x15.agent.v1.ListUpdatesH\x00R\vlistUpdates\x12F\n" +
+	"\x10resolve_packages\x182 \x01(\v2\x19.agent.v1.ResolvePackagesH\x00R\x0fresolvePackages\x12=\n" +
+	"\rlist_versions\x18F \x01(\v2\x16.agent.v1.ListVersionsH\x00R\flistVersions\x12-\n" +
 	"\aupgrade\x18\x04 \x01(\v2\x11.agent.v1.UpgradeH\x00R\aupgrade\x12*\n" +
 	"\x06reboot\x18\x05 \x01(\v2\x10.agent.v1.RebootH\x00R\x06reboot\x12-\n" +
 	"\aexamine\x18\x06 \x01(\v2\x11.agent.v1.ExamineH\x00R\aexamine\x12$\n" +
@@ -9847,14 +10019,19 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05leave\x18\n" +
 	" \x01(\v2\x0f.agent.v1.LeaveH\x00R\x05leave\x12-\n" +
 	"\ameasure\x18\x14 \x01(\v2\x11.agent.v1.MeasureH\x00R\ameasureB\x06\n" +
-	"\x04kind\"\x85\x04\n" +
+	"\x04kind\"\x9f\x05\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12/\n" +
-	"\areached\x18\x03 \x01(\v2\x13.agent.v1.ReachListH\x00R\areached\x123\n" +
+	"\areached\x18\x03 \x01(\v2\x13.agent.v1.ReachListH\x00R\areached\x12+\n" +
+	"\x10install_obstacle\x18P \x01(\tH\x00R\x0finstallObstacle\x123\n" +
 	"\apreview\x18\x04 \x01(\v2\x17.agent.v1.PreviewResultH\x00R\apreview\x126\n" +
 	"\tresources\x18\x15 \x01(\v2\x16.agent.v1.ResourceListH\x00R\tresources\x120\n" +
-	"\aupdates\x18\x1e \x01(\v2\x14.agent.v1.UpdateListH\x00R\aupdates\x129\n" +
+	"\aupdates\x18\x1e \x01(\v2\x14.agent.v1.UpdateListH\x00R\aupdates\x126\n" +
+	"\n" +
+	"resolution\x182 \x01(\v2\x14.agent.v1.ResolutionH\x00R\n" +
+	"resolution\x123\n" +
+	"\bversions\x18F \x01(\v2\x15.agent.v1.VersionListH\x00R\bversions\x129\n" +
 	"\vexamination\x18\x05 \x01(\v2\x15.agent.v1.ExaminationH\x00R\vexamination\x12*\n" +
 	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04task\x12.\n" +
 	"\x06output\x18\a \x01(\v2\x14.agent.v1.OutputPartH\x00R\x06output\x12+\n" +
@@ -9894,12 +10071,15 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05Probe\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05ports\x18\x02 \x03(\rR\x05ports\x12!\n" +
-	"\fconnect_only\x18\x03 \x01(\bR\vconnectOnly\"k\n" +
+	"\fconnect_only\x18\x03 \x01(\bR\vconnectOnly\"\x8f\x01\n" +
 	"\aPreview\x12+\n" +
 	"\adesired\x18\x01 \x01(\v2\x11.agent.v1.DesiredR\adesired\x123\n" +
 	"\n" +
 	"components\x18\x02 \x03(\v2\x13.agent.v1.ComponentR\n" +
-	"components\"}\n" +
+	"components\x12\"\n" +
+	"\fconsequences\x18P \x01(\bR\fconsequences\"=\n" +
+	"\fCheckInstall\x12-\n" +
+	"\bpackages\x18\x01 \x03(\v2\x11.agent.v1.PackageR\bpackages\"}\n" +
 	"\rPreviewResult\x12:\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x18.agent.v1.ResourceChangeR\vdifferences\x12\x18\n" +
 	"\achecked\x18\x02 \x01(\rR\achecked\x12\x16\n" +
@@ -10168,7 +10348,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\bleft_out\x18\x02 \x03(\tR\aleftOut\"O\n" +
 	"\x0fOperatingSystem\x12\"\n" +
 	"\fdistribution\x18\x01 \x01(\tR\fdistribution\x12\x18\n" +
-	"\arelease\x18\x02 \x01(\tR\arelease\"\x86\x0e\n" +
+	"\arelease\x18\x02 \x01(\tR\arelease\"\xc0\x0e\n" +
 	"\rPoolComponent\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x128\n" +
 	"\frepositories\x18\x02 \x03(\v2\x14.agent.v1.RepositoryR\frepositories\x12-\n" +
@@ -10207,7 +10387,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x14structured_variables\x18  \x03(\v20.agent.v1.PoolComponent.StructuredVariablesEntryR\x13structuredVariables\x12+\n" +
 	"\abackups\x18! \x01(\v2\x11.agent.v1.BackupsR\abackups\x12#\n" +
 	"\rkeep_hostname\x18\" \x01(\bR\fkeepHostname\x12@\n" +
-	"\x0fpublished_ports\x18( \x03(\v2\x17.agent.v1.PublishedPortR\x0epublishedPorts\x1a<\n" +
+	"\x0fpublished_ports\x18( \x03(\v2\x17.agent.v1.PublishedPortR\x0epublishedPorts\x128\n" +
+	"\fpackage_lock\x182 \x01(\v2\x15.agent.v1.PackageLockR\vpackageLock\x1a<\n" +
 	"\x0eVariablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -10520,7 +10701,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x1a\n" +
 	"\bevidence\x18\x04 \x03(\tR\bevidence\x12\x12\n" +
 	"\x04next\x18\x05 \x01(\tR\x04next\x12\x18\n" +
-	"\acommand\x18\x06 \x01(\tR\acommand\"\x90\x03\n" +
+	"\acommand\x18\x06 \x01(\tR\acommand\"\xb9\x03\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -10535,7 +10716,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\vfilesystems\x18\t \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\x12.\n" +
 	"\x06backup\x18\n" +
 	" \x01(\v2\x16.agent.v1.BackupReportR\x06backup\x12\x19\n" +
-	"\bssh_port\x18\x14 \x01(\rR\asshPort\"L\n" +
+	"\bssh_port\x18\x14 \x01(\rR\asshPort\x12'\n" +
+	"\x0fpackages_digest\x18F \x01(\tR\x0epackagesDigest\"L\n" +
 	"\tReportAck\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12#\n" +
 	"\rproofs_digest\x18\x02 \x01(\fR\fproofsDigest\"\x90\b\n" +
@@ -10677,7 +10859,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
@@ -10711,273 +10893,286 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*ReachList)(nil),              // 29: agent.v1.ReachList
 	(*Probe)(nil),                  // 30: agent.v1.Probe
 	(*Preview)(nil),                // 31: agent.v1.Preview
-	(*PreviewResult)(nil),          // 32: agent.v1.PreviewResult
-	(*Enforce)(nil),                // 33: agent.v1.Enforce
-	(*Leave)(nil),                  // 34: agent.v1.Leave
-	(*LeaveResult)(nil),            // 35: agent.v1.LeaveResult
-	(*ListResources)(nil),          // 36: agent.v1.ListResources
-	(*ResourceList)(nil),           // 37: agent.v1.ResourceList
-	(*Upgrade)(nil),                // 38: agent.v1.Upgrade
-	(*Reboot)(nil),                 // 39: agent.v1.Reboot
-	(*Task)(nil),                   // 40: agent.v1.Task
-	(*TaskResult)(nil),             // 41: agent.v1.TaskResult
-	(*UnmaskedOutput)(nil),         // 42: agent.v1.UnmaskedOutput
-	(*Mask)(nil),                   // 43: agent.v1.Mask
-	(*ReadOutput)(nil),             // 44: agent.v1.ReadOutput
-	(*OutputPart)(nil),             // 45: agent.v1.OutputPart
-	(*OutputChunk)(nil),            // 46: agent.v1.OutputChunk
-	(*TaskFile)(nil),               // 47: agent.v1.TaskFile
-	(*Examine)(nil),                // 48: agent.v1.Examine
-	(*Examination)(nil),            // 49: agent.v1.Examination
-	(*CheckOutcome)(nil),           // 50: agent.v1.CheckOutcome
-	(*Check)(nil),                  // 51: agent.v1.Check
-	(*Hello)(nil),                  // 52: agent.v1.Hello
-	(*Welcome)(nil),                // 53: agent.v1.Welcome
-	(*Desired)(nil),                // 54: agent.v1.Desired
-	(*Update)(nil),                 // 55: agent.v1.Update
-	(*MemberUpdate)(nil),           // 56: agent.v1.MemberUpdate
-	(*MemberChanges)(nil),          // 57: agent.v1.MemberChanges
-	(*Hold)(nil),                   // 58: agent.v1.Hold
-	(*ComponentRef)(nil),           // 59: agent.v1.ComponentRef
-	(*Want)(nil),                   // 60: agent.v1.Want
-	(*Component)(nil),              // 61: agent.v1.Component
-	(*MachineComponent)(nil),       // 62: agent.v1.MachineComponent
-	(*Copy)(nil),                   // 63: agent.v1.Copy
-	(*CopyProgress)(nil),           // 64: agent.v1.CopyProgress
-	(*VpnMember)(nil),              // 65: agent.v1.VpnMember
-	(*VpnComponent)(nil),           // 66: agent.v1.VpnComponent
-	(*VpnNode)(nil),                // 67: agent.v1.VpnNode
-	(*Recipe)(nil),                 // 68: agent.v1.Recipe
-	(*BakeResult)(nil),             // 69: agent.v1.BakeResult
-	(*OperatingSystem)(nil),        // 70: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),          // 71: agent.v1.PoolComponent
-	(*PublishedPort)(nil),          // 72: agent.v1.PublishedPort
-	(*Backups)(nil),                // 73: agent.v1.Backups
-	(*BackupReport)(nil),           // 74: agent.v1.BackupReport
-	(*Command)(nil),                // 75: agent.v1.Command
-	(*Timer)(nil),                  // 76: agent.v1.Timer
-	(*Certificate)(nil),            // 77: agent.v1.Certificate
-	(*Repository)(nil),             // 78: agent.v1.Repository
-	(*Package)(nil),                // 79: agent.v1.Package
-	(*Download)(nil),               // 80: agent.v1.Download
-	(*Group)(nil),                  // 81: agent.v1.Group
-	(*Ssh)(nil),                    // 82: agent.v1.Ssh
-	(*KernelModule)(nil),           // 83: agent.v1.KernelModule
-	(*Swap)(nil),                   // 84: agent.v1.Swap
-	(*Filesystem)(nil),             // 85: agent.v1.Filesystem
-	(*Networking)(nil),             // 86: agent.v1.Networking
-	(*Route)(nil),                  // 87: agent.v1.Route
-	(*OsPolicy)(nil),               // 88: agent.v1.OsPolicy
-	(*File)(nil),                   // 89: agent.v1.File
-	(*Parts)(nil),                  // 90: agent.v1.Parts
-	(*Part)(nil),                   // 91: agent.v1.Part
-	(*User)(nil),                   // 92: agent.v1.User
-	(*Firewall)(nil),               // 93: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 94: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 95: agent.v1.PortRange
-	(*Service)(nil),                // 96: agent.v1.Service
-	(*Dependency)(nil),             // 97: agent.v1.Dependency
-	(*Initializer)(nil),            // 98: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 99: agent.v1.MemberChunk
-	(*Member)(nil),                 // 100: agent.v1.Member
-	(*Report)(nil),                 // 101: agent.v1.Report
-	(*Reclaim)(nil),                // 102: agent.v1.Reclaim
-	(*Failure)(nil),                // 103: agent.v1.Failure
-	(*Facts)(nil),                  // 104: agent.v1.Facts
-	(*ReportAck)(nil),              // 105: agent.v1.ReportAck
-	(*Proof)(nil),                  // 106: agent.v1.Proof
-	(*ResourceChange)(nil),         // 107: agent.v1.ResourceChange
-	(*Exec)(nil),                   // 108: agent.v1.Exec
-	(*ExecCancel)(nil),             // 109: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 110: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 111: agent.v1.Verify
-	(*VerifyDone)(nil),             // 112: agent.v1.VerifyDone
-	nil,                            // 113: agent.v1.Task.EnvironmentEntry
-	nil,                            // 114: agent.v1.Task.SecretsEntry
-	nil,                            // 115: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 116: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 117: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 118: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 119: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 120: agent.v1.Backups.EnvironmentEntry
-	nil,                            // 121: agent.v1.Backups.KeepEntry
-	nil,                            // 122: agent.v1.Command.EnvironmentEntry
-	nil,                            // 123: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 124: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil),  // 125: google.protobuf.Timestamp
-	(*ListUpdates)(nil),            // 126: agent.v1.ListUpdates
-	(*UpdateList)(nil),             // 127: agent.v1.UpdateList
-	(*durationpb.Duration)(nil),    // 128: google.protobuf.Duration
+	(*CheckInstall)(nil),           // 32: agent.v1.CheckInstall
+	(*PreviewResult)(nil),          // 33: agent.v1.PreviewResult
+	(*Enforce)(nil),                // 34: agent.v1.Enforce
+	(*Leave)(nil),                  // 35: agent.v1.Leave
+	(*LeaveResult)(nil),            // 36: agent.v1.LeaveResult
+	(*ListResources)(nil),          // 37: agent.v1.ListResources
+	(*ResourceList)(nil),           // 38: agent.v1.ResourceList
+	(*Upgrade)(nil),                // 39: agent.v1.Upgrade
+	(*Reboot)(nil),                 // 40: agent.v1.Reboot
+	(*Task)(nil),                   // 41: agent.v1.Task
+	(*TaskResult)(nil),             // 42: agent.v1.TaskResult
+	(*UnmaskedOutput)(nil),         // 43: agent.v1.UnmaskedOutput
+	(*Mask)(nil),                   // 44: agent.v1.Mask
+	(*ReadOutput)(nil),             // 45: agent.v1.ReadOutput
+	(*OutputPart)(nil),             // 46: agent.v1.OutputPart
+	(*OutputChunk)(nil),            // 47: agent.v1.OutputChunk
+	(*TaskFile)(nil),               // 48: agent.v1.TaskFile
+	(*Examine)(nil),                // 49: agent.v1.Examine
+	(*Examination)(nil),            // 50: agent.v1.Examination
+	(*CheckOutcome)(nil),           // 51: agent.v1.CheckOutcome
+	(*Check)(nil),                  // 52: agent.v1.Check
+	(*Hello)(nil),                  // 53: agent.v1.Hello
+	(*Welcome)(nil),                // 54: agent.v1.Welcome
+	(*Desired)(nil),                // 55: agent.v1.Desired
+	(*Update)(nil),                 // 56: agent.v1.Update
+	(*MemberUpdate)(nil),           // 57: agent.v1.MemberUpdate
+	(*MemberChanges)(nil),          // 58: agent.v1.MemberChanges
+	(*Hold)(nil),                   // 59: agent.v1.Hold
+	(*ComponentRef)(nil),           // 60: agent.v1.ComponentRef
+	(*Want)(nil),                   // 61: agent.v1.Want
+	(*Component)(nil),              // 62: agent.v1.Component
+	(*MachineComponent)(nil),       // 63: agent.v1.MachineComponent
+	(*Copy)(nil),                   // 64: agent.v1.Copy
+	(*CopyProgress)(nil),           // 65: agent.v1.CopyProgress
+	(*VpnMember)(nil),              // 66: agent.v1.VpnMember
+	(*VpnComponent)(nil),           // 67: agent.v1.VpnComponent
+	(*VpnNode)(nil),                // 68: agent.v1.VpnNode
+	(*Recipe)(nil),                 // 69: agent.v1.Recipe
+	(*BakeResult)(nil),             // 70: agent.v1.BakeResult
+	(*OperatingSystem)(nil),        // 71: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),          // 72: agent.v1.PoolComponent
+	(*PublishedPort)(nil),          // 73: agent.v1.PublishedPort
+	(*Backups)(nil),                // 74: agent.v1.Backups
+	(*BackupReport)(nil),           // 75: agent.v1.BackupReport
+	(*Command)(nil),                // 76: agent.v1.Command
+	(*Timer)(nil),                  // 77: agent.v1.Timer
+	(*Certificate)(nil),            // 78: agent.v1.Certificate
+	(*Repository)(nil),             // 79: agent.v1.Repository
+	(*Package)(nil),                // 80: agent.v1.Package
+	(*Download)(nil),               // 81: agent.v1.Download
+	(*Group)(nil),                  // 82: agent.v1.Group
+	(*Ssh)(nil),                    // 83: agent.v1.Ssh
+	(*KernelModule)(nil),           // 84: agent.v1.KernelModule
+	(*Swap)(nil),                   // 85: agent.v1.Swap
+	(*Filesystem)(nil),             // 86: agent.v1.Filesystem
+	(*Networking)(nil),             // 87: agent.v1.Networking
+	(*Route)(nil),                  // 88: agent.v1.Route
+	(*OsPolicy)(nil),               // 89: agent.v1.OsPolicy
+	(*File)(nil),                   // 90: agent.v1.File
+	(*Parts)(nil),                  // 91: agent.v1.Parts
+	(*Part)(nil),                   // 92: agent.v1.Part
+	(*User)(nil),                   // 93: agent.v1.User
+	(*Firewall)(nil),               // 94: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 95: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 96: agent.v1.PortRange
+	(*Service)(nil),                // 97: agent.v1.Service
+	(*Dependency)(nil),             // 98: agent.v1.Dependency
+	(*Initializer)(nil),            // 99: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 100: agent.v1.MemberChunk
+	(*Member)(nil),                 // 101: agent.v1.Member
+	(*Report)(nil),                 // 102: agent.v1.Report
+	(*Reclaim)(nil),                // 103: agent.v1.Reclaim
+	(*Failure)(nil),                // 104: agent.v1.Failure
+	(*Facts)(nil),                  // 105: agent.v1.Facts
+	(*ReportAck)(nil),              // 106: agent.v1.ReportAck
+	(*Proof)(nil),                  // 107: agent.v1.Proof
+	(*ResourceChange)(nil),         // 108: agent.v1.ResourceChange
+	(*Exec)(nil),                   // 109: agent.v1.Exec
+	(*ExecCancel)(nil),             // 110: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 111: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 112: agent.v1.Verify
+	(*VerifyDone)(nil),             // 113: agent.v1.VerifyDone
+	nil,                            // 114: agent.v1.Task.EnvironmentEntry
+	nil,                            // 115: agent.v1.Task.SecretsEntry
+	nil,                            // 116: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 117: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 118: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 119: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 120: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 121: agent.v1.Backups.EnvironmentEntry
+	nil,                            // 122: agent.v1.Backups.KeepEntry
+	nil,                            // 123: agent.v1.Command.EnvironmentEntry
+	nil,                            // 124: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 125: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil),  // 126: google.protobuf.Timestamp
+	(*ListUpdates)(nil),            // 127: agent.v1.ListUpdates
+	(*ResolvePackages)(nil),        // 128: agent.v1.ResolvePackages
+	(*ListVersions)(nil),           // 129: agent.v1.ListVersions
+	(*UpdateList)(nil),             // 130: agent.v1.UpdateList
+	(*Resolution)(nil),             // 131: agent.v1.Resolution
+	(*VersionList)(nil),            // 132: agent.v1.VersionList
+	(*durationpb.Duration)(nil),    // 133: google.protobuf.Duration
+	(*PackageLock)(nil),            // 134: agent.v1.PackageLock
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	125, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	125, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	126, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	126, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	52,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	60,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	101, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	110, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	112, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	53,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	61,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	102, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	111, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	113, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	24,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	53,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	54,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	61,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	108, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	109, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	111, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	105, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	54,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	55,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	62,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	109, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	110, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	112, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	106, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	20,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	23,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	55,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
+	56,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
 	30,  // 21: agent.v1.Ask.probe:type_name -> agent.v1.Probe
 	31,  // 22: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	36,  // 23: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	126, // 24: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
-	38,  // 25: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	39,  // 26: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	48,  // 27: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	40,  // 28: agent.v1.Ask.task:type_name -> agent.v1.Task
-	44,  // 29: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
-	33,  // 30: agent.v1.Ask.enforce:type_name -> agent.v1.Enforce
-	34,  // 31: agent.v1.Ask.leave:type_name -> agent.v1.Leave
-	25,  // 32: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	29,  // 33: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	32,  // 34: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	37,  // 35: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	127, // 36: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
-	49,  // 37: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	41,  // 38: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	45,  // 39: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
-	35,  // 40: agent.v1.Answer.left:type_name -> agent.v1.LeaveResult
-	26,  // 41: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	125, // 42: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	28,  // 43: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	27,  // 44: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
-	127, // 45: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
-	125, // 46: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
-	5,   // 47: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	54,  // 48: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	61,  // 49: agent.v1.Preview.components:type_name -> agent.v1.Component
-	107, // 50: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	107, // 51: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	113, // 52: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	128, // 53: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	128, // 54: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	114, // 55: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
-	43,  // 56: agent.v1.Task.masks:type_name -> agent.v1.Mask
-	47,  // 57: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	125, // 58: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	125, // 59: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	42,  // 60: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
-	43,  // 61: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
-	128, // 62: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
-	46,  // 63: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
-	51,  // 64: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	50,  // 65: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	128, // 66: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	125, // 67: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	125, // 68: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	20,  // 69: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	59,  // 70: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	58,  // 71: agent.v1.Desired.hold:type_name -> agent.v1.Hold
-	59,  // 72: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
-	58,  // 73: agent.v1.Update.hold:type_name -> agent.v1.Hold
-	56,  // 74: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
-	100, // 75: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
-	125, // 76: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	70,  // 77: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	115, // 78: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	65,  // 79: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	116, // 80: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	63,  // 81: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
-	67,  // 82: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	62,  // 83: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
-	71,  // 84: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
-	78,  // 85: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	79,  // 86: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	89,  // 87: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	92,  // 88: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	128, // 89: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	93,  // 90: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	96,  // 91: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	117, // 92: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	80,  // 93: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	81,  // 94: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	82,  // 95: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	118, // 96: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	83,  // 97: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	84,  // 98: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	85,  // 99: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	86,  // 100: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	88,  // 101: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	7,   // 102: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	51,  // 103: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	75,  // 104: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	76,  // 105: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	77,  // 106: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	119, // 107: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	73,  // 108: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
-	72,  // 109: agent.v1.PoolComponent.published_ports:type_name -> agent.v1.PublishedPort
-	120, // 110: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
-	121, // 111: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
-	128, // 112: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
-	128, // 113: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
-	128, // 114: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
-	125, // 115: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
-	122, // 116: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	128, // 117: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	123, // 118: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	128, // 119: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	124, // 120: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	87,  // 121: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	90,  // 122: agent.v1.File.parts:type_name -> agent.v1.Parts
-	91,  // 123: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	94,  // 124: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	94,  // 125: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	95,  // 126: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	97,  // 127: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	98,  // 128: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	128, // 129: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	100, // 130: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	106, // 131: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	107, // 132: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	104, // 133: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	103, // 134: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	102, // 135: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	64,  // 136: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 137: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	28,  // 138: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	74,  // 139: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
-	1,   // 140: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	103, // 141: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	125, // 142: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	103, // 143: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	128, // 144: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 145: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 146: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 147: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 148: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 149: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 150: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 151: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 152: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 153: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 154: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 155: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 156: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 157: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 158: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 159: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 160: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 161: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 162: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	154, // [154:163] is the sub-list for method output_type
-	145, // [145:154] is the sub-list for method input_type
-	145, // [145:145] is the sub-list for extension type_name
-	145, // [145:145] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	32,  // 23: agent.v1.Ask.check_install:type_name -> agent.v1.CheckInstall
+	37,  // 24: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	127, // 25: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
+	128, // 26: agent.v1.Ask.resolve_packages:type_name -> agent.v1.ResolvePackages
+	129, // 27: agent.v1.Ask.list_versions:type_name -> agent.v1.ListVersions
+	39,  // 28: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	40,  // 29: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	49,  // 30: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	41,  // 31: agent.v1.Ask.task:type_name -> agent.v1.Task
+	45,  // 32: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
+	34,  // 33: agent.v1.Ask.enforce:type_name -> agent.v1.Enforce
+	35,  // 34: agent.v1.Ask.leave:type_name -> agent.v1.Leave
+	25,  // 35: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	29,  // 36: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	33,  // 37: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	38,  // 38: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	130, // 39: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
+	131, // 40: agent.v1.Answer.resolution:type_name -> agent.v1.Resolution
+	132, // 41: agent.v1.Answer.versions:type_name -> agent.v1.VersionList
+	50,  // 42: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	42,  // 43: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	46,  // 44: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
+	36,  // 45: agent.v1.Answer.left:type_name -> agent.v1.LeaveResult
+	26,  // 46: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	126, // 47: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	28,  // 48: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	27,  // 49: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
+	130, // 50: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
+	126, // 51: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
+	5,   // 52: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	55,  // 53: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	62,  // 54: agent.v1.Preview.components:type_name -> agent.v1.Component
+	80,  // 55: agent.v1.CheckInstall.packages:type_name -> agent.v1.Package
+	108, // 56: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	108, // 57: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	114, // 58: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	133, // 59: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	133, // 60: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	115, // 61: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	44,  // 62: agent.v1.Task.masks:type_name -> agent.v1.Mask
+	48,  // 63: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	126, // 64: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	126, // 65: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	43,  // 66: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
+	44,  // 67: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
+	133, // 68: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	47,  // 69: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
+	52,  // 70: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	51,  // 71: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	133, // 72: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	126, // 73: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	126, // 74: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	20,  // 75: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	60,  // 76: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	59,  // 77: agent.v1.Desired.hold:type_name -> agent.v1.Hold
+	60,  // 78: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
+	59,  // 79: agent.v1.Update.hold:type_name -> agent.v1.Hold
+	57,  // 80: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
+	101, // 81: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	126, // 82: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	71,  // 83: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	116, // 84: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	66,  // 85: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	117, // 86: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	64,  // 87: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
+	68,  // 88: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	63,  // 89: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
+	72,  // 90: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
+	79,  // 91: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	80,  // 92: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	90,  // 93: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	93,  // 94: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	133, // 95: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	94,  // 96: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	97,  // 97: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	118, // 98: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	81,  // 99: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	82,  // 100: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	83,  // 101: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	119, // 102: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	84,  // 103: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	85,  // 104: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	86,  // 105: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	87,  // 106: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	89,  // 107: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	7,   // 108: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	52,  // 109: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	76,  // 110: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	77,  // 111: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	78,  // 112: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	120, // 113: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	74,  // 114: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
+	73,  // 115: agent.v1.PoolComponent.published_ports:type_name -> agent.v1.PublishedPort
+	134, // 116: agent.v1.PoolComponent.package_lock:type_name -> agent.v1.PackageLock
+	121, // 117: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
+	122, // 118: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
+	133, // 119: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
+	133, // 120: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
+	133, // 121: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
+	126, // 122: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
+	123, // 123: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	133, // 124: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	124, // 125: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	133, // 126: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	125, // 127: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	88,  // 128: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	91,  // 129: agent.v1.File.parts:type_name -> agent.v1.Parts
+	92,  // 130: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	95,  // 131: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	95,  // 132: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	96,  // 133: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	98,  // 134: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	99,  // 135: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	133, // 136: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	101, // 137: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	107, // 138: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	108, // 139: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	105, // 140: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	104, // 141: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	103, // 142: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	65,  // 143: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 144: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	28,  // 145: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	75,  // 146: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
+	1,   // 147: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	104, // 148: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	126, // 149: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	104, // 150: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	133, // 151: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 152: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 153: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 154: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 155: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 156: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 157: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 158: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 159: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 160: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 161: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 162: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 163: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 164: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 165: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 166: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 167: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 168: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 169: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	161, // [161:170] is the sub-list for method output_type
+	152, // [152:161] is the sub-list for method input_type
+	152, // [152:152] is the sub-list for extension type_name
+	152, // [152:152] is the sub-list for extension extendee
+	0,   // [0:152] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -10985,6 +11180,8 @@ func file_agent_v1_agent_proto_init() {
 	if File_agent_v1_agent_proto != nil {
 		return
 	}
+	file_agent_v1_lock_proto_init()
+	file_agent_v1_resolve_proto_init()
 	file_agent_v1_updates_proto_init()
 	file_agent_v1_agent_proto_msgTypes[18].OneofWrappers = []any{
 		(*AgentMessage_Hello)(nil),
@@ -11009,8 +11206,11 @@ func file_agent_v1_agent_proto_init() {
 	file_agent_v1_agent_proto_msgTypes[20].OneofWrappers = []any{
 		(*Ask_Probe)(nil),
 		(*Ask_Preview)(nil),
+		(*Ask_CheckInstall)(nil),
 		(*Ask_ListResources)(nil),
 		(*Ask_ListUpdates)(nil),
+		(*Ask_ResolvePackages)(nil),
+		(*Ask_ListVersions)(nil),
 		(*Ask_Upgrade)(nil),
 		(*Ask_Reboot)(nil),
 		(*Ask_Examine)(nil),
@@ -11022,9 +11222,12 @@ func file_agent_v1_agent_proto_init() {
 	}
 	file_agent_v1_agent_proto_msgTypes[21].OneofWrappers = []any{
 		(*Answer_Reached)(nil),
+		(*Answer_InstallObstacle)(nil),
 		(*Answer_Preview)(nil),
 		(*Answer_Resources)(nil),
 		(*Answer_Updates)(nil),
+		(*Answer_Resolution)(nil),
+		(*Answer_Versions)(nil),
 		(*Answer_Examination)(nil),
 		(*Answer_Task)(nil),
 		(*Answer_Output)(nil),
@@ -11032,7 +11235,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Measurement)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[23].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[86].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[87].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -11041,11 +11244,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[89].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[93].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[98].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[103].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[107].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[90].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[94].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[99].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[104].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[108].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -11057,7 +11260,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   122,
+			NumMessages:   123,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -324,6 +324,88 @@ func (x *ReplacedCode) GetFile() string {
 	return ""
 }
 
+// ListVersions asks the agent for the versions behind Facts.packages_digest.
+type ListVersions struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListVersions) Reset() {
+	*x = ListVersions{}
+	mi := &file_agent_v1_updates_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListVersions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListVersions) ProtoMessage() {}
+
+func (x *ListVersions) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_updates_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListVersions.ProtoReflect.Descriptor instead.
+func (*ListVersions) Descriptor() ([]byte, []int) {
+	return file_agent_v1_updates_proto_rawDescGZIP(), []int{4}
+}
+
+type VersionList struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The installed versions of the pool's listed packages and of all that they depend on, by name.
+	Versions      map[string]string `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionList) Reset() {
+	*x = VersionList{}
+	mi := &file_agent_v1_updates_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionList) ProtoMessage() {}
+
+func (x *VersionList) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_updates_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionList.ProtoReflect.Descriptor instead.
+func (*VersionList) Descriptor() ([]byte, []int) {
+	return file_agent_v1_updates_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *VersionList) GetVersions() map[string]string {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
 var File_agent_v1_updates_proto protoreflect.FileDescriptor
 
 const file_agent_v1_updates_proto_rawDesc = "" +
@@ -353,7 +435,13 @@ const file_agent_v1_updates_proto_rawDesc = "" +
 	"\x05older\x18\a \x01(\bR\x05older\"6\n" +
 	"\fReplacedCode\x12\x12\n" +
 	"\x04unit\x18\x01 \x01(\tR\x04unit\x12\x12\n" +
-	"\x04file\x18\x02 \x01(\tR\x04fileB9Z7github.com/provisionr/provisionr/proto/agent/v1;agentv1b\x06proto3"
+	"\x04file\x18\x02 \x01(\tR\x04file\"\x0e\n" +
+	"\fListVersions\"\x8b\x01\n" +
+	"\vVersionList\x12?\n" +
+	"\bversions\x18\x01 \x03(\v2#.agent.v1.VersionList.VersionsEntryR\bversions\x1a;\n" +
+	"\rVersionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B9Z7github.com/provisionr/provisionr/proto/agent/v1;agentv1b\x06proto3"
 
 var (
 	file_agent_v1_updates_proto_rawDescOnce sync.Once
@@ -367,23 +455,27 @@ func file_agent_v1_updates_proto_rawDescGZIP() []byte {
 	return file_agent_v1_updates_proto_rawDescData
 }
 
-var file_agent_v1_updates_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_agent_v1_updates_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_agent_v1_updates_proto_goTypes = []any{
 	(*ListUpdates)(nil),         // 0: agent.v1.ListUpdates
 	(*UpdateList)(nil),          // 1: agent.v1.UpdateList
 	(*InstalledPackage)(nil),    // 2: agent.v1.InstalledPackage
 	(*ReplacedCode)(nil),        // 3: agent.v1.ReplacedCode
-	(*durationpb.Duration)(nil), // 4: google.protobuf.Duration
+	(*ListVersions)(nil),        // 4: agent.v1.ListVersions
+	(*VersionList)(nil),         // 5: agent.v1.VersionList
+	nil,                         // 6: agent.v1.VersionList.VersionsEntry
+	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
 }
 var file_agent_v1_updates_proto_depIdxs = []int32{
 	2, // 0: agent.v1.UpdateList.packages:type_name -> agent.v1.InstalledPackage
-	4, // 1: agent.v1.UpdateList.lists_age:type_name -> google.protobuf.Duration
+	7, // 1: agent.v1.UpdateList.lists_age:type_name -> google.protobuf.Duration
 	3, // 2: agent.v1.UpdateList.restarts:type_name -> agent.v1.ReplacedCode
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	6, // 3: agent.v1.VersionList.versions:type_name -> agent.v1.VersionList.VersionsEntry
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_updates_proto_init() }
@@ -397,7 +489,7 @@ func file_agent_v1_updates_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_updates_proto_rawDesc), len(file_agent_v1_updates_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -31,6 +31,7 @@ type Repository struct {
 	// The repository's base URLs, http or https.
 	Uris []string `protobuf:"bytes,2,rep,name=uris,proto3" json:"uris,omitempty"`
 	// Release names, for example bookworm. Required for apt; not allowed for dnf.
+	// For a flat repository, give its directory with a final slash, for example ./, and no components.
 	Suites []string `protobuf:"bytes,3,rep,name=suites,proto3" json:"suites,omitempty"`
 	// For apt: archive components, for example main.
 	Components []string `protobuf:"bytes,4,rep,name=components,proto3" json:"components,omitempty"`
@@ -2319,12 +2320,12 @@ var File_provisionr_v1_assumptions_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\n" +
-	"\x1fprovisionr/v1/assumptions.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x18provisionr/v1/meta.proto\"\xd8\x05\n" +
+	"\x1fprovisionr/v1/assumptions.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x18provisionr/v1/meta.proto\"\xff\x05\n" +
 	"\n" +
 	"Repository\x12A\n" +
 	"\x04name\x18\x01 \x01(\tB-\xbaH*\xc8\x01\x01r%\x18?2!^[a-z0-9]([-a-z0-9_.]*[a-z0-9])?$R\x04name\x125\n" +
-	"\x04uris\x18\x02 \x03(\tB!\xbaH\x1e\x92\x01\x1b\b\x01\x10\b\"\x15r\x132\x11^https?://[^\\s]+$R\x04uris\x12C\n" +
-	"\x06suites\x18\x03 \x03(\tB+\xbaH(\x92\x01%\x10\b\"!r\x1f2\x1d^[A-Za-z0-9][A-Za-z0-9./_-]*$R\x06suites\x12K\n" +
+	"\x04uris\x18\x02 \x03(\tB!\xbaH\x1e\x92\x01\x1b\b\x01\x10\b\"\x15r\x132\x11^https?://[^\\s]+$R\x04uris\x12j\n" +
+	"\x06suites\x18\x03 \x03(\tBR\xbaHO\x92\x01L\x10\b\"HrF2D^([A-Za-z0-9][A-Za-z0-9./_-]*|[.]?/([A-Za-z0-9][A-Za-z0-9./_-]*/)?)$R\x06suites\x12K\n" +
 	"\n" +
 	"components\x18\x04 \x03(\tB+\xbaH(\x92\x01%\x10\x10\"!r\x1f2\x1d^[A-Za-z0-9][A-Za-z0-9./_-]*$R\n" +
 	"components\x12X\n" +

@@ -311,6 +311,10 @@ type MemberStatus struct {
 	AuditError string `protobuf:"bytes,12,opt,name=audit_error,json=auditError,proto3" json:"audit_error,omitempty"`
 	// Why the member has recently been too slow to serve its agents, for example a pause of its process. Empty if it keeps up.
 	Behind string `protobuf:"bytes,13,opt,name=behind,proto3" json:"behind,omitempty"`
+	// Why the member lacks files of package locks, with the remedy. Empty if it has them all or is still copying them.
+	FilesError string `protobuf:"bytes,14,opt,name=files_error,json=filesError,proto3" json:"files_error,omitempty"`
+	// The size of the files that the member keeps for package locks.
+	FilesBytes uint64 `protobuf:"varint,15,opt,name=files_bytes,json=filesBytes,proto3" json:"files_bytes,omitempty"`
 	// The size of the file system that holds the member's data, and the space available on it.
 	DiskSizeBytes      uint64 `protobuf:"varint,30,opt,name=disk_size_bytes,json=diskSizeBytes,proto3" json:"disk_size_bytes,omitempty"`
 	DiskAvailableBytes uint64 `protobuf:"varint,31,opt,name=disk_available_bytes,json=diskAvailableBytes,proto3" json:"disk_available_bytes,omitempty"`
@@ -442,6 +446,20 @@ func (x *MemberStatus) GetBehind() string {
 	return ""
 }
 
+func (x *MemberStatus) GetFilesError() string {
+	if x != nil {
+		return x.FilesError
+	}
+	return ""
+}
+
+func (x *MemberStatus) GetFilesBytes() uint64 {
+	if x != nil {
+		return x.FilesBytes
+	}
+	return 0
+}
+
 func (x *MemberStatus) GetDiskSizeBytes() uint64 {
 	if x != nil {
 		return x.DiskSizeBytes
@@ -502,7 +520,7 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"nameServer\x1a?\n" +
 	"\x11NetworkHostsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa0\x05\n" +
 	"\fMemberStatus\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.provisionr.v1.MemberR\x06member\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\bR\x06leader\x12\x14\n" +
@@ -519,7 +537,11 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\fbackup_error\x18\v \x01(\tR\vbackupError\x12\x1f\n" +
 	"\vaudit_error\x18\f \x01(\tR\n" +
 	"auditError\x12\x16\n" +
-	"\x06behind\x18\r \x01(\tR\x06behind\x12&\n" +
+	"\x06behind\x18\r \x01(\tR\x06behind\x12\x1f\n" +
+	"\vfiles_error\x18\x0e \x01(\tR\n" +
+	"filesError\x12\x1f\n" +
+	"\vfiles_bytes\x18\x0f \x01(\x04R\n" +
+	"filesBytes\x12&\n" +
 	"\x0fdisk_size_bytes\x18\x1e \x01(\x04R\rdiskSizeBytes\x120\n" +
 	"\x14disk_available_bytes\x18\x1f \x01(\x04R\x12diskAvailableBytes\x12\x1f\n" +
 	"\vdns_queries\x18  \x03(\x04R\n" +

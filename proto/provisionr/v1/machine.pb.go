@@ -1210,9 +1210,11 @@ type Facts struct {
 	// Set if the machine is to be backed up.
 	Backup *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
 	// The port of sshd, if the machine's own configuration keeps it off its pool's.
-	SshPort       uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SshPort uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
+	// A digest of the installed versions of the pool's listed packages and their dependencies. Empty if there are none, or they are unknown.
+	PackagesDigest string `protobuf:"bytes,70,opt,name=packages_digest,json=packagesDigest,proto3" json:"packages_digest,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Facts) Reset() {
@@ -1320,6 +1322,13 @@ func (x *Facts) GetSshPort() uint32 {
 		return x.SshPort
 	}
 	return 0
+}
+
+func (x *Facts) GetPackagesDigest() string {
+	if x != nil {
+		return x.PackagesDigest
+	}
+	return ""
 }
 
 // DiskUsage is how full a file system is.
@@ -3231,7 +3240,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xa6\x03\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xd5\x03\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -3246,7 +3255,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\vfilesystems\x18\t \x03(\v2\x18.provisionr.v1.DiskUsageB\x04\xb0\xed\x18\x06R\vfilesystems\x129\n" +
 	"\x06backup\x18\n" +
 	" \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\x12\x1f\n" +
-	"\bssh_port\x18\x14 \x01(\rB\x04\xb0\xed\x18\bR\asshPort\"\xaa\x01\n" +
+	"\bssh_port\x18\x14 \x01(\rB\x04\xb0\xed\x18\bR\asshPort\x12-\n" +
+	"\x0fpackages_digest\x18F \x01(\tB\x04\xb0\xed\x18\bR\x0epackagesDigest\"\xaa\x01\n" +
 	"\tDiskUsage\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
 	"\n" +

@@ -41,6 +41,8 @@ const (
 	WaitKind_WAIT_KIND_WINDOW WaitKind = 5
 	// A machine must first finish its job, drain, or recover.
 	WaitKind_WAIT_KIND_MACHINE WaitKind = 6
+	// The packages of the pool's lock have yet to be resolved.
+	WaitKind_WAIT_KIND_LOCK WaitKind = 7
 )
 
 // Enum value maps for WaitKind.
@@ -53,6 +55,7 @@ var (
 		4: "WAIT_KIND_BUDGET",
 		5: "WAIT_KIND_WINDOW",
 		6: "WAIT_KIND_MACHINE",
+		7: "WAIT_KIND_LOCK",
 	}
 	WaitKind_value = map[string]int32{
 		"WAIT_KIND_UNSPECIFIED": 0,
@@ -62,6 +65,7 @@ var (
 		"WAIT_KIND_BUDGET":      4,
 		"WAIT_KIND_WINDOW":      5,
 		"WAIT_KIND_MACHINE":     6,
+		"WAIT_KIND_LOCK":        7,
 	}
 )
 
@@ -182,6 +186,10 @@ const (
 	ConditionReason_CONDITION_REASON_MACHINES_FAILING ConditionReason = 11
 	// A machine cannot be deleted until somebody approves the loss or ends the pool's protection.
 	ConditionReason_CONDITION_REASON_LOSS_REFUSED ConditionReason = 12
+	// The packages of the pool's lock have yet to be resolved.
+	ConditionReason_CONDITION_REASON_LOCK_PENDING ConditionReason = 13
+	// The packages of the pool's lock cannot be resolved. The servers keep trying.
+	ConditionReason_CONDITION_REASON_LOCK_FAILING ConditionReason = 14
 )
 
 // Enum value maps for ConditionReason.
@@ -200,6 +208,8 @@ var (
 		10: "CONDITION_REASON_HALTED",
 		11: "CONDITION_REASON_MACHINES_FAILING",
 		12: "CONDITION_REASON_LOSS_REFUSED",
+		13: "CONDITION_REASON_LOCK_PENDING",
+		14: "CONDITION_REASON_LOCK_FAILING",
 	}
 	ConditionReason_value = map[string]int32{
 		"CONDITION_REASON_UNSPECIFIED":         0,
@@ -215,6 +225,8 @@ var (
 		"CONDITION_REASON_HALTED":              10,
 		"CONDITION_REASON_MACHINES_FAILING":    11,
 		"CONDITION_REASON_LOSS_REFUSED":        12,
+		"CONDITION_REASON_LOCK_PENDING":        13,
+		"CONDITION_REASON_LOCK_FAILING":        14,
 	}
 )
 
@@ -956,8 +968,12 @@ type Revision struct {
 	OpenEndpoints []string `protobuf:"bytes,40,rep,name=open_endpoints,json=openEndpoints,proto3" json:"open_endpoints,omitempty"`
 	// The proofs of the endpoints that must not listen only on wrong addresses: all but those that may have done so before this change.
 	EnforcedEndpoints []string `protobuf:"bytes,41,rep,name=enforced_endpoints,json=enforcedEndpoints,proto3" json:"enforced_endpoints,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The ID of the generation's package lock. Empty if the pool has none, or if its packages have yet to be resolved.
+	PackageLock string `protobuf:"bytes,50,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
+	// Why the last attempt to resolve the generation's packages failed, if it did.
+	LockFailure   string `protobuf:"bytes,51,opt,name=lock_failure,json=lockFailure,proto3" json:"lock_failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Revision) Reset() {
@@ -1088,6 +1104,20 @@ func (x *Revision) GetEnforcedEndpoints() []string {
 	return nil
 }
 
+func (x *Revision) GetPackageLock() string {
+	if x != nil {
+		return x.PackageLock
+	}
+	return ""
+}
+
+func (x *Revision) GetLockFailure() string {
+	if x != nil {
+		return x.LockFailure
+	}
+	return ""
+}
+
 // Undo says why a generation was rolled back.
 type Undo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1209,6 +1239,11 @@ type PoolSpec struct {
 	// after the pool's files, firewall and services are in place. List a daemon under services to keep it running or stopped, or to
 	// start it on Fedora. Other installed packages are left alone.
 	Packages []*Package `protobuf:"bytes,11,rep,name=packages,proto3" json:"packages,omitempty"`
+	// Gives every machine the same versions of the packages and their dependencies, from files that the servers keep along with the
+	// downloads. With auto, the versions are resolved once and stay until the manifest, `provisionr lock update` or an automatic
+	// upgrade changes them. With the ID of a stored lock, such as the one that a staging pool has proven, the pool gets exactly that
+	// lock. Only for Debian and Ubuntu. Default: each machine installs what the repositories offer at the time.
+	PackageLock string `protobuf:"bytes,90,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
 	// Files, directories and symbolic links.
 	Files []*File `protobuf:"bytes,12,rep,name=files,proto3" json:"files,omitempty"`
 	// Login accounts, with their SSH keys and sudo rights.
@@ -1457,6 +1492,13 @@ func (x *PoolSpec) GetPackages() []*Package {
 		return x.Packages
 	}
 	return nil
+}
+
+func (x *PoolSpec) GetPackageLock() string {
+	if x != nil {
+		return x.PackageLock
+	}
+	return ""
 }
 
 func (x *PoolSpec) GetFiles() []*File {
@@ -2698,7 +2740,11 @@ type PoolStatus struct {
 	// Set if the pool has backups.
 	Backups *BackupStatus `protobuf:"bytes,26,opt,name=backups,proto3" json:"backups,omitempty"`
 	// Available, UpToDate, Settled and Stalled, in this order. To wait for one of them, call Wait.
-	Conditions    []*Condition `protobuf:"bytes,30,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	Conditions []*Condition `protobuf:"bytes,30,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	// Set if the pool has spec.packageLock.
+	PackageLock *PackageLockStatus `protobuf:"bytes,40,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
+	// Where the pool's machines differ in their packages or running kernels. Empty while the pool changes, and in watches.
+	Differences   []*VersionDifference `protobuf:"bytes,70,rep,name=differences,proto3" json:"differences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2824,6 +2870,102 @@ func (x *PoolStatus) GetConditions() []*Condition {
 	return nil
 }
 
+func (x *PoolStatus) GetPackageLock() *PackageLockStatus {
+	if x != nil {
+		return x.PackageLock
+	}
+	return nil
+}
+
+func (x *PoolStatus) GetDifferences() []*VersionDifference {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
+// VersionDifference says that the machines of a pool have different versions of something. It fails no proof.
+type VersionDifference struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Either packages or kernel.
+	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The difference in one sentence.
+	Summary string `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
+	// Which machines have which version, one line for each package or kernel. Long lists are shortened.
+	Details []string `protobuf:"bytes,3,rep,name=details,proto3" json:"details,omitempty"`
+	// The command that gives the machines the same versions, or else shows more.
+	Command string `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
+	// True if the difference comes with the providers' images, so that there is nothing to do.
+	Expected      bool `protobuf:"varint,5,opt,name=expected,proto3" json:"expected,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionDifference) Reset() {
+	*x = VersionDifference{}
+	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionDifference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionDifference) ProtoMessage() {}
+
+func (x *VersionDifference) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionDifference.ProtoReflect.Descriptor instead.
+func (*VersionDifference) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *VersionDifference) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *VersionDifference) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *VersionDifference) GetDetails() []string {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
+func (x *VersionDifference) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *VersionDifference) GetExpected() bool {
+	if x != nil {
+		return x.Expected
+	}
+	return false
+}
+
 // Condition answers one question about a pool. Programs should decide by its status and reason; its message may be reworded.
 type Condition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2843,7 +2985,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +2997,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +3010,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Condition) GetType() ConditionType {
@@ -2926,7 +3068,7 @@ type PoolPlace struct {
 
 func (x *PoolPlace) Reset() {
 	*x = PoolPlace{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2938,7 +3080,7 @@ func (x *PoolPlace) String() string {
 func (*PoolPlace) ProtoMessage() {}
 
 func (x *PoolPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2951,7 +3093,7 @@ func (x *PoolPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolPlace.ProtoReflect.Descriptor instead.
 func (*PoolPlace) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PoolPlace) GetProvider() string {
@@ -2986,7 +3128,7 @@ type SlotFailure struct {
 
 func (x *SlotFailure) Reset() {
 	*x = SlotFailure{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[23]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3140,7 @@ func (x *SlotFailure) String() string {
 func (*SlotFailure) ProtoMessage() {}
 
 func (x *SlotFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[23]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3153,7 @@ func (x *SlotFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotFailure.ProtoReflect.Descriptor instead.
 func (*SlotFailure) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SlotFailure) GetSlot() string {
@@ -3032,7 +3174,7 @@ var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\x90\x05\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/lock.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\x90\x05\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -3095,7 +3237,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +
 	"\amachine\x18\x03 \x01(\tR\amachine\x128\n" +
-	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xb5\x05\n" +
+	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\x87\x06\n" +
 	"\bRevision\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -3112,7 +3254,9 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x0eslot_providers\x18\x1d \x03(\rB\x04\xb0\xed\x18\bR\rslotProviders\x129\n" +
 	"\bconsents\x18\x1e \x01(\v2\x17.provisionr.v1.ConsentsB\x04\xb0\xed\x18\bR\bconsents\x12+\n" +
 	"\x0eopen_endpoints\x18( \x03(\tB\x04\xb0\xed\x18\bR\ropenEndpoints\x123\n" +
-	"\x12enforced_endpoints\x18) \x03(\tB\x04\xb0\xed\x18\bR\x11enforcedEndpoints\x1a:\n" +
+	"\x12enforced_endpoints\x18) \x03(\tB\x04\xb0\xed\x18\bR\x11enforcedEndpoints\x12'\n" +
+	"\fpackage_lock\x182 \x01(\tB\x04\xb0\xed\x18\bR\vpackageLock\x12'\n" +
+	"\flock_failure\x183 \x01(\tB\x04\xb0\xed\x18\bR\vlockFailure\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"t\n" +
@@ -3120,7 +3264,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\tR\x04slot\x120\n" +
-	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\xd9(\n" +
+	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\x8d)\n" +
 	"\bPoolSpec\x12 \n" +
 	"\x04size\x18\x01 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01R\x04size\x12,\n" +
 	"\bmin_size\x18\x02 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01H\x00R\aminSize\x88\x01\x01\x12\x1e\n" +
@@ -3143,7 +3287,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\frepositories\x18\n" +
 	" \x03(\v2\x19.provisionr.v1.RepositoryB^\xbaH\x05\x92\x01\x02\x10@\xd0\xf1\x18\x01\xda\xf1\x18N\n" +
 	"\frepositories:>repository {name} is removed; its packages get no more updatesR\frepositories\x12G\n" +
-	"\bpackages\x18\v \x03(\v2\x16.provisionr.v1.PackageB\x13\xbaH\x06\x92\x01\x03\x10\xe8\a\xd0\xf1\x18\x01\xda\xf1\x18\x02\x18\x01R\bpackages\x128\n" +
+	"\bpackages\x18\v \x03(\v2\x16.provisionr.v1.PackageB\x13\xbaH\x06\x92\x01\x03\x10\xe8\a\xd0\xf1\x18\x01\xda\xf1\x18\x02\x18\x01R\bpackages\x122\n" +
+	"\fpackage_lock\x18Z \x01(\tB\x0f\xbaH\x04r\x02\x18@\xb0\xed\x18\b\xd0\xf1\x18\x01R\vpackageLock\x128\n" +
 	"\x05files\x18\f \x03(\v2\x13.provisionr.v1.FileB\r\xbaH\x06\x92\x01\x03\x10\xe8\a\xd0\xf1\x18\x01R\x05files\x12?\n" +
 	"\x05users\x18\r \x03(\v2\x1a.provisionr.v1.UserAccountB\r\xbaH\x06\x92\x01\x03\x10\xe8\a\xd0\xf1\x18\x01R\x05users\x12*\n" +
 	"\x03ntp\x18\x0e \x01(\v2\x12.provisionr.v1.NtpB\x04\xd0\xf1\x18\x01R\x03ntp\x129\n" +
@@ -3304,7 +3449,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"r\bR\x06hadoop\xda\xf1\x18\r\n" +
 	"\vhadoop.fqdnR\bprofiles\x12B\n" +
 	"\rhadoop_config\x18\x03 \x01(\tB\x1d\xbaH\x05r\x03\x18\x80\b\xb0\xed\x18\x05\xda\xf1\x18\r\n" +
-	"\vhadoop.javaR\fhadoopConfig\"\xcf\x03\n" +
+	"\vhadoop.javaR\fhadoopConfig\"\xd8\x04\n" +
 	"\n" +
 	"PoolStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\rR\x05ready\x12\x1a\n" +
@@ -3323,7 +3468,15 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\abackups\x18\x1a \x01(\v2\x1b.provisionr.v1.BackupStatusR\abackups\x128\n" +
 	"\n" +
 	"conditions\x18\x1e \x03(\v2\x18.provisionr.v1.ConditionR\n" +
-	"conditions\"\xf2\x01\n" +
+	"conditions\x12C\n" +
+	"\fpackage_lock\x18( \x01(\v2 .provisionr.v1.PackageLockStatusR\vpackageLock\x12B\n" +
+	"\vdifferences\x18F \x03(\v2 .provisionr.v1.VersionDifferenceR\vdifferences\"\x97\x01\n" +
+	"\x11VersionDifference\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\x12\x18\n" +
+	"\asummary\x18\x02 \x01(\tR\asummary\x12\x18\n" +
+	"\adetails\x18\x03 \x03(\tR\adetails\x12\x18\n" +
+	"\acommand\x18\x04 \x01(\tR\acommand\x12\x1a\n" +
+	"\bexpected\x18\x05 \x01(\bR\bexpected\"\xf2\x01\n" +
 	"\tCondition\x120\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1c.provisionr.v1.ConditionTypeR\x04type\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\bR\x06status\x126\n" +
@@ -3337,7 +3490,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\bmachines\x18\x03 \x01(\rR\bmachines\"S\n" +
 	"\vSlotFailure\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x120\n" +
-	"\afailure\x18\x02 \x01(\v2\x16.provisionr.v1.FailureR\afailure*\xab\x01\n" +
+	"\afailure\x18\x02 \x01(\v2\x16.provisionr.v1.FailureR\afailure*\xbf\x01\n" +
 	"\bWaitKind\x12\x19\n" +
 	"\x15WAIT_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fWAIT_KIND_WATCH\x10\x01\x12\x16\n" +
@@ -3345,13 +3498,14 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x10WAIT_KIND_CHECKS\x10\x03\x12\x14\n" +
 	"\x10WAIT_KIND_BUDGET\x10\x04\x12\x14\n" +
 	"\x10WAIT_KIND_WINDOW\x10\x05\x12\x15\n" +
-	"\x11WAIT_KIND_MACHINE\x10\x06*\xa4\x01\n" +
+	"\x11WAIT_KIND_MACHINE\x10\x06\x12\x12\n" +
+	"\x0eWAIT_KIND_LOCK\x10\a*\xa4\x01\n" +
 	"\rConditionType\x12\x1e\n" +
 	"\x1aCONDITION_TYPE_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONDITION_TYPE_AVAILABLE\x10\x01\x12\x1d\n" +
 	"\x19CONDITION_TYPE_UP_TO_DATE\x10\x02\x12\x1a\n" +
 	"\x16CONDITION_TYPE_SETTLED\x10\x03\x12\x1a\n" +
-	"\x16CONDITION_TYPE_STALLED\x10\x04*\xe1\x03\n" +
+	"\x16CONDITION_TYPE_STALLED\x10\x04*\xa7\x04\n" +
 	"\x0fConditionReason\x12 \n" +
 	"\x1cCONDITION_REASON_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cCONDITION_REASON_AS_EXPECTED\x10\x01\x12\x1d\n" +
@@ -3366,7 +3520,9 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x17CONDITION_REASON_HALTED\x10\n" +
 	"\x12%\n" +
 	"!CONDITION_REASON_MACHINES_FAILING\x10\v\x12!\n" +
-	"\x1dCONDITION_REASON_LOSS_REFUSED\x10\fBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\x1dCONDITION_REASON_LOSS_REFUSED\x10\f\x12!\n" +
+	"\x1dCONDITION_REASON_LOCK_PENDING\x10\r\x12!\n" +
+	"\x1dCONDITION_REASON_LOCK_FAILING\x10\x0eBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_pool_proto_rawDescOnce sync.Once
@@ -3381,7 +3537,7 @@ func file_provisionr_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_provisionr_v1_pool_proto_goTypes = []any{
 	(WaitKind)(0),                 // 0: provisionr.v1.WaitKind
 	(ConditionType)(0),            // 1: provisionr.v1.ConditionType
@@ -3407,142 +3563,146 @@ var file_provisionr_v1_pool_proto_goTypes = []any{
 	(*Safety)(nil),                // 21: provisionr.v1.Safety
 	(*VerifyPolicy)(nil),          // 22: provisionr.v1.VerifyPolicy
 	(*PoolStatus)(nil),            // 23: provisionr.v1.PoolStatus
-	(*Condition)(nil),             // 24: provisionr.v1.Condition
-	(*PoolPlace)(nil),             // 25: provisionr.v1.PoolPlace
-	(*SlotFailure)(nil),           // 26: provisionr.v1.SlotFailure
-	nil,                           // 27: provisionr.v1.Revision.SecretsEntry
-	nil,                           // 28: provisionr.v1.PoolSpec.PerProviderEntry
-	nil,                           // 29: provisionr.v1.PoolSpec.VariablesEntry
-	nil,                           // 30: provisionr.v1.PoolSpec.SysctlEntry
-	nil,                           // 31: provisionr.v1.PoolSpec.StructuredVariablesEntry
-	(*Metadata)(nil),              // 32: provisionr.v1.Metadata
-	(*FleetStatus)(nil),           // 33: provisionr.v1.FleetStatus
-	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
-	(*Failure)(nil),               // 35: provisionr.v1.Failure
-	(*Caller)(nil),                // 36: provisionr.v1.Caller
-	(*NetworkSpec)(nil),           // 37: provisionr.v1.NetworkSpec
-	(*Consents)(nil),              // 38: provisionr.v1.Consents
-	(*durationpb.Duration)(nil),   // 39: google.protobuf.Duration
-	(*LoadBalancer)(nil),          // 40: provisionr.v1.LoadBalancer
-	(*Repository)(nil),            // 41: provisionr.v1.Repository
-	(*Package)(nil),               // 42: provisionr.v1.Package
-	(*File)(nil),                  // 43: provisionr.v1.File
-	(*UserAccount)(nil),           // 44: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 45: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 46: provisionr.v1.Firewall
-	(*Service)(nil),               // 47: provisionr.v1.Service
-	(*Jobs)(nil),                  // 48: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 49: provisionr.v1.Scaling
-	(*Download)(nil),              // 50: provisionr.v1.Download
-	(*Group)(nil),                 // 51: provisionr.v1.Group
-	(*Ssh)(nil),                   // 52: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 53: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 54: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 55: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 56: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 57: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 58: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 59: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 60: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 61: provisionr.v1.Check
-	(*Command)(nil),               // 62: provisionr.v1.Command
-	(*Timer)(nil),                 // 63: provisionr.v1.Timer
-	(*Backups)(nil),               // 64: provisionr.v1.Backups
-	(*ServiceCertificate)(nil),    // 65: provisionr.v1.ServiceCertificate
-	(*BackupStatus)(nil),          // 66: provisionr.v1.BackupStatus
+	(*VersionDifference)(nil),     // 24: provisionr.v1.VersionDifference
+	(*Condition)(nil),             // 25: provisionr.v1.Condition
+	(*PoolPlace)(nil),             // 26: provisionr.v1.PoolPlace
+	(*SlotFailure)(nil),           // 27: provisionr.v1.SlotFailure
+	nil,                           // 28: provisionr.v1.Revision.SecretsEntry
+	nil,                           // 29: provisionr.v1.PoolSpec.PerProviderEntry
+	nil,                           // 30: provisionr.v1.PoolSpec.VariablesEntry
+	nil,                           // 31: provisionr.v1.PoolSpec.SysctlEntry
+	nil,                           // 32: provisionr.v1.PoolSpec.StructuredVariablesEntry
+	(*Metadata)(nil),              // 33: provisionr.v1.Metadata
+	(*FleetStatus)(nil),           // 34: provisionr.v1.FleetStatus
+	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
+	(*Failure)(nil),               // 36: provisionr.v1.Failure
+	(*Caller)(nil),                // 37: provisionr.v1.Caller
+	(*NetworkSpec)(nil),           // 38: provisionr.v1.NetworkSpec
+	(*Consents)(nil),              // 39: provisionr.v1.Consents
+	(*durationpb.Duration)(nil),   // 40: google.protobuf.Duration
+	(*LoadBalancer)(nil),          // 41: provisionr.v1.LoadBalancer
+	(*Repository)(nil),            // 42: provisionr.v1.Repository
+	(*Package)(nil),               // 43: provisionr.v1.Package
+	(*File)(nil),                  // 44: provisionr.v1.File
+	(*UserAccount)(nil),           // 45: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 46: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 47: provisionr.v1.Firewall
+	(*Service)(nil),               // 48: provisionr.v1.Service
+	(*Jobs)(nil),                  // 49: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 50: provisionr.v1.Scaling
+	(*Download)(nil),              // 51: provisionr.v1.Download
+	(*Group)(nil),                 // 52: provisionr.v1.Group
+	(*Ssh)(nil),                   // 53: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 54: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 55: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 56: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 57: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 58: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 59: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 60: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 61: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 62: provisionr.v1.Check
+	(*Command)(nil),               // 63: provisionr.v1.Command
+	(*Timer)(nil),                 // 64: provisionr.v1.Timer
+	(*Backups)(nil),               // 65: provisionr.v1.Backups
+	(*ServiceCertificate)(nil),    // 66: provisionr.v1.ServiceCertificate
+	(*BackupStatus)(nil),          // 67: provisionr.v1.BackupStatus
+	(*PackageLockStatus)(nil),     // 68: provisionr.v1.PackageLockStatus
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
-	32, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
+	33, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
 	12, // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
 	9,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
 	23, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
 	7,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
-	33, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
+	34, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
 	5,  // 6: provisionr.v1.Pool.images:type_name -> provisionr.v1.PinnedImage
 	4,  // 7: provisionr.v1.Pool.origin:type_name -> provisionr.v1.Origin
-	34, // 8: provisionr.v1.Origin.at:type_name -> google.protobuf.Timestamp
+	35, // 8: provisionr.v1.Origin.at:type_name -> google.protobuf.Timestamp
 	6,  // 9: provisionr.v1.PinnedImage.selector:type_name -> provisionr.v1.ImageSelector
 	15, // 10: provisionr.v1.ImageSelector.os:type_name -> provisionr.v1.OperatingSystem
 	18, // 11: provisionr.v1.ImageSelector.image:type_name -> provisionr.v1.Image
-	34, // 12: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	35, // 13: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
+	35, // 12: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	36, // 13: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
 	8,  // 14: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
 	0,  // 15: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
-	34, // 16: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
-	34, // 17: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
-	34, // 18: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
+	35, // 16: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	35, // 17: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
+	35, // 18: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
 	12, // 19: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	34, // 20: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	36, // 21: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	35, // 20: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	37, // 21: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
 	11, // 22: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
-	27, // 23: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
-	37, // 24: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
-	38, // 25: provisionr.v1.Revision.consents:type_name -> provisionr.v1.Consents
-	35, // 26: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
-	28, // 27: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
+	28, // 23: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
+	38, // 24: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
+	39, // 25: provisionr.v1.Revision.consents:type_name -> provisionr.v1.Consents
+	36, // 26: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	29, // 27: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
 	15, // 28: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
 	16, // 29: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
 	18, // 30: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	39, // 31: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
+	40, // 31: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
 	19, // 32: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	40, // 33: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	41, // 34: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	42, // 35: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	43, // 36: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	44, // 37: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	45, // 38: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	46, // 39: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	47, // 40: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	29, // 41: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	41, // 33: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	42, // 34: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	43, // 35: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	44, // 36: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	45, // 37: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	46, // 38: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	47, // 39: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	48, // 40: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	30, // 41: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
 	20, // 42: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	39, // 43: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	39, // 44: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	48, // 45: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	49, // 46: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	40, // 43: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	40, // 44: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	49, // 45: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	50, // 46: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
 	21, // 47: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
 	22, // 48: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	50, // 49: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	51, // 50: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	52, // 51: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	30, // 52: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	53, // 53: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	54, // 54: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	55, // 55: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	56, // 56: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	57, // 57: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	58, // 58: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	59, // 59: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	51, // 49: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	52, // 50: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	53, // 51: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	31, // 52: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	54, // 53: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	55, // 54: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	56, // 55: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	57, // 56: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	58, // 57: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	59, // 58: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	60, // 59: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
 	14, // 60: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	60, // 61: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	61, // 62: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	62, // 63: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
-	63, // 64: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
-	64, // 65: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
-	65, // 66: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
-	31, // 67: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
+	61, // 61: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	62, // 62: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	63, // 63: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
+	64, // 64: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
+	65, // 65: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
+	66, // 66: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
+	32, // 67: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
 	18, // 68: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
 	19, // 69: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
 	20, // 70: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
-	40, // 71: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	41, // 71: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
 	17, // 72: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
 	17, // 73: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	39, // 74: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
-	39, // 75: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	39, // 76: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	39, // 77: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	26, // 78: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	25, // 79: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
-	66, // 80: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
-	24, // 81: provisionr.v1.PoolStatus.conditions:type_name -> provisionr.v1.Condition
-	1,  // 82: provisionr.v1.Condition.type:type_name -> provisionr.v1.ConditionType
-	2,  // 83: provisionr.v1.Condition.reason:type_name -> provisionr.v1.ConditionReason
-	35, // 84: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	13, // 85: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
-	86, // [86:86] is the sub-list for method output_type
-	86, // [86:86] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	40, // 74: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
+	40, // 75: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	40, // 76: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	40, // 77: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	27, // 78: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	26, // 79: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
+	67, // 80: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
+	25, // 81: provisionr.v1.PoolStatus.conditions:type_name -> provisionr.v1.Condition
+	68, // 82: provisionr.v1.PoolStatus.package_lock:type_name -> provisionr.v1.PackageLockStatus
+	24, // 83: provisionr.v1.PoolStatus.differences:type_name -> provisionr.v1.VersionDifference
+	1,  // 84: provisionr.v1.Condition.type:type_name -> provisionr.v1.ConditionType
+	2,  // 85: provisionr.v1.Condition.reason:type_name -> provisionr.v1.ConditionReason
+	36, // 86: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	13, // 87: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
+	88, // [88:88] is the sub-list for method output_type
+	88, // [88:88] is the sub-list for method input_type
+	88, // [88:88] is the sub-list for extension type_name
+	88, // [88:88] is the sub-list for extension extendee
+	0,  // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -3557,6 +3717,7 @@ func file_provisionr_v1_pool_proto_init() {
 	file_provisionr_v1_fleet_proto_init()
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_access_proto_init()
+	file_provisionr_v1_lock_proto_init()
 	file_provisionr_v1_loss_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_rollout_proto_init()
@@ -3569,7 +3730,7 @@ func file_provisionr_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_pool_proto_rawDesc), len(file_provisionr_v1_pool_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

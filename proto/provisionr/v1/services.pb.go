@@ -1902,10 +1902,12 @@ func (x *VerifyPoolRequest) GetTimeout() *durationpb.Duration {
 }
 
 type ListProofsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Proofs        []*Proof               `protobuf:"bytes,1,rep,name=proofs,proto3" json:"proofs,omitempty"`
-	Machines      []*Machine             `protobuf:"bytes,2,rep,name=machines,proto3" json:"machines,omitempty"`
-	Version       *Version               `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Proofs   []*Proof               `protobuf:"bytes,1,rep,name=proofs,proto3" json:"proofs,omitempty"`
+	Machines []*Machine             `protobuf:"bytes,2,rep,name=machines,proto3" json:"machines,omitempty"`
+	Version  *Version               `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
+	// Where the pool's machines differ in their packages or running kernels. Empty if one machine was requested.
+	Differences   []*VersionDifference `protobuf:"bytes,70,rep,name=differences,proto3" json:"differences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1957,6 +1959,13 @@ func (x *ListProofsResponse) GetMachines() []*Machine {
 func (x *ListProofsResponse) GetVersion() *Version {
 	if x != nil {
 		return x.Version
+	}
+	return nil
+}
+
+func (x *ListProofsResponse) GetDifferences() []*VersionDifference {
+	if x != nil {
+		return x.Differences
 	}
 	return nil
 }
@@ -3257,7 +3266,9 @@ type RevisionInfo struct {
 	// The number of machines that should currently run this generation.
 	Machines uint32 `protobuf:"varint,7,opt,name=machines,proto3" json:"machines,omitempty"`
 	// Set if this generation rolls the previous one back.
-	Undo          *Undo `protobuf:"bytes,8,opt,name=undo,proto3" json:"undo,omitempty"`
+	Undo *Undo `protobuf:"bytes,8,opt,name=undo,proto3" json:"undo,omitempty"`
+	// The ID of the generation's package lock, if it has one.
+	PackageLock   string `protobuf:"bytes,9,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3346,6 +3357,13 @@ func (x *RevisionInfo) GetUndo() *Undo {
 		return x.Undo
 	}
 	return nil
+}
+
+func (x *RevisionInfo) GetPackageLock() string {
+	if x != nil {
+		return x.PackageLock
+	}
+	return ""
 }
 
 type DiffRevisionsRequest struct {
@@ -3486,6 +3504,308 @@ func (x *DiffRevisionsResponse) GetVersion() *Version {
 	return nil
 }
 
+type GetLockRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pool whose lock is wanted. Set either this or id.
+	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The pool's generation. Default: the current one.
+	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The ID of a stored lock. Asking by ID needs a role on the whole cluster.
+	Id            string      `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	Consistency   Consistency `protobuf:"varint,4,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetLockRequest) Reset() {
+	*x = GetLockRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetLockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetLockRequest) ProtoMessage() {}
+
+func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
+func (*GetLockRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *GetLockRequest) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *GetLockRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *GetLockRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *GetLockRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_CONSISTENCY_UNSPECIFIED
+}
+
+type UpdateLockRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// Take only security updates.
+	Security bool `protobuf:"varint,2,opt,name=security,proto3" json:"security,omitempty"`
+	// Update only these packages and what their new versions need. Default: all.
+	Packages []string `protobuf:"bytes,3,rep,name=packages,proto3" json:"packages,omitempty"`
+	// Store the new lock and report the changes, but leave the pool as it is.
+	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The ID that a dry run returned. If set, the pool gets that lock, and nothing is resolved again.
+	Lock string `protobuf:"bytes,5,opt,name=lock,proto3" json:"lock,omitempty"`
+	// If set, the request fails unless this is the current generation.
+	Generation uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
+	// An idempotency key: a repeated request with the same ID has no further effect. Default: generated.
+	RequestId string `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateLockRequest) Reset() {
+	*x = UpdateLockRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateLockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateLockRequest) ProtoMessage() {}
+
+func (x *UpdateLockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateLockRequest.ProtoReflect.Descriptor instead.
+func (*UpdateLockRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *UpdateLockRequest) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *UpdateLockRequest) GetSecurity() bool {
+	if x != nil {
+		return x.Security
+	}
+	return false
+}
+
+func (x *UpdateLockRequest) GetPackages() []string {
+	if x != nil {
+		return x.Packages
+	}
+	return nil
+}
+
+func (x *UpdateLockRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *UpdateLockRequest) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *UpdateLockRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *UpdateLockRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *UpdateLockRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+type UpdateLockResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the new lock.
+	Lock string `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	// Its action is none if there is nothing to update.
+	Change *Change `protobuf:"bytes,2,opt,name=change,proto3" json:"change,omitempty"`
+	// The new generation or, if the pool was not changed, the current one.
+	Generation uint64   `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Version    *Version `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	// In a dry run: identifies the plan's effects.
+	Fingerprint   string `protobuf:"bytes,5,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateLockResponse) Reset() {
+	*x = UpdateLockResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateLockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateLockResponse) ProtoMessage() {}
+
+func (x *UpdateLockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateLockResponse.ProtoReflect.Descriptor instead.
+func (*UpdateLockResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *UpdateLockResponse) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *UpdateLockResponse) GetChange() *Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *UpdateLockResponse) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *UpdateLockResponse) GetVersion() *Version {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
+func (x *UpdateLockResponse) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+type LockChunk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockChunk) Reset() {
+	*x = LockChunk{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockChunk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockChunk) ProtoMessage() {}
+
+func (x *LockChunk) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockChunk.ProtoReflect.Descriptor instead.
+func (*LockChunk) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *LockChunk) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 type UpgradeAgentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A machine (by ID, slot or FQDN), pool/NAME or all. Give either this or selectors.
@@ -3500,7 +3820,7 @@ type UpgradeAgentsRequest struct {
 
 func (x *UpgradeAgentsRequest) Reset() {
 	*x = UpgradeAgentsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3512,7 +3832,7 @@ func (x *UpgradeAgentsRequest) String() string {
 func (*UpgradeAgentsRequest) ProtoMessage() {}
 
 func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3525,7 +3845,7 @@ func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *UpgradeAgentsRequest) GetSelector() string {
@@ -3564,7 +3884,7 @@ type UpgradeAgentsResponse struct {
 
 func (x *UpgradeAgentsResponse) Reset() {
 	*x = UpgradeAgentsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3576,7 +3896,7 @@ func (x *UpgradeAgentsResponse) String() string {
 func (*UpgradeAgentsResponse) ProtoMessage() {}
 
 func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3589,7 +3909,7 @@ func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UpgradeAgentsResponse) GetMachine() string {
@@ -3631,7 +3951,7 @@ type RebootMachineRequest struct {
 
 func (x *RebootMachineRequest) Reset() {
 	*x = RebootMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3643,7 +3963,7 @@ func (x *RebootMachineRequest) String() string {
 func (*RebootMachineRequest) ProtoMessage() {}
 
 func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3656,7 +3976,7 @@ func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootMachineRequest.ProtoReflect.Descriptor instead.
 func (*RebootMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RebootMachineRequest) GetName() string {
@@ -3693,7 +4013,7 @@ type ReplaceMachineRequest struct {
 
 func (x *ReplaceMachineRequest) Reset() {
 	*x = ReplaceMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +4025,7 @@ func (x *ReplaceMachineRequest) String() string {
 func (*ReplaceMachineRequest) ProtoMessage() {}
 
 func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +4038,7 @@ func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachineRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReplaceMachineRequest) GetName() string {
@@ -3761,7 +4081,7 @@ type ListSnapshotsResponse struct {
 
 func (x *ListSnapshotsResponse) Reset() {
 	*x = ListSnapshotsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3773,7 +4093,7 @@ func (x *ListSnapshotsResponse) String() string {
 func (*ListSnapshotsResponse) ProtoMessage() {}
 
 func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3786,7 +4106,7 @@ func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListSnapshotsResponse) GetSnapshots() []*Snapshot {
@@ -3821,7 +4141,7 @@ type HoldMachineRequest struct {
 
 func (x *HoldMachineRequest) Reset() {
 	*x = HoldMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3833,7 +4153,7 @@ func (x *HoldMachineRequest) String() string {
 func (*HoldMachineRequest) ProtoMessage() {}
 
 func (x *HoldMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3846,7 +4166,7 @@ func (x *HoldMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldMachineRequest.ProtoReflect.Descriptor instead.
 func (*HoldMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *HoldMachineRequest) GetName() string {
@@ -3903,7 +4223,7 @@ type RemoveMachineRequest struct {
 
 func (x *RemoveMachineRequest) Reset() {
 	*x = RemoveMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +4235,7 @@ func (x *RemoveMachineRequest) String() string {
 func (*RemoveMachineRequest) ProtoMessage() {}
 
 func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +4248,7 @@ func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RemoveMachineRequest) GetName() string {
@@ -3966,7 +4286,7 @@ type RemoveMachineResponse struct {
 
 func (x *RemoveMachineResponse) Reset() {
 	*x = RemoveMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3978,7 +4298,7 @@ func (x *RemoveMachineResponse) String() string {
 func (*RemoveMachineResponse) ProtoMessage() {}
 
 func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3991,7 +4311,7 @@ func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RemoveMachineResponse) GetLosses() []string {
@@ -4039,7 +4359,7 @@ type AdoptMachineRequest struct {
 
 func (x *AdoptMachineRequest) Reset() {
 	*x = AdoptMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4051,7 +4371,7 @@ func (x *AdoptMachineRequest) String() string {
 func (*AdoptMachineRequest) ProtoMessage() {}
 
 func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4064,7 +4384,7 @@ func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineRequest.ProtoReflect.Descriptor instead.
 func (*AdoptMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AdoptMachineRequest) GetName() string {
@@ -4115,7 +4435,7 @@ type AdoptMachineResponse struct {
 
 func (x *AdoptMachineResponse) Reset() {
 	*x = AdoptMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4127,7 +4447,7 @@ func (x *AdoptMachineResponse) String() string {
 func (*AdoptMachineResponse) ProtoMessage() {}
 
 func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4140,7 +4460,7 @@ func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineResponse.ProtoReflect.Descriptor instead.
 func (*AdoptMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AdoptMachineResponse) GetCommand() string {
@@ -4177,7 +4497,7 @@ type EnforceMachineRequest struct {
 
 func (x *EnforceMachineRequest) Reset() {
 	*x = EnforceMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4189,7 +4509,7 @@ func (x *EnforceMachineRequest) String() string {
 func (*EnforceMachineRequest) ProtoMessage() {}
 
 func (x *EnforceMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4202,7 +4522,7 @@ func (x *EnforceMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnforceMachineRequest.ProtoReflect.Descriptor instead.
 func (*EnforceMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *EnforceMachineRequest) GetName() string {
@@ -4236,7 +4556,7 @@ type EnforceMachineResponse struct {
 
 func (x *EnforceMachineResponse) Reset() {
 	*x = EnforceMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4248,7 +4568,7 @@ func (x *EnforceMachineResponse) String() string {
 func (*EnforceMachineResponse) ProtoMessage() {}
 
 func (x *EnforceMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4261,7 +4581,7 @@ func (x *EnforceMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnforceMachineResponse.ProtoReflect.Descriptor instead.
 func (*EnforceMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *EnforceMachineResponse) GetLosses() []string {
@@ -4281,7 +4601,7 @@ type LeaveMachineRequest struct {
 
 func (x *LeaveMachineRequest) Reset() {
 	*x = LeaveMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4293,7 +4613,7 @@ func (x *LeaveMachineRequest) String() string {
 func (*LeaveMachineRequest) ProtoMessage() {}
 
 func (x *LeaveMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4306,7 +4626,7 @@ func (x *LeaveMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMachineRequest.ProtoReflect.Descriptor instead.
 func (*LeaveMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LeaveMachineRequest) GetName() string {
@@ -4334,7 +4654,7 @@ type LeaveMachineResponse struct {
 
 func (x *LeaveMachineResponse) Reset() {
 	*x = LeaveMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4346,7 +4666,7 @@ func (x *LeaveMachineResponse) String() string {
 func (*LeaveMachineResponse) ProtoMessage() {}
 
 func (x *LeaveMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4359,7 +4679,7 @@ func (x *LeaveMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMachineResponse.ProtoReflect.Descriptor instead.
 func (*LeaveMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LeaveMachineResponse) GetNotes() []string {
@@ -4401,7 +4721,7 @@ type ListMachinesRequest struct {
 
 func (x *ListMachinesRequest) Reset() {
 	*x = ListMachinesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4413,7 +4733,7 @@ func (x *ListMachinesRequest) String() string {
 func (*ListMachinesRequest) ProtoMessage() {}
 
 func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4426,7 +4746,7 @@ func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesRequest.ProtoReflect.Descriptor instead.
 func (*ListMachinesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListMachinesRequest) GetPool() string {
@@ -4511,7 +4831,7 @@ type ListMachinesResponse struct {
 
 func (x *ListMachinesResponse) Reset() {
 	*x = ListMachinesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4523,7 +4843,7 @@ func (x *ListMachinesResponse) String() string {
 func (*ListMachinesResponse) ProtoMessage() {}
 
 func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4536,7 +4856,7 @@ func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesResponse.ProtoReflect.Descriptor instead.
 func (*ListMachinesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListMachinesResponse) GetMachines() []*Machine {
@@ -4570,7 +4890,7 @@ type GetMachineRequest struct {
 
 func (x *GetMachineRequest) Reset() {
 	*x = GetMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4582,7 +4902,7 @@ func (x *GetMachineRequest) String() string {
 func (*GetMachineRequest) ProtoMessage() {}
 
 func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4595,7 +4915,7 @@ func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMachineRequest.ProtoReflect.Descriptor instead.
 func (*GetMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetMachineRequest) GetName() string {
@@ -4633,7 +4953,7 @@ type MachineUsage struct {
 
 func (x *MachineUsage) Reset() {
 	*x = MachineUsage{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4645,7 +4965,7 @@ func (x *MachineUsage) String() string {
 func (*MachineUsage) ProtoMessage() {}
 
 func (x *MachineUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4658,7 +4978,7 @@ func (x *MachineUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineUsage.ProtoReflect.Descriptor instead.
 func (*MachineUsage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MachineUsage) GetCpuBusy() float64 {
@@ -4729,7 +5049,7 @@ type ServiceState struct {
 
 func (x *ServiceState) Reset() {
 	*x = ServiceState{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4741,7 +5061,7 @@ func (x *ServiceState) String() string {
 func (*ServiceState) ProtoMessage() {}
 
 func (x *ServiceState) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4754,7 +5074,7 @@ func (x *ServiceState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceState.ProtoReflect.Descriptor instead.
 func (*ServiceState) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ServiceState) GetUnit() string {
@@ -4802,7 +5122,7 @@ type ListResourcesResponse struct {
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4814,7 +5134,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4827,7 +5147,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ListResourcesResponse) GetResources() []*ResourceStatus {
@@ -4858,7 +5178,7 @@ type ResourceStatus struct {
 
 func (x *ResourceStatus) Reset() {
 	*x = ResourceStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4870,7 +5190,7 @@ func (x *ResourceStatus) String() string {
 func (*ResourceStatus) ProtoMessage() {}
 
 func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4883,7 +5203,7 @@ func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceStatus.ProtoReflect.Descriptor instead.
 func (*ResourceStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ResourceStatus) GetResource() string {
@@ -4938,7 +5258,7 @@ type DeleteMachineRequest struct {
 
 func (x *DeleteMachineRequest) Reset() {
 	*x = DeleteMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4950,7 +5270,7 @@ func (x *DeleteMachineRequest) String() string {
 func (*DeleteMachineRequest) ProtoMessage() {}
 
 func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4963,7 +5283,7 @@ func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMachineRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DeleteMachineRequest) GetName() string {
@@ -4998,7 +5318,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5010,7 +5330,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5023,7 +5343,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ExecRequest) GetSelector() string {
@@ -5078,7 +5398,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5090,7 +5410,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5103,7 +5423,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ExecResponse) GetMachine() string {
@@ -5205,7 +5525,7 @@ type MachineExplanation struct {
 
 func (x *MachineExplanation) Reset() {
 	*x = MachineExplanation{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5217,7 +5537,7 @@ func (x *MachineExplanation) String() string {
 func (*MachineExplanation) ProtoMessage() {}
 
 func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5230,7 +5550,7 @@ func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineExplanation.ProtoReflect.Descriptor instead.
 func (*MachineExplanation) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *MachineExplanation) GetMachine() string {
@@ -5295,7 +5615,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5307,7 +5627,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5320,7 +5640,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ExplanationStep) GetStage() string {
@@ -5377,7 +5697,7 @@ type GetUserDataResponse struct {
 
 func (x *GetUserDataResponse) Reset() {
 	*x = GetUserDataResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5389,7 +5709,7 @@ func (x *GetUserDataResponse) String() string {
 func (*GetUserDataResponse) ProtoMessage() {}
 
 func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5402,7 +5722,7 @@ func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserDataResponse.ProtoReflect.Descriptor instead.
 func (*GetUserDataResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetUserDataResponse) GetUserData() string {
@@ -5428,7 +5748,7 @@ type GetConsoleRequest struct {
 
 func (x *GetConsoleRequest) Reset() {
 	*x = GetConsoleRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5440,7 +5760,7 @@ func (x *GetConsoleRequest) String() string {
 func (*GetConsoleRequest) ProtoMessage() {}
 
 func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5453,7 +5773,7 @@ func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleRequest.ProtoReflect.Descriptor instead.
 func (*GetConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GetConsoleRequest) GetName() string {
@@ -5472,7 +5792,7 @@ type GetConsoleResponse struct {
 
 func (x *GetConsoleResponse) Reset() {
 	*x = GetConsoleResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5484,7 +5804,7 @@ func (x *GetConsoleResponse) String() string {
 func (*GetConsoleResponse) ProtoMessage() {}
 
 func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5497,7 +5817,7 @@ func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleResponse.ProtoReflect.Descriptor instead.
 func (*GetConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *GetConsoleResponse) GetConsole() string {
@@ -5518,7 +5838,7 @@ type ListZoneKeysRequest struct {
 
 func (x *ListZoneKeysRequest) Reset() {
 	*x = ListZoneKeysRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5530,7 +5850,7 @@ func (x *ListZoneKeysRequest) String() string {
 func (*ListZoneKeysRequest) ProtoMessage() {}
 
 func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5543,7 +5863,7 @@ func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListZoneKeysRequest) GetConsistency() Consistency {
@@ -5570,7 +5890,7 @@ type ListZoneKeysResponse struct {
 
 func (x *ListZoneKeysResponse) Reset() {
 	*x = ListZoneKeysResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5582,7 +5902,7 @@ func (x *ListZoneKeysResponse) String() string {
 func (*ListZoneKeysResponse) ProtoMessage() {}
 
 func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5595,7 +5915,7 @@ func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListZoneKeysResponse) GetKeys() []*ZoneKeyInfo {
@@ -5631,7 +5951,7 @@ type ZoneKeyInfo struct {
 
 func (x *ZoneKeyInfo) Reset() {
 	*x = ZoneKeyInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5643,7 +5963,7 @@ func (x *ZoneKeyInfo) String() string {
 func (*ZoneKeyInfo) ProtoMessage() {}
 
 func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5656,7 +5976,7 @@ func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKeyInfo.ProtoReflect.Descriptor instead.
 func (*ZoneKeyInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ZoneKeyInfo) GetOrigin() string {
@@ -5718,7 +6038,7 @@ type RollZoneKeyRequest struct {
 
 func (x *RollZoneKeyRequest) Reset() {
 	*x = RollZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5730,7 +6050,7 @@ func (x *RollZoneKeyRequest) String() string {
 func (*RollZoneKeyRequest) ProtoMessage() {}
 
 func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5743,7 +6063,7 @@ func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*RollZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RollZoneKeyRequest) GetOrigin() string {
@@ -5771,7 +6091,7 @@ type ActivateZoneKeyRequest struct {
 
 func (x *ActivateZoneKeyRequest) Reset() {
 	*x = ActivateZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5783,7 +6103,7 @@ func (x *ActivateZoneKeyRequest) String() string {
 func (*ActivateZoneKeyRequest) ProtoMessage() {}
 
 func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5796,7 +6116,7 @@ func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ActivateZoneKeyRequest) GetOrigin() string {
@@ -5829,7 +6149,7 @@ type AuditProviderRequest struct {
 
 func (x *AuditProviderRequest) Reset() {
 	*x = AuditProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5841,7 +6161,7 @@ func (x *AuditProviderRequest) String() string {
 func (*AuditProviderRequest) ProtoMessage() {}
 
 func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5854,7 +6174,7 @@ func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderRequest.ProtoReflect.Descriptor instead.
 func (*AuditProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *AuditProviderRequest) GetName() string {
@@ -5876,7 +6196,7 @@ type AuditProviderResponse struct {
 
 func (x *AuditProviderResponse) Reset() {
 	*x = AuditProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5888,7 +6208,7 @@ func (x *AuditProviderResponse) String() string {
 func (*AuditProviderResponse) ProtoMessage() {}
 
 func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5901,7 +6221,7 @@ func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderResponse.ProtoReflect.Descriptor instead.
 func (*AuditProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *AuditProviderResponse) GetEntries() []*AuditEntry {
@@ -5940,7 +6260,7 @@ type CheckProviderRequest struct {
 
 func (x *CheckProviderRequest) Reset() {
 	*x = CheckProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5952,7 +6272,7 @@ func (x *CheckProviderRequest) String() string {
 func (*CheckProviderRequest) ProtoMessage() {}
 
 func (x *CheckProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5965,7 +6285,7 @@ func (x *CheckProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckProviderRequest.ProtoReflect.Descriptor instead.
 func (*CheckProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *CheckProviderRequest) GetName() string {
@@ -6011,7 +6331,7 @@ type CheckProviderResponse struct {
 
 func (x *CheckProviderResponse) Reset() {
 	*x = CheckProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6023,7 +6343,7 @@ func (x *CheckProviderResponse) String() string {
 func (*CheckProviderResponse) ProtoMessage() {}
 
 func (x *CheckProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6036,7 +6356,7 @@ func (x *CheckProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckProviderResponse.ProtoReflect.Descriptor instead.
 func (*CheckProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CheckProviderResponse) GetFindings() []*ProviderFinding {
@@ -6079,7 +6399,7 @@ type LoseProviderRequest struct {
 
 func (x *LoseProviderRequest) Reset() {
 	*x = LoseProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6091,7 +6411,7 @@ func (x *LoseProviderRequest) String() string {
 func (*LoseProviderRequest) ProtoMessage() {}
 
 func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6104,7 +6424,7 @@ func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderRequest.ProtoReflect.Descriptor instead.
 func (*LoseProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *LoseProviderRequest) GetName() string {
@@ -6141,7 +6461,7 @@ type LoseProviderResponse struct {
 
 func (x *LoseProviderResponse) Reset() {
 	*x = LoseProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6153,7 +6473,7 @@ func (x *LoseProviderResponse) String() string {
 func (*LoseProviderResponse) ProtoMessage() {}
 
 func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6166,7 +6486,7 @@ func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderResponse.ProtoReflect.Descriptor instead.
 func (*LoseProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *LoseProviderResponse) GetMachines() []string {
@@ -6217,7 +6537,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6229,7 +6549,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6242,7 +6562,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AuditEntry) GetMachine() string {
@@ -6327,7 +6647,7 @@ type ListInfraRequest struct {
 
 func (x *ListInfraRequest) Reset() {
 	*x = ListInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6339,7 +6659,7 @@ func (x *ListInfraRequest) String() string {
 func (*ListInfraRequest) ProtoMessage() {}
 
 func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6352,7 +6672,7 @@ func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInfraRequest.ProtoReflect.Descriptor instead.
 func (*ListInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListInfraRequest) GetConsistency() Consistency {
@@ -6409,7 +6729,7 @@ type ListZonesResponse struct {
 
 func (x *ListZonesResponse) Reset() {
 	*x = ListZonesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6421,7 +6741,7 @@ func (x *ListZonesResponse) String() string {
 func (*ListZonesResponse) ProtoMessage() {}
 
 func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6434,7 +6754,7 @@ func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZonesResponse.ProtoReflect.Descriptor instead.
 func (*ListZonesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListZonesResponse) GetZones() []*Zone {
@@ -6470,7 +6790,7 @@ type ListNetworksResponse struct {
 
 func (x *ListNetworksResponse) Reset() {
 	*x = ListNetworksResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6482,7 +6802,7 @@ func (x *ListNetworksResponse) String() string {
 func (*ListNetworksResponse) ProtoMessage() {}
 
 func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6495,7 +6815,7 @@ func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetworksResponse.ProtoReflect.Descriptor instead.
 func (*ListNetworksResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListNetworksResponse) GetNetworks() []*Network {
@@ -6531,7 +6851,7 @@ type ListProvidersResponse struct {
 
 func (x *ListProvidersResponse) Reset() {
 	*x = ListProvidersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6543,7 +6863,7 @@ func (x *ListProvidersResponse) String() string {
 func (*ListProvidersResponse) ProtoMessage() {}
 
 func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6556,7 +6876,7 @@ func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersResponse.ProtoReflect.Descriptor instead.
 func (*ListProvidersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListProvidersResponse) GetProviders() []*Provider {
@@ -6596,7 +6916,7 @@ type DeleteInfraRequest struct {
 
 func (x *DeleteInfraRequest) Reset() {
 	*x = DeleteInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6608,7 +6928,7 @@ func (x *DeleteInfraRequest) String() string {
 func (*DeleteInfraRequest) ProtoMessage() {}
 
 func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6621,7 +6941,7 @@ func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInfraRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeleteInfraRequest) GetKind() string {
@@ -6669,7 +6989,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6681,7 +7001,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6694,7 +7014,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetObjectRequest) GetName() string {
@@ -6723,7 +7043,7 @@ type PutRecordRequest struct {
 
 func (x *PutRecordRequest) Reset() {
 	*x = PutRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6735,7 +7055,7 @@ func (x *PutRecordRequest) String() string {
 func (*PutRecordRequest) ProtoMessage() {}
 
 func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6748,7 +7068,7 @@ func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRecordRequest.ProtoReflect.Descriptor instead.
 func (*PutRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PutRecordRequest) GetZone() string {
@@ -6785,7 +7105,7 @@ type DeleteRecordRequest struct {
 
 func (x *DeleteRecordRequest) Reset() {
 	*x = DeleteRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6797,7 +7117,7 @@ func (x *DeleteRecordRequest) String() string {
 func (*DeleteRecordRequest) ProtoMessage() {}
 
 func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6810,7 +7130,7 @@ func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DeleteRecordRequest) GetZone() string {
@@ -6853,7 +7173,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6865,7 +7185,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6878,7 +7198,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -6935,7 +7255,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6947,7 +7267,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6960,7 +7280,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -6998,7 +7318,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7010,7 +7330,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7023,7 +7343,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Record) GetName() string {
@@ -7073,7 +7393,7 @@ type ListVpnsResponse struct {
 
 func (x *ListVpnsResponse) Reset() {
 	*x = ListVpnsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7085,7 +7405,7 @@ func (x *ListVpnsResponse) String() string {
 func (*ListVpnsResponse) ProtoMessage() {}
 
 func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7098,7 +7418,7 @@ func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnsResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListVpnsResponse) GetVpns() []*Vpn {
@@ -7142,7 +7462,7 @@ type ListVpnPeersRequest struct {
 
 func (x *ListVpnPeersRequest) Reset() {
 	*x = ListVpnPeersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7154,7 +7474,7 @@ func (x *ListVpnPeersRequest) String() string {
 func (*ListVpnPeersRequest) ProtoMessage() {}
 
 func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7167,7 +7487,7 @@ func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListVpnPeersRequest) GetVpn() string {
@@ -7231,7 +7551,7 @@ type ListVpnPeersResponse struct {
 
 func (x *ListVpnPeersResponse) Reset() {
 	*x = ListVpnPeersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7243,7 +7563,7 @@ func (x *ListVpnPeersResponse) String() string {
 func (*ListVpnPeersResponse) ProtoMessage() {}
 
 func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7256,7 +7576,7 @@ func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListVpnPeersResponse) GetPeers() []*VpnPeer {
@@ -7289,7 +7609,7 @@ type GetVpnPeerConfigRequest struct {
 
 func (x *GetVpnPeerConfigRequest) Reset() {
 	*x = GetVpnPeerConfigRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7301,7 +7621,7 @@ func (x *GetVpnPeerConfigRequest) String() string {
 func (*GetVpnPeerConfigRequest) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7314,7 +7634,7 @@ func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GetVpnPeerConfigRequest) GetName() string {
@@ -7334,7 +7654,7 @@ type GetVpnPeerConfigResponse struct {
 
 func (x *GetVpnPeerConfigResponse) Reset() {
 	*x = GetVpnPeerConfigResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7346,7 +7666,7 @@ func (x *GetVpnPeerConfigResponse) String() string {
 func (*GetVpnPeerConfigResponse) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7359,7 +7679,7 @@ func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *GetVpnPeerConfigResponse) GetConfig() string {
@@ -7386,7 +7706,7 @@ type ListSecretsRequest struct {
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7398,7 +7718,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7411,7 +7731,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListSecretsRequest) GetConsistency() Consistency {
@@ -7461,7 +7781,7 @@ type ListSecretsResponse struct {
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7473,7 +7793,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7486,7 +7806,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ListSecretsResponse) GetSecrets() []*SecretInfo {
@@ -7531,7 +7851,7 @@ type SecretInfo struct {
 
 func (x *SecretInfo) Reset() {
 	*x = SecretInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7543,7 +7863,7 @@ func (x *SecretInfo) String() string {
 func (*SecretInfo) ProtoMessage() {}
 
 func (x *SecretInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7556,7 +7876,7 @@ func (x *SecretInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretInfo.ProtoReflect.Descriptor instead.
 func (*SecretInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SecretInfo) GetMetadata() *Metadata {
@@ -7624,7 +7944,7 @@ type EarlierSecretUse struct {
 
 func (x *EarlierSecretUse) Reset() {
 	*x = EarlierSecretUse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7636,7 +7956,7 @@ func (x *EarlierSecretUse) String() string {
 func (*EarlierSecretUse) ProtoMessage() {}
 
 func (x *EarlierSecretUse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7649,7 +7969,7 @@ func (x *EarlierSecretUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierSecretUse.ProtoReflect.Descriptor instead.
 func (*EarlierSecretUse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *EarlierSecretUse) GetPool() string {
@@ -7691,7 +8011,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7703,7 +8023,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7716,7 +8036,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PutSecretRequest) GetName() string {
@@ -7750,7 +8070,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7762,7 +8082,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7775,7 +8095,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DeleteSecretRequest) GetName() string {
@@ -7811,7 +8131,7 @@ type ListWorkflowsRequest struct {
 
 func (x *ListWorkflowsRequest) Reset() {
 	*x = ListWorkflowsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7823,7 +8143,7 @@ func (x *ListWorkflowsRequest) String() string {
 func (*ListWorkflowsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7836,7 +8156,7 @@ func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ListWorkflowsRequest) GetConsistency() Consistency {
@@ -7893,7 +8213,7 @@ type ListWorkflowsResponse struct {
 
 func (x *ListWorkflowsResponse) Reset() {
 	*x = ListWorkflowsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7905,7 +8225,7 @@ func (x *ListWorkflowsResponse) String() string {
 func (*ListWorkflowsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7918,7 +8238,7 @@ func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ListWorkflowsResponse) GetWorkflows() []*WorkflowInfo {
@@ -7957,7 +8277,7 @@ type WorkflowInfo struct {
 
 func (x *WorkflowInfo) Reset() {
 	*x = WorkflowInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7969,7 +8289,7 @@ func (x *WorkflowInfo) String() string {
 func (*WorkflowInfo) ProtoMessage() {}
 
 func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7982,7 +8302,7 @@ func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowInfo.ProtoReflect.Descriptor instead.
 func (*WorkflowInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *WorkflowInfo) GetWorkflow() *Workflow {
@@ -8025,7 +8345,7 @@ type DeleteWorkflowRequest struct {
 
 func (x *DeleteWorkflowRequest) Reset() {
 	*x = DeleteWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8037,7 +8357,7 @@ func (x *DeleteWorkflowRequest) String() string {
 func (*DeleteWorkflowRequest) ProtoMessage() {}
 
 func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8050,7 +8370,7 @@ func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*DeleteWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *DeleteWorkflowRequest) GetName() string {
@@ -8089,7 +8409,7 @@ type SteerWorkflowRequest struct {
 
 func (x *SteerWorkflowRequest) Reset() {
 	*x = SteerWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8101,7 +8421,7 @@ func (x *SteerWorkflowRequest) String() string {
 func (*SteerWorkflowRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8114,7 +8434,7 @@ func (x *SteerWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SteerWorkflowRequest) GetName() string {
@@ -8166,7 +8486,7 @@ type RunWorkflowRequest struct {
 
 func (x *RunWorkflowRequest) Reset() {
 	*x = RunWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8178,7 +8498,7 @@ func (x *RunWorkflowRequest) String() string {
 func (*RunWorkflowRequest) ProtoMessage() {}
 
 func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8191,7 +8511,7 @@ func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*RunWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RunWorkflowRequest) GetName() string {
@@ -8237,7 +8557,7 @@ type RunWorkflowResponse struct {
 
 func (x *RunWorkflowResponse) Reset() {
 	*x = RunWorkflowResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8249,7 +8569,7 @@ func (x *RunWorkflowResponse) String() string {
 func (*RunWorkflowResponse) ProtoMessage() {}
 
 func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8262,7 +8582,7 @@ func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowResponse.ProtoReflect.Descriptor instead.
 func (*RunWorkflowResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *RunWorkflowResponse) GetRun() *WorkflowRun {
@@ -8316,7 +8636,7 @@ type ListWorkflowRunsRequest struct {
 
 func (x *ListWorkflowRunsRequest) Reset() {
 	*x = ListWorkflowRunsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8328,7 +8648,7 @@ func (x *ListWorkflowRunsRequest) String() string {
 func (*ListWorkflowRunsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8341,7 +8661,7 @@ func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListWorkflowRunsRequest) GetWorkflow() string {
@@ -8412,7 +8732,7 @@ type ListWorkflowRunsResponse struct {
 
 func (x *ListWorkflowRunsResponse) Reset() {
 	*x = ListWorkflowRunsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8424,7 +8744,7 @@ func (x *ListWorkflowRunsResponse) String() string {
 func (*ListWorkflowRunsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8437,7 +8757,7 @@ func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ListWorkflowRunsResponse) GetRuns() []*WorkflowRun {
@@ -8477,7 +8797,7 @@ type GetWorkflowRunRequest struct {
 
 func (x *GetWorkflowRunRequest) Reset() {
 	*x = GetWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8489,7 +8809,7 @@ func (x *GetWorkflowRunRequest) String() string {
 func (*GetWorkflowRunRequest) ProtoMessage() {}
 
 func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8502,7 +8822,7 @@ func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *GetWorkflowRunRequest) GetName() string {
@@ -8560,7 +8880,7 @@ type GetWorkflowOutputRequest struct {
 
 func (x *GetWorkflowOutputRequest) Reset() {
 	*x = GetWorkflowOutputRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8572,7 +8892,7 @@ func (x *GetWorkflowOutputRequest) String() string {
 func (*GetWorkflowOutputRequest) ProtoMessage() {}
 
 func (x *GetWorkflowOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8585,7 +8905,7 @@ func (x *GetWorkflowOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowOutputRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowOutputRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *GetWorkflowOutputRequest) GetName() string {
@@ -8655,7 +8975,7 @@ type WorkflowOutput struct {
 
 func (x *WorkflowOutput) Reset() {
 	*x = WorkflowOutput{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8667,7 +8987,7 @@ func (x *WorkflowOutput) String() string {
 func (*WorkflowOutput) ProtoMessage() {}
 
 func (x *WorkflowOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8680,7 +9000,7 @@ func (x *WorkflowOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowOutput.ProtoReflect.Descriptor instead.
 func (*WorkflowOutput) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *WorkflowOutput) GetStep() string {
@@ -8762,7 +9082,7 @@ type GetWorkflowFilesRequest struct {
 
 func (x *GetWorkflowFilesRequest) Reset() {
 	*x = GetWorkflowFilesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8774,7 +9094,7 @@ func (x *GetWorkflowFilesRequest) String() string {
 func (*GetWorkflowFilesRequest) ProtoMessage() {}
 
 func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8787,7 +9107,7 @@ func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowFilesRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowFilesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *GetWorkflowFilesRequest) GetName() string {
@@ -8808,7 +9128,7 @@ type WorkflowFile struct {
 
 func (x *WorkflowFile) Reset() {
 	*x = WorkflowFile{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8820,7 +9140,7 @@ func (x *WorkflowFile) String() string {
 func (*WorkflowFile) ProtoMessage() {}
 
 func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8833,7 +9153,7 @@ func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowFile.ProtoReflect.Descriptor instead.
 func (*WorkflowFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *WorkflowFile) GetStep() string {
@@ -8871,7 +9191,7 @@ type AnswerApprovalRequest struct {
 
 func (x *AnswerApprovalRequest) Reset() {
 	*x = AnswerApprovalRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8883,7 +9203,7 @@ func (x *AnswerApprovalRequest) String() string {
 func (*AnswerApprovalRequest) ProtoMessage() {}
 
 func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8896,7 +9216,7 @@ func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerApprovalRequest.ProtoReflect.Descriptor instead.
 func (*AnswerApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *AnswerApprovalRequest) GetName() string {
@@ -8947,7 +9267,7 @@ type SteerWorkflowRunRequest struct {
 
 func (x *SteerWorkflowRunRequest) Reset() {
 	*x = SteerWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8959,7 +9279,7 @@ func (x *SteerWorkflowRunRequest) String() string {
 func (*SteerWorkflowRunRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8972,7 +9292,7 @@ func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SteerWorkflowRunRequest) GetName() string {
@@ -9026,7 +9346,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9038,7 +9358,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9051,7 +9371,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ListEventsRequest) GetPool() string {
@@ -9122,7 +9442,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9134,7 +9454,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9147,7 +9467,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -9191,7 +9511,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9203,7 +9523,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9216,7 +9536,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *WatchRequest) GetKinds() []string {
@@ -9276,7 +9596,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9288,7 +9608,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9301,7 +9621,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WatchResponse) GetDelta() isWatchResponse_Delta {
@@ -9392,7 +9712,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9404,7 +9724,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9417,7 +9737,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *Removed) GetKind() string {
@@ -9453,7 +9773,7 @@ type CaptureProfileRequest struct {
 
 func (x *CaptureProfileRequest) Reset() {
 	*x = CaptureProfileRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9465,7 +9785,7 @@ func (x *CaptureProfileRequest) String() string {
 func (*CaptureProfileRequest) ProtoMessage() {}
 
 func (x *CaptureProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9478,7 +9798,7 @@ func (x *CaptureProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CaptureProfileRequest.ProtoReflect.Descriptor instead.
 func (*CaptureProfileRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *CaptureProfileRequest) GetKind() string {
@@ -9504,7 +9824,7 @@ type ProfileChunk struct {
 
 func (x *ProfileChunk) Reset() {
 	*x = ProfileChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9516,7 +9836,7 @@ func (x *ProfileChunk) String() string {
 func (*ProfileChunk) ProtoMessage() {}
 
 func (x *ProfileChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9529,7 +9849,7 @@ func (x *ProfileChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileChunk.ProtoReflect.Descriptor instead.
 func (*ProfileChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ProfileChunk) GetData() []byte {
@@ -9549,7 +9869,7 @@ type ExportAuditTrailRequest struct {
 
 func (x *ExportAuditTrailRequest) Reset() {
 	*x = ExportAuditTrailRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9561,7 +9881,7 @@ func (x *ExportAuditTrailRequest) String() string {
 func (*ExportAuditTrailRequest) ProtoMessage() {}
 
 func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9574,7 +9894,7 @@ func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAuditTrailRequest.ProtoReflect.Descriptor instead.
 func (*ExportAuditTrailRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ExportAuditTrailRequest) GetSince() *timestamppb.Timestamp {
@@ -9593,7 +9913,7 @@ type AuditChunk struct {
 
 func (x *AuditChunk) Reset() {
 	*x = AuditChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9605,7 +9925,7 @@ func (x *AuditChunk) String() string {
 func (*AuditChunk) ProtoMessage() {}
 
 func (x *AuditChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9618,7 +9938,7 @@ func (x *AuditChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditChunk.ProtoReflect.Descriptor instead.
 func (*AuditChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *AuditChunk) GetData() []byte {
@@ -9636,7 +9956,7 @@ type SendTestNoticeRequest struct {
 
 func (x *SendTestNoticeRequest) Reset() {
 	*x = SendTestNoticeRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9648,7 +9968,7 @@ func (x *SendTestNoticeRequest) String() string {
 func (*SendTestNoticeRequest) ProtoMessage() {}
 
 func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9661,7 +9981,7 @@ func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeRequest.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 type SendTestNoticeResponse struct {
@@ -9675,7 +9995,7 @@ type SendTestNoticeResponse struct {
 
 func (x *SendTestNoticeResponse) Reset() {
 	*x = SendTestNoticeResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9687,7 +10007,7 @@ func (x *SendTestNoticeResponse) String() string {
 func (*SendTestNoticeResponse) ProtoMessage() {}
 
 func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9700,7 +10020,7 @@ func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeResponse.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *SendTestNoticeResponse) GetServer() string {
@@ -9734,7 +10054,7 @@ type NoticeDelivery struct {
 
 func (x *NoticeDelivery) Reset() {
 	*x = NoticeDelivery{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9746,7 +10066,7 @@ func (x *NoticeDelivery) String() string {
 func (*NoticeDelivery) ProtoMessage() {}
 
 func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9759,7 +10079,7 @@ func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeDelivery.ProtoReflect.Descriptor instead.
 func (*NoticeDelivery) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *NoticeDelivery) GetTarget() string {
@@ -9800,7 +10120,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9812,7 +10132,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9825,7 +10145,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -9845,7 +10165,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9857,7 +10177,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9870,7 +10190,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -9902,7 +10222,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9914,7 +10234,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9927,7 +10247,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -9988,7 +10308,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10000,7 +10320,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10013,7 +10333,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -10032,7 +10352,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10044,7 +10364,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10057,7 +10377,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -10085,7 +10405,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10097,7 +10417,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10110,7 +10430,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -10185,7 +10505,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10197,7 +10517,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10210,7 +10530,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -10272,7 +10592,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10284,7 +10604,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10297,7 +10617,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -10317,7 +10637,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10329,7 +10649,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10342,7 +10662,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -10364,7 +10684,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10376,7 +10696,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10389,7 +10709,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -10416,7 +10736,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10428,7 +10748,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10441,7 +10761,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -10459,7 +10779,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10471,7 +10791,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10484,7 +10804,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
 }
 
 type ListMembersResponse struct {
@@ -10496,7 +10816,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10508,7 +10828,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10521,7 +10841,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -10539,7 +10859,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10551,7 +10871,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10564,7 +10884,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
 }
 
 type CreateJoinTokenResponse struct {
@@ -10577,7 +10897,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10589,7 +10909,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10602,7 +10922,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -10631,7 +10951,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10643,7 +10963,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10656,7 +10976,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -10681,7 +11001,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10693,7 +11013,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10706,7 +11026,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
 }
 
 type SnapshotChunk struct {
@@ -10718,7 +11038,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10730,7 +11050,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10743,7 +11063,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -10761,7 +11081,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10773,7 +11093,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10786,7 +11106,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
 }
 
 type GetSessionResponse struct {
@@ -10806,7 +11126,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10818,7 +11138,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10831,7 +11151,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -10877,7 +11197,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10889,7 +11209,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10902,7 +11222,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
 }
 
 type CreateSignInLinkRequest struct {
@@ -10915,7 +11235,7 @@ type CreateSignInLinkRequest struct {
 
 func (x *CreateSignInLinkRequest) Reset() {
 	*x = CreateSignInLinkRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10927,7 +11247,7 @@ func (x *CreateSignInLinkRequest) String() string {
 func (*CreateSignInLinkRequest) ProtoMessage() {}
 
 func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10940,7 +11260,7 @@ func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkRequest.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *CreateSignInLinkRequest) GetPage() string {
@@ -10964,7 +11284,7 @@ type CreateSignInLinkResponse struct {
 
 func (x *CreateSignInLinkResponse) Reset() {
 	*x = CreateSignInLinkResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10976,7 +11296,7 @@ func (x *CreateSignInLinkResponse) String() string {
 func (*CreateSignInLinkResponse) ProtoMessage() {}
 
 func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10989,7 +11309,7 @@ func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkResponse.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *CreateSignInLinkResponse) GetPath() string {
@@ -11024,7 +11344,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11036,7 +11356,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11049,7 +11369,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -11078,7 +11398,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11090,7 +11410,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11103,7 +11423,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -11132,7 +11452,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11144,7 +11464,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11157,7 +11477,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -11189,7 +11509,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[162]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11201,7 +11521,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[162]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11214,7 +11534,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{162}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -11228,7 +11548,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11240,7 +11560,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11253,7 +11573,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -11288,7 +11608,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11300,7 +11620,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11313,7 +11633,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -11362,7 +11682,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11374,7 +11694,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11387,7 +11707,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -11416,7 +11736,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11428,7 +11748,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11441,7 +11761,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -11478,7 +11798,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11490,7 +11810,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11503,7 +11823,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -11537,7 +11857,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[168]
+	mi := &file_provisionr_v1_services_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11549,7 +11869,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[168]
+	mi := &file_provisionr_v1_services_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11562,7 +11882,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{168}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -11588,7 +11908,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[169]
+	mi := &file_provisionr_v1_services_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11600,7 +11920,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[169]
+	mi := &file_provisionr_v1_services_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11613,7 +11933,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{169}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -11655,7 +11975,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[170]
+	mi := &file_provisionr_v1_services_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11667,7 +11987,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[170]
+	mi := &file_provisionr_v1_services_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11680,7 +12000,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{170}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -11715,7 +12035,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[171]
+	mi := &file_provisionr_v1_services_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11727,7 +12047,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[171]
+	mi := &file_provisionr_v1_services_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11740,7 +12060,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{171}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -11788,7 +12108,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[172]
+	mi := &file_provisionr_v1_services_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11800,7 +12120,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[172]
+	mi := &file_provisionr_v1_services_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11813,7 +12133,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{172}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -11841,7 +12161,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[173]
+	mi := &file_provisionr_v1_services_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11853,7 +12173,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[173]
+	mi := &file_provisionr_v1_services_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11866,7 +12186,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{173}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -11887,7 +12207,7 @@ var File_provisionr_v1_services_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
-	"\x1cprovisionr/v1/services.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1aprovisionr/v1/change.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1bprovisionr/v1/updates.proto\x1a\x17provisionr/v1/vpn.proto\x1a\x1cprovisionr/v1/workflow.proto\"\x9a\x01\n" +
+	"\x1cprovisionr/v1/services.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1aprovisionr/v1/change.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/lock.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1bprovisionr/v1/updates.proto\x1a\x17provisionr/v1/vpn.proto\x1a\x1cprovisionr/v1/workflow.proto\"\x9a\x01\n" +
 	"\x13PlanMachinesRequest\x12:\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\aobjects\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x123\n" +
@@ -12029,11 +12349,12 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\amachine\x18\x03 \x01(\tR\amachine\"\\\n" +
 	"\x11VerifyPoolRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x123\n" +
-	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xa8\x01\n" +
+	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xec\x01\n" +
 	"\x12ListProofsResponse\x12,\n" +
 	"\x06proofs\x18\x01 \x03(\v2\x14.provisionr.v1.ProofR\x06proofs\x122\n" +
 	"\bmachines\x18\x02 \x03(\v2\x16.provisionr.v1.MachineR\bmachines\x120\n" +
-	"\aversion\x18\x03 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xd1\x01\n" +
+	"\aversion\x18\x03 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12B\n" +
+	"\vdifferences\x18F \x03(\v2 .provisionr.v1.VersionDifferenceR\vdifferences\"\xd1\x01\n" +
 	"\x13ListRolloutsRequest\x12<\n" +
 	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12%\n" +
 	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
@@ -12151,7 +12472,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\x84\x01\n" +
 	"\x15ListRevisionsResponse\x129\n" +
 	"\trevisions\x18\x01 \x03(\v2\x1b.provisionr.v1.RevisionInfoR\trevisions\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\x90\x02\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xb9\x02\n" +
 	"\fRevisionInfo\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -12162,7 +12483,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x02as\x18\x05 \x01(\x04R\x02as\x12\x16\n" +
 	"\x06proven\x18\x06 \x01(\bR\x06proven\x12\x1a\n" +
 	"\bmachines\x18\a \x01(\rR\bmachines\x12'\n" +
-	"\x04undo\x18\b \x01(\v2\x13.provisionr.v1.UndoR\x04undo\"\x8c\x01\n" +
+	"\x04undo\x18\b \x01(\v2\x13.provisionr.v1.UndoR\x04undo\x12'\n" +
+	"\fpackage_lock\x18\t \x01(\tB\x04\xb0\xed\x18\bR\vpackageLock\"\x8c\x01\n" +
 	"\x14DiffRevisionsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -12172,7 +12494,36 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x122\n" +
 	"\x06fields\x18\x03 \x03(\v2\x1a.provisionr.v1.FieldChangeR\x06fields\x120\n" +
-	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xa3\x01\n" +
+	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\x92\x01\n" +
+	"\x0eGetLockRequest\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12<\n" +
+	"\vconsistency\x18\x04 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\x94\x02\n" +
+	"\x11UpdateLockRequest\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1a\n" +
+	"\bsecurity\x18\x02 \x01(\bR\bsecurity\x12%\n" +
+	"\bpackages\x18\x03 \x03(\tB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\bpackages\x12\x17\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x1b\n" +
+	"\x04lock\x18\x05 \x01(\tB\a\xbaH\x04r\x02\x18@R\x04lock\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x06 \x01(\x04R\n" +
+	"generation\x12&\n" +
+	"\n" +
+	"request_id\x18\a \x01(\tB\a\xbaH\x04r\x02\x18@R\trequestId\x12*\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"\xcb\x01\n" +
+	"\x12UpdateLockResponse\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12-\n" +
+	"\x06change\x18\x02 \x01(\v2\x15.provisionr.v1.ChangeR\x06change\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x120\n" +
+	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12 \n" +
+	"\vfingerprint\x18\x05 \x01(\tR\vfingerprint\"\x1f\n" +
+	"\tLockChunk\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xa3\x01\n" +
 	"\x14UpgradeAgentsRequest\x12$\n" +
 	"\bselector\x18\x01 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\bselector\x120\n" +
 	"\tselectors\x18\n" +
@@ -12851,7 +13202,15 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"AdoptImage\x12 .provisionr.v1.AdoptImageRequest\x1a#.provisionr.v1.SteerRolloutResponse\"-\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/rollouts/{pool}:adoptImage\x12\x89\x01\n" +
 	"\rListRevisions\x12#.provisionr.v1.ListRevisionsRequest\x1a$.provisionr.v1.ListRevisionsResponse\"-\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/rollouts/{pool}/revisions\x12\x84\x01\n" +
-	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"(\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\x8b\x13\n" +
+	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"(\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\xac\x03\n" +
+	"\vLockService\x12}\n" +
+	"\aGetLock\x12\x1d.provisionr.v1.GetLockRequest\x1a\x1a.provisionr.v1.PackageLock\"7\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02)Z\x10\x12\x0e/v1/locks/{id}\x12\x15/v1/pools/{pool}/lock\x12\x82\x01\n" +
+	"\n" +
+	"UpdateLock\x12 .provisionr.v1.UpdateLockRequest\x1a!.provisionr.v1.UpdateLockResponse\"/\xa8\xed\x18\x02\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02!:\x01*\"\x1c/v1/pools/{pool}/lock:update\x12M\n" +
+	"\n" +
+	"ExportLock\x12\x1d.provisionr.v1.GetLockRequest\x1a\x18.provisionr.v1.LockChunk\"\x04\xa8\xed\x18\x020\x01\x12J\n" +
+	"\n" +
+	"ImportLock\x12\x18.provisionr.v1.LockChunk\x1a\x1a.provisionr.v1.PackageLock\"\x04\xa8\xed\x18\x02(\x012\x8b\x13\n" +
 	"\x0eMachineService\x12u\n" +
 	"\fListMachines\x12\".provisionr.v1.ListMachinesRequest\x1a#.provisionr.v1.ListMachinesResponse\"\x1c\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/machines\x12k\n" +
 	"\n" +
@@ -12922,7 +13281,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"/v1/events\x12i\n" +
 	"\vWatchEvents\x12 .provisionr.v1.ListEventsRequest\x1a\x14.provisionr.v1.Event\" \xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/events:watch0\x012o\n" +
 	"\fWatchService\x12_\n" +
-	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\x9a\f\n" +
+	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xcd\r\n" +
 	"\x0eClusterService\x12n\n" +
 	"\n" +
 	"GetCluster\x12 .provisionr.v1.GetClusterRequest\x1a!.provisionr.v1.GetClusterResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/cluster\x12u\n" +
@@ -12932,7 +13291,9 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x12TransferLeadership\x12(.provisionr.v1.TransferLeadershipRequest\x1a).provisionr.v1.TransferLeadershipResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/cluster:transfer\x12\x8f\x01\n" +
 	"\x0fRotateAuthority\x12%.provisionr.v1.RotateAuthorityRequest\x1a&.provisionr.v1.RotateAuthorityResponse\"-\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/cluster/authorities:rotate\x12X\n" +
 	"\fSaveSnapshot\x12\".provisionr.v1.SaveSnapshotRequest\x1a\x1c.provisionr.v1.SnapshotChunk\"\x04\xa8\xed\x18\x030\x01\x12U\n" +
-	"\x0fRestoreSnapshot\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12y\n" +
+	"\x0fRestoreSnapshot\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12Y\n" +
+	"\rSaveLockFiles\x12\".provisionr.v1.SaveSnapshotRequest\x1a\x1c.provisionr.v1.SnapshotChunk\"\x04\xa8\xed\x18\x030\x01\x12V\n" +
+	"\x10RestoreLockFiles\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12y\n" +
 	"\vSetLogLevel\x12!.provisionr.v1.SetLogLevelRequest\x1a\".provisionr.v1.SetLogLevelResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/server/log-level\x12\x84\x01\n" +
 	"\x0eSendTestNotice\x12$.provisionr.v1.SendTestNoticeRequest\x1a%.provisionr.v1.SendTestNoticeResponse\"%\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/v1/server/test-notice\x12\x89\x01\n" +
 	"\x10ListAuditRecords\x12&.provisionr.v1.ListAuditRecordsRequest\x1a'.provisionr.v1.ListAuditRecordsResponse\"$\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/server/audit-records\x12]\n" +
@@ -12972,7 +13333,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 177)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 181)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(WaitResult)(0),                    // 0: provisionr.v1.WaitResult
 	(OutcomeState)(0),                  // 1: provisionr.v1.OutcomeState
@@ -13021,574 +13382,596 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*RevisionInfo)(nil),               // 44: provisionr.v1.RevisionInfo
 	(*DiffRevisionsRequest)(nil),       // 45: provisionr.v1.DiffRevisionsRequest
 	(*DiffRevisionsResponse)(nil),      // 46: provisionr.v1.DiffRevisionsResponse
-	(*UpgradeAgentsRequest)(nil),       // 47: provisionr.v1.UpgradeAgentsRequest
-	(*UpgradeAgentsResponse)(nil),      // 48: provisionr.v1.UpgradeAgentsResponse
-	(*RebootMachineRequest)(nil),       // 49: provisionr.v1.RebootMachineRequest
-	(*ReplaceMachineRequest)(nil),      // 50: provisionr.v1.ReplaceMachineRequest
-	(*ListSnapshotsResponse)(nil),      // 51: provisionr.v1.ListSnapshotsResponse
-	(*HoldMachineRequest)(nil),         // 52: provisionr.v1.HoldMachineRequest
-	(*RemoveMachineRequest)(nil),       // 53: provisionr.v1.RemoveMachineRequest
-	(*RemoveMachineResponse)(nil),      // 54: provisionr.v1.RemoveMachineResponse
-	(*AdoptMachineRequest)(nil),        // 55: provisionr.v1.AdoptMachineRequest
-	(*AdoptMachineResponse)(nil),       // 56: provisionr.v1.AdoptMachineResponse
-	(*EnforceMachineRequest)(nil),      // 57: provisionr.v1.EnforceMachineRequest
-	(*EnforceMachineResponse)(nil),     // 58: provisionr.v1.EnforceMachineResponse
-	(*LeaveMachineRequest)(nil),        // 59: provisionr.v1.LeaveMachineRequest
-	(*LeaveMachineResponse)(nil),       // 60: provisionr.v1.LeaveMachineResponse
-	(*ListMachinesRequest)(nil),        // 61: provisionr.v1.ListMachinesRequest
-	(*ListMachinesResponse)(nil),       // 62: provisionr.v1.ListMachinesResponse
-	(*GetMachineRequest)(nil),          // 63: provisionr.v1.GetMachineRequest
-	(*MachineUsage)(nil),               // 64: provisionr.v1.MachineUsage
-	(*ServiceState)(nil),               // 65: provisionr.v1.ServiceState
-	(*ListResourcesResponse)(nil),      // 66: provisionr.v1.ListResourcesResponse
-	(*ResourceStatus)(nil),             // 67: provisionr.v1.ResourceStatus
-	(*DeleteMachineRequest)(nil),       // 68: provisionr.v1.DeleteMachineRequest
-	(*ExecRequest)(nil),                // 69: provisionr.v1.ExecRequest
-	(*ExecResponse)(nil),               // 70: provisionr.v1.ExecResponse
-	(*MachineExplanation)(nil),         // 71: provisionr.v1.MachineExplanation
-	(*ExplanationStep)(nil),            // 72: provisionr.v1.ExplanationStep
-	(*GetUserDataResponse)(nil),        // 73: provisionr.v1.GetUserDataResponse
-	(*GetConsoleRequest)(nil),          // 74: provisionr.v1.GetConsoleRequest
-	(*GetConsoleResponse)(nil),         // 75: provisionr.v1.GetConsoleResponse
-	(*ListZoneKeysRequest)(nil),        // 76: provisionr.v1.ListZoneKeysRequest
-	(*ListZoneKeysResponse)(nil),       // 77: provisionr.v1.ListZoneKeysResponse
-	(*ZoneKeyInfo)(nil),                // 78: provisionr.v1.ZoneKeyInfo
-	(*RollZoneKeyRequest)(nil),         // 79: provisionr.v1.RollZoneKeyRequest
-	(*ActivateZoneKeyRequest)(nil),     // 80: provisionr.v1.ActivateZoneKeyRequest
-	(*AuditProviderRequest)(nil),       // 81: provisionr.v1.AuditProviderRequest
-	(*AuditProviderResponse)(nil),      // 82: provisionr.v1.AuditProviderResponse
-	(*CheckProviderRequest)(nil),       // 83: provisionr.v1.CheckProviderRequest
-	(*CheckProviderResponse)(nil),      // 84: provisionr.v1.CheckProviderResponse
-	(*LoseProviderRequest)(nil),        // 85: provisionr.v1.LoseProviderRequest
-	(*LoseProviderResponse)(nil),       // 86: provisionr.v1.LoseProviderResponse
-	(*AuditEntry)(nil),                 // 87: provisionr.v1.AuditEntry
-	(*ListInfraRequest)(nil),           // 88: provisionr.v1.ListInfraRequest
-	(*ListZonesResponse)(nil),          // 89: provisionr.v1.ListZonesResponse
-	(*ListNetworksResponse)(nil),       // 90: provisionr.v1.ListNetworksResponse
-	(*ListProvidersResponse)(nil),      // 91: provisionr.v1.ListProvidersResponse
-	(*DeleteInfraRequest)(nil),         // 92: provisionr.v1.DeleteInfraRequest
-	(*GetObjectRequest)(nil),           // 93: provisionr.v1.GetObjectRequest
-	(*PutRecordRequest)(nil),           // 94: provisionr.v1.PutRecordRequest
-	(*DeleteRecordRequest)(nil),        // 95: provisionr.v1.DeleteRecordRequest
-	(*ListRecordsRequest)(nil),         // 96: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 97: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 98: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 99: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 100: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 101: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 102: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 103: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 104: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 105: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 106: provisionr.v1.SecretInfo
-	(*EarlierSecretUse)(nil),           // 107: provisionr.v1.EarlierSecretUse
-	(*PutSecretRequest)(nil),           // 108: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 109: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 110: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 111: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 112: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 113: provisionr.v1.DeleteWorkflowRequest
-	(*SteerWorkflowRequest)(nil),       // 114: provisionr.v1.SteerWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 115: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 116: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 117: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 118: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 119: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowOutputRequest)(nil),   // 120: provisionr.v1.GetWorkflowOutputRequest
-	(*WorkflowOutput)(nil),             // 121: provisionr.v1.WorkflowOutput
-	(*GetWorkflowFilesRequest)(nil),    // 122: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 123: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 124: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 125: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 126: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 127: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 128: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 129: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 130: provisionr.v1.Removed
-	(*CaptureProfileRequest)(nil),      // 131: provisionr.v1.CaptureProfileRequest
-	(*ProfileChunk)(nil),               // 132: provisionr.v1.ProfileChunk
-	(*ExportAuditTrailRequest)(nil),    // 133: provisionr.v1.ExportAuditTrailRequest
-	(*AuditChunk)(nil),                 // 134: provisionr.v1.AuditChunk
-	(*SendTestNoticeRequest)(nil),      // 135: provisionr.v1.SendTestNoticeRequest
-	(*SendTestNoticeResponse)(nil),     // 136: provisionr.v1.SendTestNoticeResponse
-	(*NoticeDelivery)(nil),             // 137: provisionr.v1.NoticeDelivery
-	(*SetLogLevelRequest)(nil),         // 138: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 139: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 140: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 141: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 142: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 143: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 144: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 145: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 146: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 147: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 148: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 149: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 150: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 151: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 152: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 153: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 154: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 155: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),          // 156: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 157: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),          // 158: provisionr.v1.EndSessionRequest
-	(*CreateSignInLinkRequest)(nil),    // 159: provisionr.v1.CreateSignInLinkRequest
-	(*CreateSignInLinkResponse)(nil),   // 160: provisionr.v1.CreateSignInLinkResponse
-	(*RevokeCertificateRequest)(nil),   // 161: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 162: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 163: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 164: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 165: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 166: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 167: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 168: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 169: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 170: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 171: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 172: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 173: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 174: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 175: provisionr.v1.CreateTokenResponse
-	nil,                                // 176: provisionr.v1.ApplyRequest.OriginsEntry
-	nil,                                // 177: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	nil,                                // 178: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	(*Object)(nil),                     // 179: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 180: google.protobuf.Duration
-	(*Version)(nil),                    // 181: provisionr.v1.Version
-	(*Change)(nil),                     // 182: provisionr.v1.Change
-	(*Machine)(nil),                    // 183: provisionr.v1.Machine
-	(Consistency)(0),                   // 184: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 185: provisionr.v1.Pool
-	(ConditionType)(0),                 // 186: provisionr.v1.ConditionType
-	(*timestamppb.Timestamp)(nil),      // 187: google.protobuf.Timestamp
-	(*Condition)(nil),                  // 188: provisionr.v1.Condition
-	(*SlotFailure)(nil),                // 189: provisionr.v1.SlotFailure
-	(*Proof)(nil),                      // 190: provisionr.v1.Proof
-	(*Caller)(nil),                     // 191: provisionr.v1.Caller
-	(*Undo)(nil),                       // 192: provisionr.v1.Undo
-	(*Failure)(nil),                    // 193: provisionr.v1.Failure
-	(*FieldChange)(nil),                // 194: provisionr.v1.FieldChange
-	(*Snapshot)(nil),                   // 195: provisionr.v1.Snapshot
-	(*DiskUsage)(nil),                  // 196: provisionr.v1.DiskUsage
-	(*ProviderFinding)(nil),            // 197: provisionr.v1.ProviderFinding
-	(*Wish)(nil),                       // 198: provisionr.v1.Wish
-	(*Choice)(nil),                     // 199: provisionr.v1.Choice
-	(Phase)(0),                         // 200: provisionr.v1.Phase
-	(*BakedImage)(nil),                 // 201: provisionr.v1.BakedImage
-	(*Zone)(nil),                       // 202: provisionr.v1.Zone
-	(*Network)(nil),                    // 203: provisionr.v1.Network
-	(*Provider)(nil),                   // 204: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 205: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 206: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 207: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 208: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 209: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 210: provisionr.v1.WorkflowRun
-	(*StepPlan)(nil),                   // 211: provisionr.v1.StepPlan
-	(*CollectedFile)(nil),              // 212: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 213: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 214: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 215: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 216: provisionr.v1.MemberStatus
-	(*Grant)(nil),                      // 217: provisionr.v1.Grant
-	(*User)(nil),                       // 218: provisionr.v1.User
-	(*Token)(nil),                      // 219: provisionr.v1.Token
-	(Role)(0),                          // 220: provisionr.v1.Role
-	(*Origin)(nil),                     // 221: provisionr.v1.Origin
-	(*GetUpdatesRequest)(nil),          // 222: provisionr.v1.GetUpdatesRequest
-	(*GetUpdatesResponse)(nil),         // 223: provisionr.v1.GetUpdatesResponse
+	(*GetLockRequest)(nil),             // 47: provisionr.v1.GetLockRequest
+	(*UpdateLockRequest)(nil),          // 48: provisionr.v1.UpdateLockRequest
+	(*UpdateLockResponse)(nil),         // 49: provisionr.v1.UpdateLockResponse
+	(*LockChunk)(nil),                  // 50: provisionr.v1.LockChunk
+	(*UpgradeAgentsRequest)(nil),       // 51: provisionr.v1.UpgradeAgentsRequest
+	(*UpgradeAgentsResponse)(nil),      // 52: provisionr.v1.UpgradeAgentsResponse
+	(*RebootMachineRequest)(nil),       // 53: provisionr.v1.RebootMachineRequest
+	(*ReplaceMachineRequest)(nil),      // 54: provisionr.v1.ReplaceMachineRequest
+	(*ListSnapshotsResponse)(nil),      // 55: provisionr.v1.ListSnapshotsResponse
+	(*HoldMachineRequest)(nil),         // 56: provisionr.v1.HoldMachineRequest
+	(*RemoveMachineRequest)(nil),       // 57: provisionr.v1.RemoveMachineRequest
+	(*RemoveMachineResponse)(nil),      // 58: provisionr.v1.RemoveMachineResponse
+	(*AdoptMachineRequest)(nil),        // 59: provisionr.v1.AdoptMachineRequest
+	(*AdoptMachineResponse)(nil),       // 60: provisionr.v1.AdoptMachineResponse
+	(*EnforceMachineRequest)(nil),      // 61: provisionr.v1.EnforceMachineRequest
+	(*EnforceMachineResponse)(nil),     // 62: provisionr.v1.EnforceMachineResponse
+	(*LeaveMachineRequest)(nil),        // 63: provisionr.v1.LeaveMachineRequest
+	(*LeaveMachineResponse)(nil),       // 64: provisionr.v1.LeaveMachineResponse
+	(*ListMachinesRequest)(nil),        // 65: provisionr.v1.ListMachinesRequest
+	(*ListMachinesResponse)(nil),       // 66: provisionr.v1.ListMachinesResponse
+	(*GetMachineRequest)(nil),          // 67: provisionr.v1.GetMachineRequest
+	(*MachineUsage)(nil),               // 68: provisionr.v1.MachineUsage
+	(*ServiceState)(nil),               // 69: provisionr.v1.ServiceState
+	(*ListResourcesResponse)(nil),      // 70: provisionr.v1.ListResourcesResponse
+	(*ResourceStatus)(nil),             // 71: provisionr.v1.ResourceStatus
+	(*DeleteMachineRequest)(nil),       // 72: provisionr.v1.DeleteMachineRequest
+	(*ExecRequest)(nil),                // 73: provisionr.v1.ExecRequest
+	(*ExecResponse)(nil),               // 74: provisionr.v1.ExecResponse
+	(*MachineExplanation)(nil),         // 75: provisionr.v1.MachineExplanation
+	(*ExplanationStep)(nil),            // 76: provisionr.v1.ExplanationStep
+	(*GetUserDataResponse)(nil),        // 77: provisionr.v1.GetUserDataResponse
+	(*GetConsoleRequest)(nil),          // 78: provisionr.v1.GetConsoleRequest
+	(*GetConsoleResponse)(nil),         // 79: provisionr.v1.GetConsoleResponse
+	(*ListZoneKeysRequest)(nil),        // 80: provisionr.v1.ListZoneKeysRequest
+	(*ListZoneKeysResponse)(nil),       // 81: provisionr.v1.ListZoneKeysResponse
+	(*ZoneKeyInfo)(nil),                // 82: provisionr.v1.ZoneKeyInfo
+	(*RollZoneKeyRequest)(nil),         // 83: provisionr.v1.RollZoneKeyRequest
+	(*ActivateZoneKeyRequest)(nil),     // 84: provisionr.v1.ActivateZoneKeyRequest
+	(*AuditProviderRequest)(nil),       // 85: provisionr.v1.AuditProviderRequest
+	(*AuditProviderResponse)(nil),      // 86: provisionr.v1.AuditProviderResponse
+	(*CheckProviderRequest)(nil),       // 87: provisionr.v1.CheckProviderRequest
+	(*CheckProviderResponse)(nil),      // 88: provisionr.v1.CheckProviderResponse
+	(*LoseProviderRequest)(nil),        // 89: provisionr.v1.LoseProviderRequest
+	(*LoseProviderResponse)(nil),       // 90: provisionr.v1.LoseProviderResponse
+	(*AuditEntry)(nil),                 // 91: provisionr.v1.AuditEntry
+	(*ListInfraRequest)(nil),           // 92: provisionr.v1.ListInfraRequest
+	(*ListZonesResponse)(nil),          // 93: provisionr.v1.ListZonesResponse
+	(*ListNetworksResponse)(nil),       // 94: provisionr.v1.ListNetworksResponse
+	(*ListProvidersResponse)(nil),      // 95: provisionr.v1.ListProvidersResponse
+	(*DeleteInfraRequest)(nil),         // 96: provisionr.v1.DeleteInfraRequest
+	(*GetObjectRequest)(nil),           // 97: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),           // 98: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),        // 99: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),         // 100: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),        // 101: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                     // 102: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),           // 103: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),        // 104: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),       // 105: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),    // 106: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),   // 107: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),         // 108: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),        // 109: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                 // 110: provisionr.v1.SecretInfo
+	(*EarlierSecretUse)(nil),           // 111: provisionr.v1.EarlierSecretUse
+	(*PutSecretRequest)(nil),           // 112: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),        // 113: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),       // 114: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),      // 115: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),               // 116: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),      // 117: provisionr.v1.DeleteWorkflowRequest
+	(*SteerWorkflowRequest)(nil),       // 118: provisionr.v1.SteerWorkflowRequest
+	(*RunWorkflowRequest)(nil),         // 119: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),        // 120: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),    // 121: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),   // 122: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),      // 123: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowOutputRequest)(nil),   // 124: provisionr.v1.GetWorkflowOutputRequest
+	(*WorkflowOutput)(nil),             // 125: provisionr.v1.WorkflowOutput
+	(*GetWorkflowFilesRequest)(nil),    // 126: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),               // 127: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),      // 128: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),    // 129: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),          // 130: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 131: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),               // 132: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),              // 133: provisionr.v1.WatchResponse
+	(*Removed)(nil),                    // 134: provisionr.v1.Removed
+	(*CaptureProfileRequest)(nil),      // 135: provisionr.v1.CaptureProfileRequest
+	(*ProfileChunk)(nil),               // 136: provisionr.v1.ProfileChunk
+	(*ExportAuditTrailRequest)(nil),    // 137: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                 // 138: provisionr.v1.AuditChunk
+	(*SendTestNoticeRequest)(nil),      // 139: provisionr.v1.SendTestNoticeRequest
+	(*SendTestNoticeResponse)(nil),     // 140: provisionr.v1.SendTestNoticeResponse
+	(*NoticeDelivery)(nil),             // 141: provisionr.v1.NoticeDelivery
+	(*SetLogLevelRequest)(nil),         // 142: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 143: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 144: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 145: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 146: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 147: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 148: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 149: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 150: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 151: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 152: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 153: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 154: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 155: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 156: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 157: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 158: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 159: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),          // 160: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 161: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),          // 162: provisionr.v1.EndSessionRequest
+	(*CreateSignInLinkRequest)(nil),    // 163: provisionr.v1.CreateSignInLinkRequest
+	(*CreateSignInLinkResponse)(nil),   // 164: provisionr.v1.CreateSignInLinkResponse
+	(*RevokeCertificateRequest)(nil),   // 165: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 166: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 167: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 168: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 169: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 170: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 171: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 172: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 173: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 174: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 175: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 176: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 177: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 178: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 179: provisionr.v1.CreateTokenResponse
+	nil,                                // 180: provisionr.v1.ApplyRequest.OriginsEntry
+	nil,                                // 181: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	nil,                                // 182: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	(*Object)(nil),                     // 183: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 184: google.protobuf.Duration
+	(*Version)(nil),                    // 185: provisionr.v1.Version
+	(*Change)(nil),                     // 186: provisionr.v1.Change
+	(*Machine)(nil),                    // 187: provisionr.v1.Machine
+	(Consistency)(0),                   // 188: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 189: provisionr.v1.Pool
+	(ConditionType)(0),                 // 190: provisionr.v1.ConditionType
+	(*timestamppb.Timestamp)(nil),      // 191: google.protobuf.Timestamp
+	(*Condition)(nil),                  // 192: provisionr.v1.Condition
+	(*SlotFailure)(nil),                // 193: provisionr.v1.SlotFailure
+	(*Proof)(nil),                      // 194: provisionr.v1.Proof
+	(*VersionDifference)(nil),          // 195: provisionr.v1.VersionDifference
+	(*Caller)(nil),                     // 196: provisionr.v1.Caller
+	(*Undo)(nil),                       // 197: provisionr.v1.Undo
+	(*Failure)(nil),                    // 198: provisionr.v1.Failure
+	(*FieldChange)(nil),                // 199: provisionr.v1.FieldChange
+	(*Snapshot)(nil),                   // 200: provisionr.v1.Snapshot
+	(*DiskUsage)(nil),                  // 201: provisionr.v1.DiskUsage
+	(*ProviderFinding)(nil),            // 202: provisionr.v1.ProviderFinding
+	(*Wish)(nil),                       // 203: provisionr.v1.Wish
+	(*Choice)(nil),                     // 204: provisionr.v1.Choice
+	(Phase)(0),                         // 205: provisionr.v1.Phase
+	(*BakedImage)(nil),                 // 206: provisionr.v1.BakedImage
+	(*Zone)(nil),                       // 207: provisionr.v1.Zone
+	(*Network)(nil),                    // 208: provisionr.v1.Network
+	(*Provider)(nil),                   // 209: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 210: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 211: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 212: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 213: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 214: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 215: provisionr.v1.WorkflowRun
+	(*StepPlan)(nil),                   // 216: provisionr.v1.StepPlan
+	(*CollectedFile)(nil),              // 217: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 218: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 219: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 220: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 221: provisionr.v1.MemberStatus
+	(*Grant)(nil),                      // 222: provisionr.v1.Grant
+	(*User)(nil),                       // 223: provisionr.v1.User
+	(*Token)(nil),                      // 224: provisionr.v1.Token
+	(Role)(0),                          // 225: provisionr.v1.Role
+	(*Origin)(nil),                     // 226: provisionr.v1.Origin
+	(*GetUpdatesRequest)(nil),          // 227: provisionr.v1.GetUpdatesRequest
+	(*PackageLock)(nil),                // 228: provisionr.v1.PackageLock
+	(*GetUpdatesResponse)(nil),         // 229: provisionr.v1.GetUpdatesResponse
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	179, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	180, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	183, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	184, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	4,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	181, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	185, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	5,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	179, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	183, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	7,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
-	182, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	181, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
-	179, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	180, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
-	176, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
-	182, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	181, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	183, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	186, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
+	185, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	183, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	184, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	180, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
+	186, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	185, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	187, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
 	13,  // 15: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	180, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	180, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	184, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	184, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	184, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	188, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
 	16,  // 19: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	181, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	184, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	180, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	185, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	181, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	184, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	180, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	186, // 27: provisionr.v1.WaitRequest.condition:type_name -> provisionr.v1.ConditionType
-	180, // 28: provisionr.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
-	187, // 29: provisionr.v1.WaitRequest.started:type_name -> google.protobuf.Timestamp
+	185, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	188, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	184, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	189, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	185, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	188, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	184, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	190, // 27: provisionr.v1.WaitRequest.condition:type_name -> provisionr.v1.ConditionType
+	184, // 28: provisionr.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
+	191, // 29: provisionr.v1.WaitRequest.started:type_name -> google.protobuf.Timestamp
 	0,   // 30: provisionr.v1.WaitResponse.result:type_name -> provisionr.v1.WaitResult
-	187, // 31: provisionr.v1.WaitResponse.started:type_name -> google.protobuf.Timestamp
-	188, // 32: provisionr.v1.WaitResponse.conditions:type_name -> provisionr.v1.Condition
-	189, // 33: provisionr.v1.WaitResponse.failure:type_name -> provisionr.v1.SlotFailure
+	191, // 31: provisionr.v1.WaitResponse.started:type_name -> google.protobuf.Timestamp
+	192, // 32: provisionr.v1.WaitResponse.conditions:type_name -> provisionr.v1.Condition
+	193, // 33: provisionr.v1.WaitResponse.failure:type_name -> provisionr.v1.SlotFailure
 	33,  // 34: provisionr.v1.WaitResponse.remedies:type_name -> provisionr.v1.Remedy
-	181, // 35: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	185, // 35: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
 	31,  // 36: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	184, // 37: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	180, // 38: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	190, // 39: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	183, // 40: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	181, // 41: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	184, // 42: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
-	31,  // 43: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	181, // 44: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	184, // 45: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	187, // 46: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	191, // 47: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
-	33,  // 48: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
-	34,  // 49: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	181, // 50: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	187, // 51: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	32,  // 52: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	192, // 53: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	189, // 54: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
-	1,   // 55: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	189, // 56: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	187, // 57: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	187, // 58: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	193, // 59: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	181, // 60: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	182, // 61: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	181, // 62: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	184, // 63: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	44,  // 64: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	181, // 65: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	187, // 66: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	191, // 67: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	192, // 68: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	184, // 69: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	194, // 70: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	181, // 71: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	180, // 72: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	195, // 73: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
-	180, // 74: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
-	181, // 75: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	183, // 76: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	181, // 77: provisionr.v1.LeaveMachineResponse.version:type_name -> provisionr.v1.Version
-	184, // 78: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	180, // 79: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	183, // 80: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	181, // 81: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	184, // 82: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	196, // 83: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
-	180, // 84: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
-	65,  // 85: provisionr.v1.MachineUsage.services:type_name -> provisionr.v1.ServiceState
-	187, // 86: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
-	67,  // 87: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	187, // 88: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	180, // 89: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	72,  // 90: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
-	33,  // 91: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	181, // 92: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	187, // 93: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	184, // 94: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	78,  // 95: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	181, // 96: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	187, // 97: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	87,  // 98: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	181, // 99: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	197, // 100: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
-	198, // 101: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
-	199, // 102: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
-	181, // 103: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	200, // 104: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	201, // 105: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
-	184, // 106: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	202, // 107: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	181, // 108: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	203, // 109: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	181, // 110: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	204, // 111: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	181, // 112: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	184, // 113: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	205, // 114: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	184, // 115: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	98,  // 116: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	181, // 117: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	206, // 118: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	181, // 119: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	184, // 120: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	207, // 121: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	181, // 122: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	184, // 123: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	106, // 124: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	181, // 125: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	208, // 126: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	187, // 127: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
-	107, // 128: provisionr.v1.SecretInfo.earlier:type_name -> provisionr.v1.EarlierSecretUse
-	184, // 129: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	112, // 130: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	181, // 131: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	209, // 132: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	187, // 133: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	180, // 134: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
-	177, // 135: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	210, // 136: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	211, // 137: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
-	184, // 138: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	210, // 139: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	181, // 140: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	180, // 141: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	184, // 142: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	178, // 143: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	212, // 144: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	213, // 145: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	181, // 146: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	179, // 147: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	130, // 148: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	181, // 149: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	180, // 150: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
-	187, // 151: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	137, // 152: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
-	187, // 153: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	187, // 154: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	214, // 155: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	184, // 156: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	215, // 157: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	181, // 158: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	191, // 159: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	144, // 160: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	187, // 161: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	187, // 162: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	180, // 163: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	187, // 164: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	216, // 165: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	187, // 166: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	191, // 167: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	217, // 168: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	187, // 169: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	187, // 170: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
-	180, // 171: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	187, // 172: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	218, // 173: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	180, // 174: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	219, // 175: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	220, // 176: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	180, // 177: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	219, // 178: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	221, // 179: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	6,   // 180: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	9,   // 181: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	2,   // 182: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	17,  // 183: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	19,  // 184: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	20,  // 185: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	21,  // 186: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	22,  // 187: provisionr.v1.PoolService.Wait:input_type -> provisionr.v1.WaitRequest
-	25,  // 188: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	26,  // 189: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	11,  // 190: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	14,  // 191: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	28,  // 192: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	30,  // 193: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	35,  // 194: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	36,  // 195: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	37,  // 196: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	40,  // 197: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	38,  // 198: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
-	42,  // 199: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	45,  // 200: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	61,  // 201: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	63,  // 202: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	63,  // 203: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	63,  // 204: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
-	222, // 205: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
-	68,  // 206: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	69,  // 207: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	55,  // 208: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	57,  // 209: provisionr.v1.MachineService.EnforceMachine:input_type -> provisionr.v1.EnforceMachineRequest
-	59,  // 210: provisionr.v1.MachineService.LeaveMachine:input_type -> provisionr.v1.LeaveMachineRequest
-	47,  // 211: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	49,  // 212: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	50,  // 213: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	52,  // 214: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
-	63,  // 215: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
-	53,  // 216: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	63,  // 217: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	63,  // 218: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	74,  // 219: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	88,  // 220: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	88,  // 221: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	88,  // 222: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	93,  // 223: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	93,  // 224: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	93,  // 225: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	92,  // 226: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	81,  // 227: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	83,  // 228: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
-	85,  // 229: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	96,  // 230: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	94,  // 231: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	95,  // 232: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	76,  // 233: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	79,  // 234: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	80,  // 235: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	88,  // 236: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	100, // 237: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	102, // 238: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	92,  // 239: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	104, // 240: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	108, // 241: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	109, // 242: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	110, // 243: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	93,  // 244: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	113, // 245: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	115, // 246: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	114, // 247: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
-	117, // 248: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	119, // 249: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	120, // 250: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
-	122, // 251: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	124, // 252: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	125, // 253: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	126, // 254: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	126, // 255: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	128, // 256: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	142, // 257: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	149, // 258: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	151, // 259: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	153, // 260: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	145, // 261: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	147, // 262: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	154, // 263: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	155, // 264: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	138, // 265: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	135, // 266: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
-	140, // 267: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	133, // 268: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	131, // 269: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
-	166, // 270: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	168, // 271: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	169, // 272: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	161, // 273: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	162, // 274: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	164, // 275: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	171, // 276: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	173, // 277: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	174, // 278: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	156, // 279: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	158, // 280: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	159, // 281: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
-	8,   // 282: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	10,  // 283: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	3,   // 284: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	18,  // 285: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	185, // 286: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	24,  // 287: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 288: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	23,  // 289: provisionr.v1.PoolService.Wait:output_type -> provisionr.v1.WaitResponse
-	27,  // 290: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	27,  // 291: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	12,  // 292: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	15,  // 293: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	29,  // 294: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	31,  // 295: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	39,  // 296: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	39,  // 297: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	39,  // 298: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	41,  // 299: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	39,  // 300: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
-	43,  // 301: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	46,  // 302: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	62,  // 303: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	183, // 304: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	66,  // 305: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	64,  // 306: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
-	223, // 307: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
-	24,  // 308: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	70,  // 309: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	56,  // 310: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	58,  // 311: provisionr.v1.MachineService.EnforceMachine:output_type -> provisionr.v1.EnforceMachineResponse
-	60,  // 312: provisionr.v1.MachineService.LeaveMachine:output_type -> provisionr.v1.LeaveMachineResponse
-	48,  // 313: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	24,  // 314: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	39,  // 315: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	183, // 316: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
-	51,  // 317: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
-	54,  // 318: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	71,  // 319: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	73,  // 320: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	75,  // 321: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	89,  // 322: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	90,  // 323: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	91,  // 324: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	202, // 325: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	203, // 326: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	204, // 327: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	24,  // 328: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	82,  // 329: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	84,  // 330: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
-	86,  // 331: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	97,  // 332: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	24,  // 333: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	24,  // 334: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	77,  // 335: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	24,  // 336: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	24,  // 337: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	99,  // 338: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	101, // 339: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	103, // 340: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	24,  // 341: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	105, // 342: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	24,  // 343: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	24,  // 344: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	111, // 345: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	209, // 346: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	24,  // 347: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	116, // 348: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	209, // 349: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
-	118, // 350: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	210, // 351: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	121, // 352: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
-	123, // 353: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	210, // 354: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	210, // 355: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	127, // 356: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	213, // 357: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	129, // 358: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	143, // 359: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	150, // 360: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	152, // 361: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	24,  // 362: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	146, // 363: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	148, // 364: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	155, // 365: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	24,  // 366: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	139, // 367: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	136, // 368: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
-	141, // 369: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	134, // 370: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	132, // 371: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
-	167, // 372: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	24,  // 373: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	170, // 374: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	24,  // 375: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	163, // 376: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	165, // 377: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	172, // 378: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	175, // 379: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	24,  // 380: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	157, // 381: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	24,  // 382: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	160, // 383: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
-	282, // [282:384] is the sub-list for method output_type
-	180, // [180:282] is the sub-list for method input_type
-	180, // [180:180] is the sub-list for extension type_name
-	180, // [180:180] is the sub-list for extension extendee
-	0,   // [0:180] is the sub-list for field type_name
+	188, // 37: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	184, // 38: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	194, // 39: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	187, // 40: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	185, // 41: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	195, // 42: provisionr.v1.ListProofsResponse.differences:type_name -> provisionr.v1.VersionDifference
+	188, // 43: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	31,  // 44: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	185, // 45: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	188, // 46: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	191, // 47: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	196, // 48: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	33,  // 49: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
+	34,  // 50: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
+	185, // 51: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	191, // 52: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	32,  // 53: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
+	197, // 54: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	193, // 55: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	1,   // 56: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
+	193, // 57: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	191, // 58: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	191, // 59: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	198, // 60: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	185, // 61: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	186, // 62: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	185, // 63: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	188, // 64: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	44,  // 65: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
+	185, // 66: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	191, // 67: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	196, // 68: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	197, // 69: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	188, // 70: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	199, // 71: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	185, // 72: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	188, // 73: provisionr.v1.GetLockRequest.consistency:type_name -> provisionr.v1.Consistency
+	186, // 74: provisionr.v1.UpdateLockResponse.change:type_name -> provisionr.v1.Change
+	185, // 75: provisionr.v1.UpdateLockResponse.version:type_name -> provisionr.v1.Version
+	184, // 76: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	200, // 77: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
+	184, // 78: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
+	185, // 79: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	187, // 80: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	185, // 81: provisionr.v1.LeaveMachineResponse.version:type_name -> provisionr.v1.Version
+	188, // 82: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	184, // 83: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	187, // 84: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	185, // 85: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	188, // 86: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	201, // 87: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
+	184, // 88: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
+	69,  // 89: provisionr.v1.MachineUsage.services:type_name -> provisionr.v1.ServiceState
+	191, // 90: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
+	71,  // 91: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
+	191, // 92: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	184, // 93: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	76,  // 94: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	33,  // 95: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
+	185, // 96: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	191, // 97: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	188, // 98: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	82,  // 99: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	185, // 100: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	191, // 101: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	91,  // 102: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	185, // 103: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	202, // 104: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
+	203, // 105: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
+	204, // 106: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
+	185, // 107: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	205, // 108: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	206, // 109: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
+	188, // 110: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	207, // 111: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	185, // 112: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	208, // 113: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	185, // 114: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	209, // 115: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	185, // 116: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	188, // 117: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	210, // 118: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	188, // 119: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	102, // 120: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	185, // 121: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	211, // 122: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	185, // 123: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	188, // 124: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	212, // 125: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	185, // 126: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	188, // 127: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	110, // 128: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	185, // 129: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	213, // 130: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	191, // 131: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
+	111, // 132: provisionr.v1.SecretInfo.earlier:type_name -> provisionr.v1.EarlierSecretUse
+	188, // 133: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	116, // 134: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	185, // 135: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	214, // 136: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	191, // 137: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	184, // 138: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
+	181, // 139: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	215, // 140: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	216, // 141: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
+	188, // 142: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	215, // 143: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	185, // 144: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	184, // 145: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	188, // 146: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	182, // 147: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	217, // 148: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	218, // 149: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	185, // 150: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	183, // 151: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	134, // 152: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	185, // 153: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	184, // 154: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
+	191, // 155: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	141, // 156: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
+	191, // 157: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	191, // 158: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	219, // 159: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	188, // 160: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	220, // 161: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	185, // 162: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	196, // 163: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	148, // 164: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	191, // 165: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	191, // 166: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	184, // 167: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	191, // 168: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	221, // 169: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	191, // 170: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	196, // 171: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	222, // 172: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	191, // 173: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	191, // 174: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
+	184, // 175: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	191, // 176: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	223, // 177: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	184, // 178: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	224, // 179: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	225, // 180: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	184, // 181: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	224, // 182: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	226, // 183: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	6,   // 184: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	9,   // 185: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	2,   // 186: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	17,  // 187: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	19,  // 188: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	20,  // 189: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	21,  // 190: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	22,  // 191: provisionr.v1.PoolService.Wait:input_type -> provisionr.v1.WaitRequest
+	25,  // 192: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	26,  // 193: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	11,  // 194: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	14,  // 195: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	28,  // 196: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	30,  // 197: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	35,  // 198: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	36,  // 199: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	37,  // 200: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	40,  // 201: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	38,  // 202: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
+	42,  // 203: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	45,  // 204: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	47,  // 205: provisionr.v1.LockService.GetLock:input_type -> provisionr.v1.GetLockRequest
+	48,  // 206: provisionr.v1.LockService.UpdateLock:input_type -> provisionr.v1.UpdateLockRequest
+	47,  // 207: provisionr.v1.LockService.ExportLock:input_type -> provisionr.v1.GetLockRequest
+	50,  // 208: provisionr.v1.LockService.ImportLock:input_type -> provisionr.v1.LockChunk
+	65,  // 209: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	67,  // 210: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	67,  // 211: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	67,  // 212: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
+	227, // 213: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
+	72,  // 214: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	73,  // 215: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	59,  // 216: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	61,  // 217: provisionr.v1.MachineService.EnforceMachine:input_type -> provisionr.v1.EnforceMachineRequest
+	63,  // 218: provisionr.v1.MachineService.LeaveMachine:input_type -> provisionr.v1.LeaveMachineRequest
+	51,  // 219: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	53,  // 220: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	54,  // 221: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	56,  // 222: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
+	67,  // 223: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
+	57,  // 224: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	67,  // 225: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	67,  // 226: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	78,  // 227: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	92,  // 228: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	92,  // 229: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	92,  // 230: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	97,  // 231: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	97,  // 232: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	97,  // 233: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	96,  // 234: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	85,  // 235: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	87,  // 236: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
+	89,  // 237: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	100, // 238: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	98,  // 239: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	99,  // 240: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	80,  // 241: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	83,  // 242: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	84,  // 243: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	92,  // 244: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	104, // 245: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	106, // 246: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	96,  // 247: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	108, // 248: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	112, // 249: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	113, // 250: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	114, // 251: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	97,  // 252: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	117, // 253: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	119, // 254: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	118, // 255: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
+	121, // 256: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	123, // 257: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	124, // 258: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
+	126, // 259: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	128, // 260: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	129, // 261: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	130, // 262: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	130, // 263: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	132, // 264: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	146, // 265: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	153, // 266: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	155, // 267: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	157, // 268: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	149, // 269: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	151, // 270: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	158, // 271: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	159, // 272: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	158, // 273: provisionr.v1.ClusterService.SaveLockFiles:input_type -> provisionr.v1.SaveSnapshotRequest
+	159, // 274: provisionr.v1.ClusterService.RestoreLockFiles:input_type -> provisionr.v1.SnapshotChunk
+	142, // 275: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	139, // 276: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
+	144, // 277: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	137, // 278: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	135, // 279: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
+	170, // 280: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	172, // 281: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	173, // 282: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	165, // 283: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	166, // 284: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	168, // 285: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	175, // 286: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	177, // 287: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	178, // 288: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	160, // 289: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	162, // 290: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	163, // 291: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
+	8,   // 292: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	10,  // 293: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	3,   // 294: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	18,  // 295: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	189, // 296: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	24,  // 297: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 298: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	23,  // 299: provisionr.v1.PoolService.Wait:output_type -> provisionr.v1.WaitResponse
+	27,  // 300: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	27,  // 301: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	12,  // 302: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	15,  // 303: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	29,  // 304: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	31,  // 305: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	39,  // 306: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	39,  // 307: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	39,  // 308: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	41,  // 309: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	39,  // 310: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
+	43,  // 311: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	46,  // 312: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	228, // 313: provisionr.v1.LockService.GetLock:output_type -> provisionr.v1.PackageLock
+	49,  // 314: provisionr.v1.LockService.UpdateLock:output_type -> provisionr.v1.UpdateLockResponse
+	50,  // 315: provisionr.v1.LockService.ExportLock:output_type -> provisionr.v1.LockChunk
+	228, // 316: provisionr.v1.LockService.ImportLock:output_type -> provisionr.v1.PackageLock
+	66,  // 317: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	187, // 318: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	70,  // 319: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	68,  // 320: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
+	229, // 321: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
+	24,  // 322: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	74,  // 323: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	60,  // 324: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	62,  // 325: provisionr.v1.MachineService.EnforceMachine:output_type -> provisionr.v1.EnforceMachineResponse
+	64,  // 326: provisionr.v1.MachineService.LeaveMachine:output_type -> provisionr.v1.LeaveMachineResponse
+	52,  // 327: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	24,  // 328: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	39,  // 329: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	187, // 330: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
+	55,  // 331: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
+	58,  // 332: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	75,  // 333: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	77,  // 334: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	79,  // 335: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	93,  // 336: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	94,  // 337: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	95,  // 338: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	207, // 339: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	208, // 340: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	209, // 341: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	24,  // 342: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	86,  // 343: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	88,  // 344: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
+	90,  // 345: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	101, // 346: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	24,  // 347: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	24,  // 348: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	81,  // 349: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	24,  // 350: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	24,  // 351: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	103, // 352: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	105, // 353: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	107, // 354: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	24,  // 355: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	109, // 356: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	24,  // 357: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	24,  // 358: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	115, // 359: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	214, // 360: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	24,  // 361: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	120, // 362: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	214, // 363: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
+	122, // 364: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	215, // 365: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	125, // 366: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
+	127, // 367: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	215, // 368: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	215, // 369: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	131, // 370: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	218, // 371: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	133, // 372: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	147, // 373: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	154, // 374: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	156, // 375: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	24,  // 376: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	150, // 377: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	152, // 378: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	159, // 379: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	24,  // 380: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	159, // 381: provisionr.v1.ClusterService.SaveLockFiles:output_type -> provisionr.v1.SnapshotChunk
+	24,  // 382: provisionr.v1.ClusterService.RestoreLockFiles:output_type -> provisionr.v1.WriteResponse
+	143, // 383: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	140, // 384: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
+	145, // 385: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	138, // 386: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	136, // 387: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
+	171, // 388: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	24,  // 389: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	174, // 390: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	24,  // 391: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	167, // 392: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	169, // 393: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	176, // 394: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	179, // 395: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	24,  // 396: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	161, // 397: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	24,  // 398: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	164, // 399: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
+	292, // [292:400] is the sub-list for method output_type
+	184, // [184:292] is the sub-list for method input_type
+	184, // [184:184] is the sub-list for extension type_name
+	184, // [184:184] is the sub-list for extension extendee
+	0,   // [0:184] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -13603,6 +13986,7 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_event_proto_init()
 	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_infra_proto_init()
+	file_provisionr_v1_lock_proto_init()
 	file_provisionr_v1_machine_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_object_proto_init()
@@ -13613,41 +13997,41 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_services_proto_msgTypes[4].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[16].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[27].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[60].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[62].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[68].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[64].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[66].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[72].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
 		(*ExecResponse_Error)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[87].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[88].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[89].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[95].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[97].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[91].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[92].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[93].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[99].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[101].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[103].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[109].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[116].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[125].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[127].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[107].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[113].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[120].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[129].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[131].OneofWrappers = []any{
 		(*WatchResponse_Put)(nil),
 		(*WatchResponse_Removed)(nil),
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[165].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[170].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[169].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[174].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   177,
+			NumMessages:   181,
 			NumExtensions: 0,
-			NumServices:   12,
+			NumServices:   13,
 		},
 		GoTypes:           file_provisionr_v1_services_proto_goTypes,
 		DependencyIndexes: file_provisionr_v1_services_proto_depIdxs,

@@ -1063,6 +1063,231 @@ var RolloutService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	LockService_GetLock_FullMethodName    = "/provisionr.v1.LockService/GetLock"
+	LockService_UpdateLock_FullMethodName = "/provisionr.v1.LockService/UpdateLock"
+	LockService_ExportLock_FullMethodName = "/provisionr.v1.LockService/ExportLock"
+	LockService_ImportLock_FullMethodName = "/provisionr.v1.LockService/ImportLock"
+)
+
+// LockServiceClient is the client API for LockService service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// LockService reads and updates the package locks of pools, and carries them between clusters.
+type LockServiceClient interface {
+	// GetLock returns a pool's lock, or the lock with an ID.
+	GetLock(ctx context.Context, in *GetLockRequest, opts ...grpc.CallOption) (*PackageLock, error)
+	// UpdateLock has one of a pool's machines resolve its packages again, and gives the pool the resulting lock as a new generation.
+	UpdateLock(ctx context.Context, in *UpdateLockRequest, opts ...grpc.CallOption) (*UpdateLockResponse, error)
+	// ExportLock streams a tar archive of a lock, its files and the signed indexes that vouch for them.
+	ExportLock(ctx context.Context, in *GetLockRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LockChunk], error)
+	// ImportLock checks an archive from ExportLock against its signed indexes, and stores it. It changes no pool.
+	ImportLock(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LockChunk, PackageLock], error)
+}
+
+type lockServiceClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewLockServiceClient(cc grpc.ClientConnInterface) LockServiceClient {
+	return &lockServiceClient{cc}
+}
+
+func (c *lockServiceClient) GetLock(ctx context.Context, in *GetLockRequest, opts ...grpc.CallOption) (*PackageLock, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PackageLock)
+	err := c.cc.Invoke(ctx, LockService_GetLock_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *lockServiceClient) UpdateLock(ctx context.Context, in *UpdateLockRequest, opts ...grpc.CallOption) (*UpdateLockResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UpdateLockResponse)
+	err := c.cc.Invoke(ctx, LockService_UpdateLock_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *lockServiceClient) ExportLock(ctx context.Context, in *GetLockRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LockChunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &LockService_ServiceDesc.Streams[0], LockService_ExportLock_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[GetLockRequest, LockChunk]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LockService_ExportLockClient = grpc.ServerStreamingClient[LockChunk]
+
+func (c *lockServiceClient) ImportLock(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LockChunk, PackageLock], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &LockService_ServiceDesc.Streams[1], LockService_ImportLock_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[LockChunk, PackageLock]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LockService_ImportLockClient = grpc.ClientStreamingClient[LockChunk, PackageLock]
+
+// LockServiceServer is the server API for LockService service.
+// All implementations must embed UnimplementedLockServiceServer
+// for forward compatibility.
+//
+// LockService reads and updates the package locks of pools, and carries them between clusters.
+type LockServiceServer interface {
+	// GetLock returns a pool's lock, or the lock with an ID.
+	GetLock(context.Context, *GetLockRequest) (*PackageLock, error)
+	// UpdateLock has one of a pool's machines resolve its packages again, and gives the pool the resulting lock as a new generation.
+	UpdateLock(context.Context, *UpdateLockRequest) (*UpdateLockResponse, error)
+	// ExportLock streams a tar archive of a lock, its files and the signed indexes that vouch for them.
+	ExportLock(*GetLockRequest, grpc.ServerStreamingServer[LockChunk]) error
+	// ImportLock checks an archive from ExportLock against its signed indexes, and stores it. It changes no pool.
+	ImportLock(grpc.ClientStreamingServer[LockChunk, PackageLock]) error
+	mustEmbedUnimplementedLockServiceServer()
+}
+
+// UnimplementedLockServiceServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedLockServiceServer struct{}
+
+func (UnimplementedLockServiceServer) GetLock(context.Context, *GetLockRequest) (*PackageLock, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetLock not implemented")
+}
+func (UnimplementedLockServiceServer) UpdateLock(context.Context, *UpdateLockRequest) (*UpdateLockResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateLock not implemented")
+}
+func (UnimplementedLockServiceServer) ExportLock(*GetLockRequest, grpc.ServerStreamingServer[LockChunk]) error {
+	return status.Error(codes.Unimplemented, "method ExportLock not implemented")
+}
+func (UnimplementedLockServiceServer) ImportLock(grpc.ClientStreamingServer[LockChunk, PackageLock]) error {
+	return status.Error(codes.Unimplemented, "method ImportLock not implemented")
+}
+func (UnimplementedLockServiceServer) mustEmbedUnimplementedLockServiceServer() {}
+func (UnimplementedLockServiceServer) testEmbeddedByValue()                     {}
+
+// UnsafeLockServiceServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to LockServiceServer will
+// result in compilation errors.
+type UnsafeLockServiceServer interface {
+	mustEmbedUnimplementedLockServiceServer()
+}
+
+func RegisterLockServiceServer(s grpc.ServiceRegistrar, srv LockServiceServer) {
+	// If the following call panics, it indicates UnimplementedLockServiceServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&LockService_ServiceDesc, srv)
+}
+
+func _LockService_GetLock_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetLockRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LockServiceServer).GetLock(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LockService_GetLock_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LockServiceServer).GetLock(ctx, req.(*GetLockRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LockService_UpdateLock_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateLockRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LockServiceServer).UpdateLock(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LockService_UpdateLock_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LockServiceServer).UpdateLock(ctx, req.(*UpdateLockRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LockService_ExportLock_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(GetLockRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(LockServiceServer).ExportLock(m, &grpc.GenericServerStream[GetLockRequest, LockChunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LockService_ExportLockServer = grpc.ServerStreamingServer[LockChunk]
+
+func _LockService_ImportLock_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(LockServiceServer).ImportLock(&grpc.GenericServerStream[LockChunk, PackageLock]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LockService_ImportLockServer = grpc.ClientStreamingServer[LockChunk, PackageLock]
+
+// LockService_ServiceDesc is the grpc.ServiceDesc for LockService service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var LockService_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "provisionr.v1.LockService",
+	HandlerType: (*LockServiceServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "GetLock",
+			Handler:    _LockService_GetLock_Handler,
+		},
+		{
+			MethodName: "UpdateLock",
+			Handler:    _LockService_UpdateLock_Handler,
+		},
+	},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "ExportLock",
+			Handler:       _LockService_ExportLock_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ImportLock",
+			Handler:       _LockService_ImportLock_Handler,
+			ClientStreams: true,
+		},
+	},
+	Metadata: "provisionr/v1/services.proto",
+}
+
+const (
 	MachineService_ListMachines_FullMethodName    = "/provisionr.v1.MachineService/ListMachines"
 	MachineService_GetMachine_FullMethodName      = "/provisionr.v1.MachineService/GetMachine"
 	MachineService_ListResources_FullMethodName   = "/provisionr.v1.MachineService/ListResources"
@@ -3796,6 +4021,8 @@ const (
 	ClusterService_RotateAuthority_FullMethodName    = "/provisionr.v1.ClusterService/RotateAuthority"
 	ClusterService_SaveSnapshot_FullMethodName       = "/provisionr.v1.ClusterService/SaveSnapshot"
 	ClusterService_RestoreSnapshot_FullMethodName    = "/provisionr.v1.ClusterService/RestoreSnapshot"
+	ClusterService_SaveLockFiles_FullMethodName      = "/provisionr.v1.ClusterService/SaveLockFiles"
+	ClusterService_RestoreLockFiles_FullMethodName   = "/provisionr.v1.ClusterService/RestoreLockFiles"
 	ClusterService_SetLogLevel_FullMethodName        = "/provisionr.v1.ClusterService/SetLogLevel"
 	ClusterService_SendTestNotice_FullMethodName     = "/provisionr.v1.ClusterService/SendTestNotice"
 	ClusterService_ListAuditRecords_FullMethodName   = "/provisionr.v1.ClusterService/ListAuditRecords"
@@ -3824,6 +4051,10 @@ type ClusterServiceClient interface {
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error)
 	// RestoreSnapshot replaces the whole state and starts a new incarnation.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, WriteResponse], error)
+	// SaveLockFiles streams the files of all package locks, which a snapshot only names, as a tar archive. It sends nothing if there are none.
+	SaveLockFiles(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error)
+	// RestoreLockFiles adds the files of such an archive to those that the servers keep. It does not change the state.
+	RestoreLockFiles(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, WriteResponse], error)
 	// Changes the log level of the server that answers, until it restarts.
 	SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*SetLogLevelResponse, error)
 	// Sends a test notice to each notification target of the server that answers, once, and reports what each said.
@@ -3936,6 +4167,38 @@ func (c *clusterServiceClient) RestoreSnapshot(ctx context.Context, opts ...grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_RestoreSnapshotClient = grpc.ClientStreamingClient[SnapshotChunk, WriteResponse]
 
+func (c *clusterServiceClient) SaveLockFiles(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[2], ClusterService_SaveLockFiles_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[SaveSnapshotRequest, SnapshotChunk]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_SaveLockFilesClient = grpc.ServerStreamingClient[SnapshotChunk]
+
+func (c *clusterServiceClient) RestoreLockFiles(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, WriteResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[3], ClusterService_RestoreLockFiles_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[SnapshotChunk, WriteResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_RestoreLockFilesClient = grpc.ClientStreamingClient[SnapshotChunk, WriteResponse]
+
 func (c *clusterServiceClient) SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*SetLogLevelResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetLogLevelResponse)
@@ -3968,7 +4231,7 @@ func (c *clusterServiceClient) ListAuditRecords(ctx context.Context, in *ListAud
 
 func (c *clusterServiceClient) ExportAuditTrail(ctx context.Context, in *ExportAuditTrailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[2], ClusterService_ExportAuditTrail_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[4], ClusterService_ExportAuditTrail_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -3987,7 +4250,7 @@ type ClusterService_ExportAuditTrailClient = grpc.ServerStreamingClient[AuditChu
 
 func (c *clusterServiceClient) CaptureProfile(ctx context.Context, in *CaptureProfileRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProfileChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[3], ClusterService_CaptureProfile_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[5], ClusterService_CaptureProfile_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -4025,6 +4288,10 @@ type ClusterServiceServer interface {
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error
 	// RestoreSnapshot replaces the whole state and starts a new incarnation.
 	RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error
+	// SaveLockFiles streams the files of all package locks, which a snapshot only names, as a tar archive. It sends nothing if there are none.
+	SaveLockFiles(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error
+	// RestoreLockFiles adds the files of such an archive to those that the servers keep. It does not change the state.
+	RestoreLockFiles(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error
 	// Changes the log level of the server that answers, until it restarts.
 	SetLogLevel(context.Context, *SetLogLevelRequest) (*SetLogLevelResponse, error)
 	// Sends a test notice to each notification target of the server that answers, once, and reports what each said.
@@ -4068,6 +4335,12 @@ func (UnimplementedClusterServiceServer) SaveSnapshot(*SaveSnapshotRequest, grpc
 }
 func (UnimplementedClusterServiceServer) RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error {
 	return status.Error(codes.Unimplemented, "method RestoreSnapshot not implemented")
+}
+func (UnimplementedClusterServiceServer) SaveLockFiles(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error {
+	return status.Error(codes.Unimplemented, "method SaveLockFiles not implemented")
+}
+func (UnimplementedClusterServiceServer) RestoreLockFiles(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error {
+	return status.Error(codes.Unimplemented, "method RestoreLockFiles not implemented")
 }
 func (UnimplementedClusterServiceServer) SetLogLevel(context.Context, *SetLogLevelRequest) (*SetLogLevelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetLogLevel not implemented")
@@ -4231,6 +4504,24 @@ func _ClusterService_RestoreSnapshot_Handler(srv interface{}, stream grpc.Server
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_RestoreSnapshotServer = grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]
 
+func _ClusterService_SaveLockFiles_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(SaveSnapshotRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ClusterServiceServer).SaveLockFiles(m, &grpc.GenericServerStream[SaveSnapshotRequest, SnapshotChunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_SaveLockFilesServer = grpc.ServerStreamingServer[SnapshotChunk]
+
+func _ClusterService_RestoreLockFiles_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ClusterServiceServer).RestoreLockFiles(&grpc.GenericServerStream[SnapshotChunk, WriteResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_RestoreLockFilesServer = grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]
+
 func _ClusterService_SetLogLevel_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetLogLevelRequest)
 	if err := dec(in); err != nil {
@@ -4360,6 +4651,16 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "RestoreSnapshot",
 			Handler:       _ClusterService_RestoreSnapshot_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "SaveLockFiles",
+			Handler:       _ClusterService_SaveLockFiles_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "RestoreLockFiles",
+			Handler:       _ClusterService_RestoreLockFiles_Handler,
 			ClientStreams: true,
 		},
 		{

@@ -284,6 +284,10 @@ type Command struct {
 	//	*Command_RecordMemberships
 	//	*Command_StageTurn
 	//	*Command_DeleteInstance
+	//	*Command_StoreLock
+	//	*Command_SetLock
+	//	*Command_RecordLockFailure
+	//	*Command_ForgetLocks
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// If set, the command is refused unless this holds.
 	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
@@ -901,6 +905,42 @@ func (x *Command) GetDeleteInstance() *DeleteInstance {
 	return nil
 }
 
+func (x *Command) GetStoreLock() *StoreLock {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_StoreLock); ok {
+			return x.StoreLock
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetLock() *SetLock {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetLock); ok {
+			return x.SetLock
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordLockFailure() *RecordLockFailure {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordLockFailure); ok {
+			return x.RecordLockFailure
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetForgetLocks() *ForgetLocks {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ForgetLocks); ok {
+			return x.ForgetLocks
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPrecondition() *Precondition {
 	if x != nil {
 		return x.Precondition
@@ -1185,6 +1225,22 @@ type Command_DeleteInstance struct {
 	DeleteInstance *DeleteInstance `protobuf:"bytes,191,opt,name=delete_instance,json=deleteInstance,proto3,oneof"`
 }
 
+type Command_StoreLock struct {
+	StoreLock *StoreLock `protobuf:"bytes,170,opt,name=store_lock,json=storeLock,proto3,oneof"`
+}
+
+type Command_SetLock struct {
+	SetLock *SetLock `protobuf:"bytes,171,opt,name=set_lock,json=setLock,proto3,oneof"`
+}
+
+type Command_RecordLockFailure struct {
+	RecordLockFailure *RecordLockFailure `protobuf:"bytes,172,opt,name=record_lock_failure,json=recordLockFailure,proto3,oneof"`
+}
+
+type Command_ForgetLocks struct {
+	ForgetLocks *ForgetLocks `protobuf:"bytes,173,opt,name=forget_locks,json=forgetLocks,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_PutMember) isCommand_Kind() {}
@@ -1310,6 +1366,14 @@ func (*Command_RecordMemberships) isCommand_Kind() {}
 func (*Command_StageTurn) isCommand_Kind() {}
 
 func (*Command_DeleteInstance) isCommand_Kind() {}
+
+func (*Command_StoreLock) isCommand_Kind() {}
+
+func (*Command_SetLock) isCommand_Kind() {}
+
+func (*Command_RecordLockFailure) isCommand_Kind() {}
+
+func (*Command_ForgetLocks) isCommand_Kind() {}
 
 // Premise is an object as a plan found it.
 type Premise struct {
@@ -1987,7 +2051,9 @@ type ApplyObjects struct {
 	// The name of the sign-in link that the only object, a session, is exchanged for. The command deletes it, and fails without it.
 	SpentLink string `protobuf:"bytes,9,opt,name=spent_link,json=spentLink,proto3" json:"spent_link,omitempty"`
 	// The tool and file of pools among the objects, by name. Other pools keep their origin.
-	Origins       map[string]*v1.Origin `protobuf:"bytes,4,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Origins map[string]*v1.Origin `protobuf:"bytes,4,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The IDs of stored locks for pools among the objects that have packageLock: auto, by pool name. Another lock is a new generation.
+	PackageLocks  map[string]string `protobuf:"bytes,10,rep,name=package_locks,json=packageLocks,proto3" json:"package_locks,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2053,6 +2119,13 @@ func (x *ApplyObjects) GetSpentLink() string {
 func (x *ApplyObjects) GetOrigins() map[string]*v1.Origin {
 	if x != nil {
 		return x.Origins
+	}
+	return nil
+}
+
+func (x *ApplyObjects) GetPackageLocks() map[string]string {
+	if x != nil {
+		return x.PackageLocks
 	}
 	return nil
 }
@@ -6071,6 +6144,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Revocation
 	//	*SnapshotRecord_DiskHome
 	//	*SnapshotRecord_Bake
+	//	*SnapshotRecord_PackageLock
 	//	*SnapshotRecord_End
 	Row           isSnapshotRecord_Row `protobuf_oneof:"row"`
 	unknownFields protoimpl.UnknownFields
@@ -6213,6 +6287,15 @@ func (x *SnapshotRecord) GetBake() *Bake {
 	return nil
 }
 
+func (x *SnapshotRecord) GetPackageLock() *v1.PackageLock {
+	if x != nil {
+		if x, ok := x.Row.(*SnapshotRecord_PackageLock); ok {
+			return x.PackageLock
+		}
+	}
+	return nil
+}
+
 func (x *SnapshotRecord) GetEnd() uint64 {
 	if x != nil {
 		if x, ok := x.Row.(*SnapshotRecord_End); ok {
@@ -6270,6 +6353,10 @@ type SnapshotRecord_Bake struct {
 	Bake *Bake `protobuf:"bytes,12,opt,name=bake,proto3,oneof"`
 }
 
+type SnapshotRecord_PackageLock struct {
+	PackageLock *v1.PackageLock `protobuf:"bytes,21,opt,name=package_lock,json=packageLock,proto3,oneof"`
+}
+
 type SnapshotRecord_End struct {
 	// The number of preceding records. A snapshot without this record is truncated.
 	End uint64 `protobuf:"varint,15,opt,name=end,proto3,oneof"`
@@ -6296,6 +6383,8 @@ func (*SnapshotRecord_Revocation) isSnapshotRecord_Row() {}
 func (*SnapshotRecord_DiskHome) isSnapshotRecord_Row() {}
 
 func (*SnapshotRecord_Bake) isSnapshotRecord_Row() {}
+
+func (*SnapshotRecord_PackageLock) isSnapshotRecord_Row() {}
 
 func (*SnapshotRecord_End) isSnapshotRecord_Row() {}
 
@@ -6615,6 +6704,211 @@ func (x *DeleteInstance) GetKeep() string {
 	return ""
 }
 
+// StoreLock adds a package lock whose files a majority of the servers has. If it exists, only its time of storage changes.
+type StoreLock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          *v1.PackageLock        `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreLock) Reset() {
+	*x = StoreLock{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreLock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreLock) ProtoMessage() {}
+
+func (x *StoreLock) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreLock.ProtoReflect.Descriptor instead.
+func (*StoreLock) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *StoreLock) GetLock() *v1.PackageLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
+}
+
+// SetLock gives a stored lock to all generations of a pool that wait for one with its inputs. It makes no new generation.
+type SetLock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLock) Reset() {
+	*x = SetLock{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLock) ProtoMessage() {}
+
+func (x *SetLock) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
+func (*SetLock) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *SetLock) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *SetLock) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+// RecordLockFailure records why the packages of a generation cannot be resolved.
+type RecordLockFailure struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Pool       string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	// One sentence for people. An empty one clears the record.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordLockFailure) Reset() {
+	*x = RecordLockFailure{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordLockFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordLockFailure) ProtoMessage() {}
+
+func (x *RecordLockFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordLockFailure.ProtoReflect.Descriptor instead.
+func (*RecordLockFailure) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *RecordLockFailure) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *RecordLockFailure) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *RecordLockFailure) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// ForgetLocks removes package locks. It skips those that a stored generation uses, or that were stored in the last seven days.
+type ForgetLocks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ids           []string               `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetLocks) Reset() {
+	*x = ForgetLocks{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetLocks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetLocks) ProtoMessage() {}
+
+func (x *ForgetLocks) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetLocks.ProtoReflect.Descriptor instead.
+func (*ForgetLocks) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *ForgetLocks) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
 var file_raftlog_v1_log_proto_extTypes = []protoimpl.ExtensionInfo{
 	{
 		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
@@ -6640,7 +6934,7 @@ var File_raftlog_v1_log_proto protoreflect.FileDescriptor
 const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14raftlog/v1/log.proto\x12\n" +
-	"raftlog.v1\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/loss.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
+	"raftlog.v1\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/lock.proto\x1a\x18provisionr/v1/loss.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
 	"\x05Entry\x12/\n" +
 	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"\xcc\x01\n" +
 	"\aRequest\x12\x0e\n" +
@@ -6648,7 +6942,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xc4%\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd9'\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -6730,7 +7024,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x12record_memberships\x18\xa0\x01 \x01(\v2\x1d.raftlog.v1.RecordMembershipsB\x04\xb0\xed\x18\aH\x00R\x11recordMemberships\x12=\n" +
 	"\n" +
 	"stage_turn\x18\xa1\x01 \x01(\v2\x15.raftlog.v1.StageTurnB\x04\xb0\xed\x18\aH\x00R\tstageTurn\x12L\n" +
-	"\x0fdelete_instance\x18\xbf\x01 \x01(\v2\x1a.raftlog.v1.DeleteInstanceB\x04\xb0\xed\x18\bH\x00R\x0edeleteInstance\x12C\n" +
+	"\x0fdelete_instance\x18\xbf\x01 \x01(\v2\x1a.raftlog.v1.DeleteInstanceB\x04\xb0\xed\x18\bH\x00R\x0edeleteInstance\x12=\n" +
+	"\n" +
+	"store_lock\x18\xaa\x01 \x01(\v2\x15.raftlog.v1.StoreLockB\x04\xb0\xed\x18\bH\x00R\tstoreLock\x127\n" +
+	"\bset_lock\x18\xab\x01 \x01(\v2\x13.raftlog.v1.SetLockB\x04\xb0\xed\x18\bH\x00R\asetLock\x12V\n" +
+	"\x13record_lock_failure\x18\xac\x01 \x01(\v2\x1d.raftlog.v1.RecordLockFailureB\x04\xb0\xed\x18\bH\x00R\x11recordLockFailure\x12C\n" +
+	"\fforget_locks\x18\xad\x01 \x01(\v2\x17.raftlog.v1.ForgetLocksB\x04\xb0\xed\x18\bH\x00R\vforgetLocks\x12C\n" +
 	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
 	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprint\x126\n" +
 	"\bpremises\x18\xca\x01 \x03(\v2\x13.raftlog.v1.PremiseB\x04\xb0\xed\x18\aR\bpremises\x12D\n" +
@@ -6781,17 +7080,22 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x120\n" +
 	"\x05image\x18\x02 \x01(\v2\x1a.provisionr.v1.PinnedImageR\x05image\x12\x1a\n" +
 	"\breplaces\x18\x03 \x01(\tR\breplaces\x12\x12\n" +
-	"\x04gone\x18\x04 \x01(\tR\x04gone\"\xc1\x02\n" +
+	"\x04gone\x18\x04 \x01(\tR\x04gone\"\xd9\x03\n" +
 	"\fApplyObjects\x12/\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\x12\x12\n" +
 	"\x04uids\x18\x02 \x03(\tR\x04uids\x12-\n" +
 	"\x04undo\x18\x03 \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\x12#\n" +
 	"\n" +
 	"spent_link\x18\t \x01(\tB\x04\xb0\xed\x18\x06R\tspentLink\x12E\n" +
-	"\aorigins\x18\x04 \x03(\v2%.raftlog.v1.ApplyObjects.OriginsEntryB\x04\xb0\xed\x18\x06R\aorigins\x1aQ\n" +
+	"\aorigins\x18\x04 \x03(\v2%.raftlog.v1.ApplyObjects.OriginsEntryB\x04\xb0\xed\x18\x06R\aorigins\x12U\n" +
+	"\rpackage_locks\x18\n" +
+	" \x03(\v2*.raftlog.v1.ApplyObjects.PackageLocksEntryB\x04\xb0\xed\x18\bR\fpackageLocks\x1aQ\n" +
 	"\fOriginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
-	"\x05value\x18\x02 \x01(\v2\x15.provisionr.v1.OriginR\x05value:\x028\x01\"6\n" +
+	"\x05value\x18\x02 \x01(\v2\x15.provisionr.v1.OriginR\x05value:\x028\x01\x1a?\n" +
+	"\x11PackageLocksEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"6\n" +
 	"\fDeleteObject\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"3\n" +
@@ -7118,7 +7422,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06forget\x18\x02 \x01(\bR\x06forget\"1\n" +
 	"\tBootStage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05stage\x18\x02 \x01(\tR\x05stage\"\xf9\x04\n" +
+	"\x05stage\x18\x02 \x01(\tR\x05stage\"\xba\x05\n" +
 	"\x0eSnapshotRecord\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.raftlog.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\acluster\x18\x02 \x01(\v2\x16.provisionr.v1.ClusterH\x00R\acluster\x12/\n" +
@@ -7134,7 +7438,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"revocation\x18\t \x01(\v2\x16.raftlog.v1.RevocationH\x00R\n" +
 	"revocation\x123\n" +
 	"\tdisk_home\x18\x14 \x01(\v2\x14.raftlog.v1.DiskHomeH\x00R\bdiskHome\x12&\n" +
-	"\x04bake\x18\f \x01(\v2\x10.raftlog.v1.BakeH\x00R\x04bake\x12\x12\n" +
+	"\x04bake\x18\f \x01(\v2\x10.raftlog.v1.BakeH\x00R\x04bake\x12?\n" +
+	"\fpackage_lock\x18\x15 \x01(\v2\x1a.provisionr.v1.PackageLockH\x00R\vpackageLock\x12\x12\n" +
 	"\x03end\x18\x0f \x01(\x04H\x00R\x03endB\x05\n" +
 	"\x03row\"Z\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
@@ -7160,7 +7465,20 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x0eDeleteInstance\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bprovider\x18\x02 \x01(\tR\bprovider\x12\x12\n" +
-	"\x04keep\x18\x03 \x01(\tR\x04keep:9\n" +
+	"\x04keep\x18\x03 \x01(\tR\x04keep\";\n" +
+	"\tStoreLock\x12.\n" +
+	"\x04lock\x18\x01 \x01(\v2\x1a.provisionr.v1.PackageLockR\x04lock\"-\n" +
+	"\aSetLock\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"_\n" +
+	"\x11RecordLockFailure\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x1f\n" +
+	"\vForgetLocks\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids:9\n" +
 	"\achanges\x12\x1d.google.protobuf.FieldOptions\x18\x9d\x8e\x03 \x01(\tR\achangesB=Z;github.com/provisionr/provisionr/proto/raftlog/v1;raftlogv1b\x06proto3"
 
 var (
@@ -7176,7 +7494,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_raftlog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(Bake_Phase)(0),                   // 0: raftlog.v1.Bake.Phase
 	(*Entry)(nil),                     // 1: raftlog.v1.Entry
@@ -7259,51 +7577,57 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*RecordMemberships)(nil),         // 78: raftlog.v1.RecordMemberships
 	(*StageTurn)(nil),                 // 79: raftlog.v1.StageTurn
 	(*DeleteInstance)(nil),            // 80: raftlog.v1.DeleteInstance
-	nil,                               // 81: raftlog.v1.Command.ConsentsEntry
-	nil,                               // 82: raftlog.v1.ApplyObjects.OriginsEntry
-	nil,                               // 83: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 84: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 85: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 86: provisionr.v1.Caller
-	(*v1.Metadata)(nil),               // 87: provisionr.v1.Metadata
-	(*v1.Version)(nil),                // 88: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 89: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 90: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 91: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 92: provisionr.v1.Member
-	(*v1.ProviderOutage)(nil),         // 93: provisionr.v1.ProviderOutage
-	(*v1.PinnedImage)(nil),            // 94: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 95: provisionr.v1.Undo
-	(*v1.KeptDisk)(nil),               // 96: provisionr.v1.KeptDisk
-	(*v1.MachineSpec)(nil),            // 97: provisionr.v1.MachineSpec
-	(*v1.Notice)(nil),                 // 98: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 99: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 100: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 101: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 102: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 103: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 104: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 105: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 106: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 107: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 108: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 109: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 110: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 111: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 112: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 113: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 114: provisionr.v1.ZoneKey
-	(*v1.Membership)(nil),             // 115: provisionr.v1.Membership
-	(v1.Turn_Stage)(0),                // 116: provisionr.v1.Turn.Stage
-	(*v1.Consents)(nil),               // 117: provisionr.v1.Consents
-	(*v1.Origin)(nil),                 // 118: provisionr.v1.Origin
-	(*v1.JobStatus)(nil),              // 119: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 120: google.protobuf.FieldOptions
+	(*StoreLock)(nil),                 // 81: raftlog.v1.StoreLock
+	(*SetLock)(nil),                   // 82: raftlog.v1.SetLock
+	(*RecordLockFailure)(nil),         // 83: raftlog.v1.RecordLockFailure
+	(*ForgetLocks)(nil),               // 84: raftlog.v1.ForgetLocks
+	nil,                               // 85: raftlog.v1.Command.ConsentsEntry
+	nil,                               // 86: raftlog.v1.ApplyObjects.OriginsEntry
+	nil,                               // 87: raftlog.v1.ApplyObjects.PackageLocksEntry
+	nil,                               // 88: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 89: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 90: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 91: provisionr.v1.Caller
+	(*v1.Metadata)(nil),               // 92: provisionr.v1.Metadata
+	(*v1.Version)(nil),                // 93: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 94: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 95: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 96: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 97: provisionr.v1.Member
+	(*v1.ProviderOutage)(nil),         // 98: provisionr.v1.ProviderOutage
+	(*v1.PinnedImage)(nil),            // 99: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 100: provisionr.v1.Undo
+	(*v1.KeptDisk)(nil),               // 101: provisionr.v1.KeptDisk
+	(*v1.MachineSpec)(nil),            // 102: provisionr.v1.MachineSpec
+	(*v1.Notice)(nil),                 // 103: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 104: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 105: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 106: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 107: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 108: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 109: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 110: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 111: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 112: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 113: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 114: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 115: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 116: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 117: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 118: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 119: provisionr.v1.ZoneKey
+	(*v1.PackageLock)(nil),            // 120: provisionr.v1.PackageLock
+	(*v1.Membership)(nil),             // 121: provisionr.v1.Membership
+	(v1.Turn_Stage)(0),                // 122: provisionr.v1.Turn.Stage
+	(*v1.Consents)(nil),               // 123: provisionr.v1.Consents
+	(*v1.Origin)(nil),                 // 124: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 125: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 126: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	85,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	86,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	90,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	91,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	3,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	7,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	8,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -7368,101 +7692,108 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	78,  // 64: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
 	79,  // 65: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
 	80,  // 66: raftlog.v1.Command.delete_instance:type_name -> raftlog.v1.DeleteInstance
-	5,   // 67: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	4,   // 68: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
-	81,  // 69: raftlog.v1.Command.consents:type_name -> raftlog.v1.Command.ConsentsEntry
-	87,  // 70: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
-	88,  // 71: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	89,  // 72: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	90,  // 73: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	91,  // 74: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	92,  // 75: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	93,  // 76: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
-	94,  // 77: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	91,  // 78: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	95,  // 79: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	82,  // 80: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
-	96,  // 81: raftlog.v1.DeleteDisk.disk:type_name -> provisionr.v1.KeptDisk
-	25,  // 82: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
-	97,  // 83: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
-	26,  // 84: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
-	24,  // 85: raftlog.v1.DiskHome.copied:type_name -> raftlog.v1.CopiedDisk
-	85,  // 86: raftlog.v1.DiskHome.last_backup:type_name -> google.protobuf.Timestamp
-	25,  // 87: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
-	98,  // 88: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	85,  // 89: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	85,  // 90: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	99,  // 91: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	100, // 92: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	85,  // 93: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	83,  // 94: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	101, // 95: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	102, // 96: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	103, // 97: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	85,  // 98: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	85,  // 99: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	104, // 100: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	105, // 101: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	106, // 102: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	107, // 103: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	108, // 104: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	85,  // 105: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	109, // 106: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	109, // 107: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	85,  // 108: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	110, // 109: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	85,  // 110: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	99,  // 111: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	99,  // 112: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	111, // 113: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	112, // 114: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	106, // 115: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	113, // 116: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	85,  // 117: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	106, // 118: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	85,  // 119: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	56,  // 120: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	84,  // 121: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	58,  // 122: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	103, // 123: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	114, // 124: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	114, // 125: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	103, // 126: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	85,  // 127: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	85,  // 128: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	64,  // 129: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	85,  // 130: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	68,  // 131: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	0,   // 132: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	85,  // 133: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	85,  // 134: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	108, // 135: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	72,  // 136: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	76,  // 137: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	90,  // 138: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	91,  // 139: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	112, // 140: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	56,  // 141: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	58,  // 142: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	64,  // 143: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	77,  // 144: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	68,  // 145: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	23,  // 146: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	72,  // 147: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	88,  // 148: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	88,  // 149: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	115, // 150: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
-	85,  // 151: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
-	116, // 152: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
-	117, // 153: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
-	118, // 154: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	119, // 155: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	120, // 156: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	157, // [157:157] is the sub-list for method output_type
-	157, // [157:157] is the sub-list for method input_type
-	157, // [157:157] is the sub-list for extension type_name
-	156, // [156:157] is the sub-list for extension extendee
-	0,   // [0:156] is the sub-list for field type_name
+	81,  // 67: raftlog.v1.Command.store_lock:type_name -> raftlog.v1.StoreLock
+	82,  // 68: raftlog.v1.Command.set_lock:type_name -> raftlog.v1.SetLock
+	83,  // 69: raftlog.v1.Command.record_lock_failure:type_name -> raftlog.v1.RecordLockFailure
+	84,  // 70: raftlog.v1.Command.forget_locks:type_name -> raftlog.v1.ForgetLocks
+	5,   // 71: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	4,   // 72: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
+	85,  // 73: raftlog.v1.Command.consents:type_name -> raftlog.v1.Command.ConsentsEntry
+	92,  // 74: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
+	93,  // 75: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	94,  // 76: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	95,  // 77: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	96,  // 78: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	97,  // 79: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	98,  // 80: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
+	99,  // 81: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	96,  // 82: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	100, // 83: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	86,  // 84: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
+	87,  // 85: raftlog.v1.ApplyObjects.package_locks:type_name -> raftlog.v1.ApplyObjects.PackageLocksEntry
+	101, // 86: raftlog.v1.DeleteDisk.disk:type_name -> provisionr.v1.KeptDisk
+	25,  // 87: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
+	102, // 88: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
+	26,  // 89: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
+	24,  // 90: raftlog.v1.DiskHome.copied:type_name -> raftlog.v1.CopiedDisk
+	90,  // 91: raftlog.v1.DiskHome.last_backup:type_name -> google.protobuf.Timestamp
+	25,  // 92: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
+	103, // 93: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	90,  // 94: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	90,  // 95: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	104, // 96: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	105, // 97: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	90,  // 98: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	88,  // 99: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	106, // 100: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	107, // 101: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	108, // 102: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	90,  // 103: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	90,  // 104: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	109, // 105: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	110, // 106: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	111, // 107: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	112, // 108: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	113, // 109: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	90,  // 110: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	114, // 111: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	114, // 112: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	90,  // 113: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	115, // 114: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	90,  // 115: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	104, // 116: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	104, // 117: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	116, // 118: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	117, // 119: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	111, // 120: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	118, // 121: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	90,  // 122: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	111, // 123: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	90,  // 124: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	56,  // 125: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	89,  // 126: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	58,  // 127: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	108, // 128: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	119, // 129: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	119, // 130: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	108, // 131: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	90,  // 132: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	90,  // 133: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	64,  // 134: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	90,  // 135: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	68,  // 136: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	0,   // 137: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	90,  // 138: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	90,  // 139: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	113, // 140: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	72,  // 141: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	76,  // 142: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	95,  // 143: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	96,  // 144: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	117, // 145: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	56,  // 146: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	58,  // 147: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	64,  // 148: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	77,  // 149: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	68,  // 150: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	23,  // 151: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	72,  // 152: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	120, // 153: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
+	93,  // 154: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	93,  // 155: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	121, // 156: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
+	90,  // 157: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
+	122, // 158: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
+	120, // 159: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
+	123, // 160: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
+	124, // 161: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	125, // 162: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	126, // 163: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	164, // [164:164] is the sub-list for method output_type
+	164, // [164:164] is the sub-list for method input_type
+	164, // [164:164] is the sub-list for extension type_name
+	163, // [163:164] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -7534,6 +7865,10 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_RecordMemberships)(nil),
 		(*Command_StageTurn)(nil),
 		(*Command_DeleteInstance)(nil),
+		(*Command_StoreLock)(nil),
+		(*Command_SetLock)(nil),
+		(*Command_RecordLockFailure)(nil),
+		(*Command_ForgetLocks)(nil),
 	}
 	file_raftlog_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
 	file_raftlog_v1_log_proto_msgTypes[41].OneofWrappers = []any{}
@@ -7549,6 +7884,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*SnapshotRecord_Revocation)(nil),
 		(*SnapshotRecord_DiskHome)(nil),
 		(*SnapshotRecord_Bake)(nil),
+		(*SnapshotRecord_PackageLock)(nil),
 		(*SnapshotRecord_End)(nil),
 	}
 	type x struct{}
@@ -7557,7 +7893,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   84,
+			NumMessages:   89,
 			NumExtensions: 1,
 			NumServices:   0,
 		},
