@@ -50,6 +50,7 @@ components:
     ScalePool: {value: {size: 3}}
     SetLogLevel: {value: {level: debug}}
     UndoRollout: {value: {to: "1", dryRun: true}}
+    UpdateLock: {value: {security: true, dryRun: true}}
   responses:
     Problem:
       description: The call failed. The type is application/json if the client accepts only that.

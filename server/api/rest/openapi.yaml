@@ -16,6 +16,8 @@ tags:
     name: Pool
   - description: RolloutService reports on and controls the rollout of pool changes.
     name: Rollout
+  - description: LockService reads and updates the package locks of pools, and carries them between clusters.
+    name: Lock
   - description: MachineService reads machines and acts on them.
     name: Machine
   - description: InfraService reads and deletes zones, networks and providers. They are written by Apply.
@@ -568,6 +570,48 @@ paths:
             $ref: '#/components/schemas/Event'
       tags:
         - Event
+      x-role: viewer
+  /v1/locks/{id}:
+    get:
+      description: GetLock returns a pool's lock, or the lock with an ID.
+      operationId: GetLockBy{id}
+      parameters:
+        - description: The ID of a stored lock. Asking by ID needs a role on the whole cluster.
+          in: path
+          name: id
+          required: true
+          schema:
+            type: string
+        - description: The pool whose lock is wanted. Set either this or id.
+          in: query
+          name: pool
+          schema:
+            type: string
+        - description: 'The pool''s generation. Default: the current one.'
+          in: query
+          name: generation
+          schema:
+            pattern: ^-?[0-9]+$
+            type: string
+        - in: query
+          name: consistency
+          schema:
+            anyOf:
+              - $ref: '#/components/schemas/Consistency'
+              - type: integer
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/PackageLock'
+          description: Success.
+      tags:
+        - Lock
       x-role: viewer
   /v1/machines:
     get:
@@ -1573,6 +1617,85 @@ paths:
       tags:
         - Pool
       x-role: viewer
+  /v1/pools/{pool}/lock:
+    get:
+      description: GetLock returns a pool's lock, or the lock with an ID.
+      operationId: GetLock
+      parameters:
+        - description: The pool whose lock is wanted. Set either this or id.
+          example: web
+          in: path
+          name: pool
+          required: true
+          schema:
+            type: string
+        - description: 'The pool''s generation. Default: the current one.'
+          in: query
+          name: generation
+          schema:
+            pattern: ^-?[0-9]+$
+            type: string
+        - description: The ID of a stored lock. Asking by ID needs a role on the whole cluster.
+          in: query
+          name: id
+          schema:
+            type: string
+        - in: query
+          name: consistency
+          schema:
+            anyOf:
+              - $ref: '#/components/schemas/Consistency'
+              - type: integer
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/PackageLock'
+          description: Success.
+      tags:
+        - Lock
+      x-role: viewer
+  /v1/pools/{pool}/lock:update:
+    post:
+      description: UpdateLock has one of a pool's machines resolve its packages again, and gives the pool the resulting lock as a new generation.
+      operationId: UpdateLock
+      parameters:
+        - example: web
+          in: path
+          name: pool
+          required: true
+          schema:
+            type: string
+        - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/IfMatch'
+      requestBody:
+        content:
+          application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/UpdateLock'
+            schema:
+              $ref: '#/components/schemas/UpdateLockBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/UpdateLockResponse'
+          description: Success.
+      tags:
+        - Lock
+      x-role: operator
   /v1/pools/{pool}/proofs:
     get:
       description: ListProofs returns the last reported result for each machine and assumption. Those of a disconnected agent are marked as missing.
@@ -4002,6 +4125,10 @@ components:
       value:
         dryRun: true
         to: "1"
+    UpdateLock:
+      value:
+        dryRun: true
+        security: true
   parameters:
     IdempotencyKey:
       description: Repeating the request with the same key has no further effect. At most 64 ASCII characters.
@@ -6293,6 +6420,8 @@ components:
         - CONDITION_REASON_HALTED
         - CONDITION_REASON_MACHINES_FAILING
         - CONDITION_REASON_LOSS_REFUSED
+        - CONDITION_REASON_LOCK_PENDING
+        - CONDITION_REASON_LOCK_FAILING
       type: string
     ConditionType:
       description: ConditionType names the question that a Condition answers.
@@ -7434,6 +7563,9 @@ components:
         osRelease:
           description: PRETTY_NAME from os-release(5).
           type: string
+        packagesDigest:
+          description: A digest of the installed versions of the pool's listed packages and their dependencies. Empty if there are none, or they are unknown.
+          type: string
         rebootRequired:
           description: Why the machine needs a reboot. Empty if it does not.
           type: string
@@ -7462,6 +7594,7 @@ components:
         - memoryMib
         - filesystems
         - sshPort
+        - packagesDigest
       type: object
     FactsInput:
       additionalProperties: false
@@ -7505,6 +7638,11 @@ components:
             - "null"
         osRelease:
           description: PRETTY_NAME from os-release(5).
+          type:
+            - string
+            - "null"
+        packagesDigest:
+          description: A digest of the installed versions of the pool's listed packages and their dependencies. Empty if there are none, or they are unknown.
           type:
             - string
             - "null"
@@ -9484,6 +9622,11 @@ components:
       type: object
     ListProofsResponse:
       properties:
+        differences:
+          description: Where the pool's machines differ in their packages or running kernels. Empty if one machine was requested.
+          items:
+            $ref: '#/components/schemas/VersionDifference'
+          type: array
         machines:
           items:
             $ref: '#/components/schemas/Machine'
@@ -9497,6 +9640,7 @@ components:
       required:
         - proofs
         - machines
+        - differences
       type: object
     ListProvidersResponse:
       properties:
@@ -9771,6 +9915,47 @@ components:
           type:
             - string
             - "null"
+      type: object
+    LockedFile:
+      description: LockedFile is a file that the servers keep for a lock.
+      properties:
+        sha256:
+          contentEncoding: base64
+          description: The SHA-256 of the file's content.
+          type: string
+        size:
+          description: The size in bytes.
+          pattern: ^-?[0-9]+$
+          type: string
+      required:
+        - sha256
+        - size
+      type: object
+    LockedPackage:
+      description: LockedPackage is one package of a lock.
+      properties:
+        architecture:
+          description: As the package manager names it, for example amd64 or all.
+          type: string
+        file:
+          $ref: '#/components/schemas/LockedFile'
+          description: Unset if the package came with the image, and no repository offers this version.
+        name:
+          type: string
+        required:
+          description: True for the pool's own packages and their dependencies. Any other package is kept at this version only on machines that have it.
+          type: boolean
+        security:
+          description: True if this version comes from the distribution's security updates.
+          type: boolean
+        version:
+          type: string
+      required:
+        - name
+        - architecture
+        - version
+        - required
+        - security
       type: object
     LoseProviderBody:
       additionalProperties: false
@@ -10666,6 +10851,9 @@ components:
           type: string
         machine:
           type: string
+        packageLock:
+          description: The packageLock of the pool's spec, if it has one. Updates then come with a new lock.
+          type: string
         pending:
           description: The packages with an update, and those of them with a security update.
           format: int64
@@ -10701,6 +10889,7 @@ components:
         - security
         - restarts
         - rebootRequired
+        - packageLock
       type: object
     MachineUsage:
       description: MachineUsage is what a machine uses now. What its agent cannot measure is unset.
@@ -11063,6 +11252,13 @@ components:
         fault:
           description: Why the member cannot write, for example a full disk. Empty if it can.
           type: string
+        filesBytes:
+          description: The size of the files that the member keeps for package locks.
+          pattern: ^-?[0-9]+$
+          type: string
+        filesError:
+          description: Why the member lacks files of package locks, with the remedy. Empty if it has them all or is still copying them.
+          type: string
         health:
           description: One of alive, unreachable or unknown.
           type: string
@@ -11092,6 +11288,8 @@ components:
         - backupError
         - auditError
         - behind
+        - filesError
+        - filesBytes
         - diskSizeBytes
         - diskAvailableBytes
         - dnsQueries
@@ -12242,6 +12440,91 @@ components:
       required:
         - name
       type: object
+    PackageLock:
+      description: PackageLock is the exact set of packages and downloads that the machines of a pool get. It never changes once it is stored.
+      properties:
+        architecture:
+          description: Either amd64 or arm64.
+          type: string
+        created:
+          description: When the lock was resolved.
+          format: date-time
+          type: string
+        downloads:
+          description: The files of the pool's downloads.
+          items:
+            $ref: '#/components/schemas/LockedFile'
+          type: array
+        evidence:
+          description: The signed indexes and the keys that the packages were checked against.
+          items:
+            $ref: '#/components/schemas/LockedFile'
+          type: array
+        id:
+          description: The first 16 hexadecimal digits of a hash over the inputs and the packages. Equal locks have the same ID in every cluster.
+          type: string
+        index:
+          $ref: '#/components/schemas/LockedFile'
+          description: The package index that machines install from. The servers build it from the signed indexes.
+        inputs:
+          description: 'What was resolved, as sorted lines: the operating system, the architecture, the packages, the repositories and the downloads. A pool can use the lock only if its manifest gives the same lines.'
+          items:
+            type: string
+          type: array
+        packages:
+          description: Sorted by name and architecture.
+          items:
+            $ref: '#/components/schemas/LockedPackage'
+          type: array
+        stored:
+          description: When this cluster last resolved or imported the lock. If no generation of a pool uses it, it is forgotten seven days later.
+          format: date-time
+          type: string
+      required:
+        - id
+        - inputs
+        - architecture
+        - packages
+        - downloads
+        - evidence
+      type: object
+    PackageLockStatus:
+      description: PackageLockStatus is the state of the lock of a pool's current generation.
+      properties:
+        failure:
+          description: Why the last attempt to resolve the packages failed, if it did. The servers keep trying.
+          type: string
+        id:
+          description: The lock's ID. Empty while it is pending.
+          type: string
+        pending:
+          description: True until one of the pool's machines has resolved the packages. Until then, no machine installs or removes any.
+          type: boolean
+      required:
+        - id
+        - pending
+        - failure
+      type: object
+    PackageLockStatusInput:
+      additionalProperties: false
+      description: PackageLockStatus is the state of the lock of a pool's current generation.
+      properties:
+        failure:
+          description: Why the last attempt to resolve the packages failed, if it did. The servers keep trying.
+          type:
+            - string
+            - "null"
+        id:
+          description: The lock's ID. Empty while it is pending.
+          type:
+            - string
+            - "null"
+        pending:
+          description: True until one of the pool's machines has resolved the packages. Until then, no machine installs or removes any.
+          type:
+            - boolean
+            - "null"
+      type: object
     PackageUpdate:
       description: PackageUpdate is one version of a binary package, with the machines that have it.
       properties:
@@ -13084,6 +13367,9 @@ components:
         osPolicy:
           $ref: '#/components/schemas/OsPolicy'
           description: Automatic upgrades, reboots, SELinux and AppArmor.
+        packageLock:
+          description: 'Gives every machine the same versions of the packages and their dependencies, from files that the servers keep along with the downloads. With auto, the versions are resolved once and stay until the manifest, `provisionr lock update` or an automatic upgrade changes them. With the ID of a stored lock, such as the one that a staging pool has proven, the pool gets exactly that lock. Only for Debian and Ubuntu. Default: each machine installs what the repositories offer at the time.'
+          type: string
         packages:
           description: Packages to install or remove, in one transaction. On Debian and Ubuntu, a newly installed package starts its daemons only after the pool's files, firewall and services are in place. List a daemon under services to keep it running or stopped, or to start it on Fedora. Other installed packages are left alone.
           items:
@@ -13215,6 +13501,7 @@ components:
         - loadBalancers
         - repositories
         - packages
+        - packageLock
         - files
         - users
         - services
@@ -13434,6 +13721,12 @@ components:
             - $ref: '#/components/schemas/OsPolicyInput'
             - type: "null"
           description: Automatic upgrades, reboots, SELinux and AppArmor.
+        packageLock:
+          description: 'Gives every machine the same versions of the packages and their dependencies, from files that the servers keep along with the downloads. With auto, the versions are resolved once and stay until the manifest, `provisionr lock update` or an automatic upgrade changes them. With the ID of a stored lock, such as the one that a staging pool has proven, the pool gets exactly that lock. Only for Debian and Ubuntu. Default: each machine installs what the repositories offer at the time.'
+          maxLength: 64
+          type:
+            - string
+            - "null"
         packages:
           description: Packages to install or remove, in one transaction. On Debian and Ubuntu, a newly installed package starts its daemons only after the pool's files, firewall and services are in place. List a daemon under services to keep it running or stopped, or to start it on Fedora. Other installed packages are left alone.
           items:
@@ -13679,6 +13972,11 @@ components:
           items:
             $ref: '#/components/schemas/Condition'
           type: array
+        differences:
+          description: Where the pool's machines differ in their packages or running kernels. Empty while the pool changes, and in watches.
+          items:
+            $ref: '#/components/schemas/VersionDifference'
+          type: array
         failures:
           description: The first machines that fail, then those with a warning; at most ten.
           items:
@@ -13698,6 +13996,9 @@ components:
           items:
             type: string
           type: array
+        packageLock:
+          $ref: '#/components/schemas/PackageLockStatus'
+          description: Set if the pool has spec.packageLock.
         places:
           description: Where the pool has or may get machines, sorted.
           items:
@@ -13731,6 +14032,7 @@ components:
         - places
         - baking
         - conditions
+        - differences
       type: object
     PoolStatusInput:
       additionalProperties: false
@@ -13771,6 +14073,13 @@ components:
           type:
             - array
             - "null"
+        differences:
+          description: Where the pool's machines differ in their packages or running kernels. Empty while the pool changes, and in watches.
+          items:
+            $ref: '#/components/schemas/VersionDifferenceInput'
+          type:
+            - array
+            - "null"
         failures:
           description: The first machines that fail, then those with a warning; at most ten.
           items:
@@ -13798,6 +14107,11 @@ components:
           type:
             - array
             - "null"
+        packageLock:
+          anyOf:
+            - $ref: '#/components/schemas/PackageLockStatusInput'
+            - type: "null"
+          description: Set if the pool has spec.packageLock.
         places:
           description: Where the pool has or may get machines, sorted.
           items:
@@ -14694,7 +15008,7 @@ components:
           description: The URL of the signing key, armoured or binary. Requires signedBySha256.
           type: string
         suites:
-          description: Release names, for example bookworm. Required for apt; not allowed for dnf.
+          description: Release names, for example bookworm. Required for apt; not allowed for dnf. For a flat repository, give its directory with a final slash, for example ./, and no components.
           items:
             type: string
           type: array
@@ -14751,9 +15065,9 @@ components:
             - string
             - "null"
         suites:
-          description: Release names, for example bookworm. Required for apt; not allowed for dnf.
+          description: Release names, for example bookworm. Required for apt; not allowed for dnf. For a flat repository, give its directory with a final slash, for example ./, and no components.
           items:
-            pattern: ^[A-Za-z0-9][A-Za-z0-9./_-]*$
+            pattern: ^([A-Za-z0-9][A-Za-z0-9./_-]*|[.]?/([A-Za-z0-9][A-Za-z0-9./_-]*/)?)$
             type: string
           maxItems: 8
           type:
@@ -15023,6 +15337,9 @@ components:
         generation:
           pattern: ^-?[0-9]+$
           type: string
+        lockFailure:
+          description: Why the last attempt to resolve the generation's packages failed, if it did.
+          type: string
         network:
           $ref: '#/components/schemas/NetworkSpec'
           description: The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
@@ -15031,6 +15348,9 @@ components:
           items:
             type: string
           type: array
+        packageLock:
+          description: The ID of the generation's package lock. Empty if the pool has none, or if its packages have yet to be resolved.
+          type: string
         pool:
           type: string
         proven:
@@ -15068,6 +15388,8 @@ components:
         - slotProviders
         - openEndpoints
         - enforcedEndpoints
+        - packageLock
+        - lockFailure
       type: object
     RevisionInfo:
       description: RevisionInfo is one generation of a pool.
@@ -15095,6 +15417,9 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        packageLock:
+          description: The ID of the generation's package lock, if it has one.
+          type: string
         proven:
           description: True if the generation was proven on all of the pool's machines.
           type: boolean
@@ -15107,6 +15432,7 @@ components:
         - as
         - proven
         - machines
+        - packageLock
       type: object
     RevisionInput:
       additionalProperties: false
@@ -15140,6 +15466,11 @@ components:
               type: string
             - type: integer
             - type: "null"
+        lockFailure:
+          description: Why the last attempt to resolve the generation's packages failed, if it did.
+          type:
+            - string
+            - "null"
         network:
           anyOf:
             - $ref: '#/components/schemas/NetworkSpecInput'
@@ -15151,6 +15482,11 @@ components:
             type: string
           type:
             - array
+            - "null"
+        packageLock:
+          description: The ID of the generation's package lock. Empty if the pool has none, or if its packages have yet to be resolved.
+          type:
+            - string
             - "null"
         pool:
           type:
@@ -18557,6 +18893,75 @@ components:
         - generation
         - fingerprint
       type: object
+    UpdateLockBody:
+      additionalProperties: false
+      properties:
+        dryRun:
+          description: Store the new lock and report the changes, but leave the pool as it is.
+          type:
+            - boolean
+            - "null"
+        fingerprint:
+          description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          maxLength: 128
+          type:
+            - string
+            - "null"
+        generation:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: If set, the request fails unless this is the current generation.
+        lock:
+          description: The ID that a dry run returned. If set, the pool gets that lock, and nothing is resolved again.
+          maxLength: 64
+          type:
+            - string
+            - "null"
+        packages:
+          description: 'Update only these packages and what their new versions need. Default: all.'
+          items:
+            type: string
+          maxItems: 1000
+          type:
+            - array
+            - "null"
+        requestId:
+          description: 'An idempotency key: a repeated request with the same ID has no further effect. Default: generated.'
+          maxLength: 64
+          type:
+            - string
+            - "null"
+        security:
+          description: Take only security updates.
+          type:
+            - boolean
+            - "null"
+      type: object
+    UpdateLockResponse:
+      properties:
+        change:
+          $ref: '#/components/schemas/Change'
+          description: Its action is none if there is nothing to update.
+        fingerprint:
+          description: 'In a dry run: identifies the plan''s effects.'
+          type: string
+        generation:
+          description: The new generation or, if the pool was not changed, the current one.
+          pattern: ^-?[0-9]+$
+          type: string
+        lock:
+          description: The ID of the new lock.
+          type: string
+        version:
+          $ref: '#/components/schemas/Version'
+      required:
+        - lock
+        - generation
+        - fingerprint
+      type: object
     UpgradeAgentsBody:
       additionalProperties: false
       properties:
@@ -18944,6 +19349,65 @@ components:
         - incarnation
         - index
         - sub
+      type: object
+    VersionDifference:
+      description: VersionDifference says that the machines of a pool have different versions of something. It fails no proof.
+      properties:
+        command:
+          description: The command that gives the machines the same versions, or else shows more.
+          type: string
+        details:
+          description: Which machines have which version, one line for each package or kernel. Long lists are shortened.
+          items:
+            type: string
+          type: array
+        expected:
+          description: True if the difference comes with the providers' images, so that there is nothing to do.
+          type: boolean
+        subject:
+          description: Either packages or kernel.
+          type: string
+        summary:
+          description: The difference in one sentence.
+          type: string
+      required:
+        - subject
+        - summary
+        - details
+        - command
+        - expected
+      type: object
+    VersionDifferenceInput:
+      additionalProperties: false
+      description: VersionDifference says that the machines of a pool have different versions of something. It fails no proof.
+      properties:
+        command:
+          description: The command that gives the machines the same versions, or else shows more.
+          type:
+            - string
+            - "null"
+        details:
+          description: Which machines have which version, one line for each package or kernel. Long lists are shortened.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        expected:
+          description: True if the difference comes with the providers' images, so that there is nothing to do.
+          type:
+            - boolean
+            - "null"
+        subject:
+          description: Either packages or kernel.
+          type:
+            - string
+            - "null"
+        summary:
+          description: The difference in one sentence.
+          type:
+            - string
+            - "null"
       type: object
     VersionInput:
       additionalProperties: false
@@ -19354,6 +19818,7 @@ components:
         - WAIT_KIND_BUDGET
         - WAIT_KIND_WINDOW
         - WAIT_KIND_MACHINE
+        - WAIT_KIND_LOCK
       type: string
     WaitResponse:
       properties:
