@@ -20,6 +20,8 @@ type Request struct {
 	// Undo and Origins, if set, are recorded with Apply.
 	Undo    *provisionrv1.Undo
 	Origins map[string]*provisionrv1.Origin
+	// PackageLocks gives pools in Apply that have packageLock: auto another lock. It holds IDs by pool name.
+	PackageLocks map[string]string
 
 	Before *state.Snapshot
 	Now    time.Time
@@ -128,7 +130,7 @@ func (r Request) Try(objects []*provisionrv1.Object) (*state.Snapshot, error) {
 }
 
 func (r Request) applyCommand(objects []*provisionrv1.Object) *raftlogv1.Command {
-	cmd := &raftlogv1.ApplyObjects{Objects: withoutOutputFields(spec.FitContainers(objects, r.Before.Provider))}
+	cmd := &raftlogv1.ApplyObjects{Objects: withoutOutputFields(spec.FitContainers(objects, r.Before.Provider)), PackageLocks: r.PackageLocks}
 	for range objects {
 		cmd.Uids = append(cmd.Uids, r.NewID())
 	}

@@ -37,6 +37,7 @@ func (r *Plan) applying(ctx context.Context) error {
 		if p := before.GetPool(); p != nil {
 			now, then := snapshot.CurrentRevision(p), after.CurrentRevision(after.Pool(c.Name))
 			c.Fields = slices.Concat(c.Fields, secretFields(snapshot, now, then), settingsFields(snapshot, after, now, then))
+			c.Fields = append(c.Fields, lockFields(after, now, then)...)
 			c.Warnings = keptSecrets(after, then)
 		}
 		switch {
@@ -50,6 +51,7 @@ func (r *Plan) applying(ctx context.Context) error {
 		if p := o.GetPool(); p != nil {
 			describeFields(c)
 			turnover = r.consequences(before.GetPool(), p, c)
+			r.describeLock(before.GetPool(), c)
 			commandConsequences(before.GetPool().GetSpec(), p.GetSpec(), c)
 			c.Warnings = append(c.Warnings, oldAgentWarnings(after, p)...)
 			c.Warnings = append(c.Warnings, holdWarnings(after, c.Name)...)

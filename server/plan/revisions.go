@@ -16,7 +16,8 @@ func Between(snapshot *state.Snapshot, from, to *provisionrv1.Revision) []*provi
 	as := func(r *provisionrv1.Revision) *provisionrv1.Object {
 		return state.ObjectOf(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: r.GetPool()}, Spec: r.GetSpec()})
 	}
-	return slices.Concat(spec.Diff(as(from), as(to)), secretFields(snapshot, from, to), settingsFields(snapshot, snapshot, from, to))
+	return slices.Concat(spec.Diff(as(from), as(to)), secretFields(snapshot, from, to), settingsFields(snapshot, snapshot, from, to),
+		lockFields(snapshot, from, to))
 }
 
 // settingsFields describes how the network's settings differ between two revisions of a pool, each of its own state.

@@ -24,6 +24,9 @@ func NotUndone(snapshot *state.Snapshot, p *provisionrv1.Pool, to *provisionrv1.
 			left.systemLeft(r.GetSpec(), to.GetSpec())
 		}
 	}
+	if snapshot.LockOf(p) != nil && !state.Locked(to.GetSpec()) {
+		left.add("packages keep the versions of the lock, because revision %d has none to return to", to.GetGeneration())
+	}
 	for _, name := range slices.Sorted(maps.Keys(to.GetSecrets())) {
 		if revision := to.GetSecrets()[name]; snapshot.SecretAt(name, revision) == nil {
 			left.add("revision %d of secret %s is no longer kept, so the pool gets the current value", revision, name)
@@ -73,7 +76,7 @@ func (l *listing) packagesLeft(from, to *provisionrv1.PoolSpec) {
 			l.add("package %s stays removed (list it to install it again)", p.Name)
 		case back == nil:
 			l.add("package %s stays installed (list it with `absent: true` to remove it)", p.Name)
-		case back.Absent, back.Version != "":
+		case back.Absent, back.Version != "", state.Locked(to):
 		case p.Absent:
 			l.add("package %s comes back in its newest version (give it a `version` to get the earlier one)", p.Name)
 		case p.Version != "", p.Repository != "" && back.Repository == "", back.Hold && !p.Hold:
@@ -134,7 +137,7 @@ func (l *listing) systemLeft(from, to *provisionrv1.PoolSpec) {
 		}
 	}
 	was, is := from.GetOsPolicy(), to.GetOsPolicy()
-	if upgrades := was.GetUnattendedUpgrades(); upgrades != is.GetUnattendedUpgrades() && upgrades != "" && upgrades != "off" {
+	if upgrades := was.GetUnattendedUpgrades(); upgrades != is.GetUnattendedUpgrades() && upgrades != "" && upgrades != "off" && !state.Locked(to) {
 		l.add("automatic upgrades stay installed")
 	}
 	if was.GetSelinux() != "" && is.GetSelinux() == "" {

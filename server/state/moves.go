@@ -49,13 +49,15 @@ func (s *Snapshot) leftForDefault(p *provisionrv1.Pool, at Place) bool {
 }
 
 // GenerationOn returns the generation whose spec a machine gets. wanted is its pool at its target generation. A machine that waits
-// to be replaced keeps the one that it has proven, if the new spec is written for another place or other disks.
+// to be replaced keeps the one that it has proven, if the new spec is written for another place or other disks, or is locked to
+// the packages of another platform.
 func (s *Snapshot) GenerationOn(wanted *provisionrv1.Pool, m *provisionrv1.Machine) uint64 {
 	generation, proven := wanted.GetMetadata().GetGeneration(), m.GetStatus().GetProvenGeneration()
 	if proven == 0 || proven == generation || s.FeatureLevel() < LevelMoves {
 		return generation
 	}
 	suits := s.Misplaced(wanted, m) == "" && !s.MountsOtherDisks(wanted, m)
+	suits = suits && (!Locked(wanted.GetSpec()) || SamePlatform(wanted.GetSpec(), m.GetSpec()))
 	if suits || s.Revision(m.GetSpec().GetPool(), proven) == nil {
 		return generation
 	}

@@ -118,9 +118,13 @@ func (s *Snapshot) Roles(p *provisionrv1.Pool) []string {
 	return slices.Compact(roles)
 }
 
-// SameOnMachines reports whether two revisions give machines the same spec, providers, values of secrets and settings of the network.
+// SameOnMachines reports whether two revisions give machines the same spec, providers, lock, values of secrets and settings of the network.
 func SameOnMachines(a, b *provisionrv1.Revision) bool {
-	return sameInputs(a, b) && SameForMachines(a.GetSpec(), b.GetSpec())
+	one, other := ofMachines(a.GetSpec()), ofMachines(b.GetSpec())
+	if a.GetPackageLock() != "" {
+		one.PackageLock = other.PackageLock // Machines cannot tell whether a lock was named or inherited.
+	}
+	return sameInputs(a, b) && proto.Equal(one, other)
 }
 
 // SameButForSize reports whether two revisions differ at most in their size.
@@ -133,7 +137,7 @@ func SameButForSize(a, b *provisionrv1.Revision) bool {
 // sameInputs compares what two revisions hold besides their specs.
 func sameInputs(a, b *provisionrv1.Revision) bool {
 	return maps.Equal(a.GetSecrets(), b.GetSecrets()) && proto.Equal(a.GetNetwork(), b.GetNetwork()) &&
-		slices.Equal(a.GetSlotProviders(), b.GetSlotProviders())
+		slices.Equal(a.GetSlotProviders(), b.GetSlotProviders()) && a.GetPackageLock() == b.GetPackageLock()
 }
 
 // Settings returns the part of a network that machines converge to: time sources, proxy and mirrors. They are those of a revision of a

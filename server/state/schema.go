@@ -40,6 +40,7 @@ const (
 	TableRuns
 	TableDiskHomes
 	TableBakes
+	TableLocks
 
 	tableNames
 	tableApplied
@@ -190,6 +191,7 @@ func schema() []tableSchema {
 		table(TableBakes, by(func(b *raftlogv1.Bake) []byte { return key(b.GetId()) }), map[string]indexer{
 			"key": by(bakeKey),
 		}),
+		table(TableLocks, by(func(l *provisionrv1.PackageLock) []byte { return key(l.GetId()) }), nil),
 		table(tableNames, by(func(n *NameOwner) []byte { return key(n.Zone, n.Name) }), nil),
 		table(tableTallies, by(func(t tally) []byte { return key(t.pool) }), nil),
 		table(tableObservations, by(func(o observation) []byte { return key(o.observer, o.machine) }), nil),

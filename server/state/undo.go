@@ -81,5 +81,5 @@ func (s *Snapshot) RollbackTarget(p *provisionrv1.Pool) *provisionrv1.Revision {
 // Differs reports whether going back from the current revision to an earlier one would change the pool.
 func (s *Snapshot) Differs(current, earlier *provisionrv1.Revision) bool {
 	return !maps.Equal(current.GetSecrets(), s.KeptSecrets(earlier)) || !proto.Equal(current.GetNetwork(), earlier.GetNetwork()) ||
-		!proto.Equal(Reverted(current.GetSpec(), earlier.GetSpec()), current.GetSpec())
+		current.GetPackageLock() != earlier.GetPackageLock() || !proto.Equal(Reverted(current.GetSpec(), earlier.GetSpec()), current.GetSpec())
 }

@@ -108,6 +108,8 @@ func tableOf(row any) (Table, bool) {
 		return TableRuns, true
 	case *raftlogv1.Bake:
 		return TableBakes, true
+	case *provisionrv1.PackageLock:
+		return TableLocks, true
 	}
 	return 0, false
 }

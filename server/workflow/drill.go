@@ -93,8 +93,12 @@ func (d drillMachine) pool(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*p
 	case s.Provider(provider).GetSpec().GetStatic() != nil:
 		return nil, errs.New(errs.Unsupported, "provider %s cannot launch a temporary machine", provider)
 	}
+	drill := drillSpec(spec.At(source.GetSpec(), provider), slot.GetMetadata().GetName())
+	if lock := s.LockOf(source); state.LockFits(lock, drill) {
+		drill.PackageLock = lock.GetId()
+	}
 	return &provisionrv1.Pool{
-		ApiVersion: source.GetApiVersion(), Kind: "Pool", Spec: drillSpec(spec.At(source.GetSpec(), provider), slot.GetMetadata().GetName()),
+		ApiVersion: source.GetApiVersion(), Kind: "Pool", Spec: drill,
 		Metadata: &provisionrv1.Metadata{
 			Name: spec.DrillPool(slot.GetPool()), Labels: map[string]string{spec.DrillLabel: slot.GetPool()},
 			Annotations: map[string]string{spec.BackupsAnnotation: run.GetMetadata().GetUid()},

@@ -48,6 +48,7 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	checkEndpoints(d, spec.Endpoints)
 	checkRepositories(d, spec)
 	checkPackages(d, spec)
+	checkPackageLock(d, spec)
 	checkDownloads(d, spec)
 	checkFiles(d, spec)
 	checkTemplates(d, name, spec)

@@ -134,6 +134,15 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.pinImage(kind.PinImage)
 	case *raftlogv1.Command_RecordBake:
 		return a.recordBake(kind.RecordBake)
+	case *raftlogv1.Command_StoreLock:
+		return a.storeLock(kind.StoreLock.GetLock())
+	case *raftlogv1.Command_SetLock:
+		return a.setLock(kind.SetLock)
+	case *raftlogv1.Command_RecordLockFailure:
+		return a.recordLockFailure(kind.RecordLockFailure)
+	case *raftlogv1.Command_ForgetLocks:
+		a.forgetLocks(kind.ForgetLocks.GetIds())
+		return nil
 	case *raftlogv1.Command_RecordJobs:
 		return a.recordJobs(kind.RecordJobs)
 	case *raftlogv1.Command_CreateMachine:

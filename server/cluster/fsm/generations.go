@@ -23,7 +23,7 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	next := &provisionrv1.Revision{
 		Pool: name, Generation: generation, Spec: pool.GetSpec(), At: a.now, Caller: a.request.GetCaller(),
 		Undo: a.request.GetCommand().GetApplyObjects().GetUndo(), Secrets: a.earlierSecrets(present, pool.GetSpec()),
-		Network: a.earlierSettings(present, pool), SlotProviders: pool.GetSlotProviders(),
+		Network: a.earlierSettings(present, pool), SlotProviders: pool.GetSlotProviders(), PackageLock: a.nextLock(pool),
 	}
 	r := &provisionrv1.Rollout{Settled: generation, Members: pool.GetSpec().GetSize(), Since: a.now}
 	pool.Rollout = r
@@ -131,6 +131,7 @@ func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provis
 		return
 	}
 	if onTrial || aborted || a.Unproven(next.GetPool())[current.GetGeneration()] {
+		next.LockFailure = current.GetLockFailure()
 		r.Halted, r.Failed, r.Failure = before.GetHalted(), before.GetFailed(), before.GetFailure()
 	}
 	if before.GetApproved() == current.GetGeneration() {
@@ -155,7 +156,7 @@ func (a *applier) keepFirstWaves(before, pool *provisionrv1.Pool) {
 // proveRevision records that the current generation is proven on all machines of its pool.
 func (a *applier) proveRevision(pool *provisionrv1.Pool) {
 	r := state.ShallowCopy(a.CurrentRevision(pool))
-	if r.GetProven() {
+	if r.GetProven() || a.LockPending(pool) {
 		return
 	}
 	r.Proven = true

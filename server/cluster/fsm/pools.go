@@ -24,10 +24,13 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 	if wanted.GetSpec() == nil {
 		return errs.New(errs.Invalid, "pool %s has no spec", clip(name, maxName))
 	}
+	if err := rules.Lock(&a.Snapshot, wanted, a.namedLock(wanted)); err != nil {
+		return err
+	}
 	current := a.CurrentRevision(present)
 	sameSecrets := maps.Equal(a.earlierSecrets(present, wanted.GetSpec()), current.GetSecrets())
 	sameSettings := proto.Equal(a.earlierSettings(present, wanted), current.GetNetwork())
-	same := proto.Equal(wanted.GetSpec(), present.GetSpec()) && sameSecrets && sameSettings
+	same := proto.Equal(wanted.GetSpec(), present.GetSpec()) && sameSecrets && sameSettings && a.nextLock(wanted) == current.GetPackageLock()
 	what, m, err := a.merge("pool", wanted.GetMetadata(), present.GetMetadata(), uid, same)
 	if err != nil || what == unchanged {
 		return err

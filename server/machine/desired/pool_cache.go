@@ -26,6 +26,8 @@ type poolKey struct {
 	cidr string
 	// standby is set for machines that must not serve.
 	standby bool
+	// lock is the ID of the package lock. A pending generation gets one without any other change.
+	lock string
 }
 
 // cachedPool is an encoded pool component, with what it reads of the membership.
@@ -51,7 +53,7 @@ type references struct{ secrets, roles []string }
 func (v *view) keyOf(p *provisionrv1.Pool, m *provisionrv1.Machine) poolKey {
 	return poolKey{
 		name: p.GetMetadata().GetName(), generation: p.GetMetadata().GetGeneration(), spec: p.GetSpec(),
-		cidr: v.s.Network(m.GetSpec().GetNetwork()).GetSpec().GetCidr(), standby: m.GetStatus().GetStandby() != nil,
+		cidr: v.s.Network(m.GetSpec().GetNetwork()).GetSpec().GetCidr(), standby: m.GetStatus().GetStandby() != nil, lock: v.lockFor(p, m),
 	}
 }
 
@@ -76,6 +78,9 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 			return nil, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
 		}
 		component.Secrets = secrets
+		if state.Locked(p.GetSpec()) {
+			component.PackageLock = PackageLock(v.s.Lock(key.lock))
+		}
 		if b := component.Backups; b != nil {
 			b.Uid, b.Creates = uid, creates
 		}

@@ -14,8 +14,8 @@ import (
 )
 
 // Recipe returns the part of a pool that can be baked into an image, given its network's mirrors. It has nothing that names the pool or
-// is secret. The error says why the pool cannot have an image.
-func Recipe(p *provisionrv1.Pool, mirrors map[string]string, sharedKernel bool) (*agentv1.Recipe, error) {
+// is secret. lock is nil for a pool without one. The error says why the pool cannot have an image.
+func Recipe(p *provisionrv1.Pool, lock *provisionrv1.PackageLock, mirrors map[string]string, sharedKernel bool) (*agentv1.Recipe, error) {
 	whole, err := poolComponent(p, networks{}, func(string) []string { return nil })
 	if err != nil {
 		return nil, err
@@ -37,6 +37,10 @@ func Recipe(p *provisionrv1.Pool, mirrors map[string]string, sharedKernel bool) 
 	}
 	// The packages keep their order, on which the IDs of the accounts that they create depend.
 	pool := &agentv1.PoolComponent{Repositories: whole.GetRepositories(), Packages: whole.GetPackages(), Locale: whole.GetLocale()}
+	if lock != nil {
+		whole.PackageLock = PackageLock(lock)
+		pool.PackageLock = whole.PackageLock
+	}
 	for _, name := range implied.Packages(machine, whole) {
 		if !slices.ContainsFunc(pool.Packages, func(listed *agentv1.Package) bool { return listed.GetName() == name }) {
 			pool.Packages = append(pool.Packages, &agentv1.Package{Name: name})

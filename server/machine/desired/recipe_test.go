@@ -24,12 +24,12 @@ func TestRecipeHasOnlyWhatStandsWithoutThePool(t *testing.T) {
 			download("/opt/home/hidden", public, ""), download("/var/hidden", public, ""), download("/opt/signed", public+"?hidden", ""),
 		},
 	}}
-	recipe, err := desired.Recipe(pool, nil, true)
+	recipe, err := desired.Recipe(pool, nil, nil, true)
 	if got := recipe.String(); err != nil || strings.Contains(got, "hidden") || !strings.Contains(got, "/opt/tool") || !strings.Contains(got, "sudo") {
 		t.Errorf("got %s, %v; want /opt/tool, the implied sudo and nothing hidden", got, err)
 	}
 	pool.Spec.Repositories = []*provisionrv1.Repository{{Name: "own", Uris: []string{"https://me:hidden@example.org/"}}}
-	if _, err := desired.Recipe(pool, nil, true); err == nil || strings.Contains(err.Error(), "hidden") {
+	if _, err := desired.Recipe(pool, nil, nil, true); err == nil || strings.Contains(err.Error(), "hidden") {
 		t.Errorf("a repository with a password gives %v, want a refusal that does not quote it", err)
 	}
 }
@@ -43,7 +43,7 @@ func TestRecipeHasThePackageManagersSettingsUnlessTheyArePrivate(t *testing.T) {
 		{Path: pin, Secret: "pin", Mode: "0644"}:                            false,
 		{Path: "/etc/apt/sources.list", Content: new("deb https://a:b@c/")}: false,
 	} {
-		recipe, err := desired.Recipe(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Files: []*provisionrv1.File{f}}}, nil, true)
+		recipe, err := desired.Recipe(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Files: []*provisionrv1.File{f}}}, nil, nil, true)
 		if (err == nil) != baked || baked && len(recipe.GetPool().GetFiles()) != 1 {
 			t.Errorf("%v: got %v, %v", f, recipe, err)
 		}

@@ -74,7 +74,7 @@ func Revisions(snapshot *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.R
 	for i, r := range all {
 		info := &provisionrv1.RevisionInfo{
 			Generation: r.GetGeneration(), At: r.GetAt(), Caller: r.GetCaller(), Proven: r.GetProven(), Machines: have[r.GetGeneration()],
-			Undo: r.GetUndo(),
+			Undo: r.GetUndo(), PackageLock: r.GetPackageLock(),
 		}
 		if i > 0 {
 			info.Changes = changesBetween(all[i-1], r)
@@ -99,6 +99,9 @@ func changesBetween(from, to *provisionrv1.Revision) (changes []string) {
 		if f := fields.Get(i); was.Has(f) != is.Has(f) || is.Has(f) && !was.Get(f).Equal(is.Get(f)) {
 			changes = append(changes, f.JSONName())
 		}
+	}
+	if from.GetPackageLock() != to.GetPackageLock() && !slices.Contains(changes, "packageLock") {
+		changes = append(changes, "packageLock")
 	}
 	for _, name := range state.ChangedSecrets(from, to) {
 		changes = append(changes, "secret "+name)

@@ -51,6 +51,8 @@ func (ps *poolState) harmOfOldAgent(p *planner, m *provisionrv1.Machine) string 
 		return "it gets no changes, because it does not understand the pool's spec"
 	case phase == ready && agent != nil && !agent.GetTakesTurns():
 		return "it restarts services without waiting for a turn"
+	case phase >= converging && phase <= degraded && agent != nil && p.Snapshot.LockPending(ps.pool) && !upToDate(p.Snapshot, agent):
+		return "it cannot resolve the packages of the pool's lock"
 	case ps.upgradesFirst(p, m):
 		return "it starts the services again that a run stops"
 	}

@@ -156,7 +156,7 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		p.fail(m, "the machine stopped while "+state.PhaseName(status.GetPhase()))
 		return
 	}
-	if p.passed(status.GetDeadline()) {
+	if p.passed(status.GetDeadline()) && !(status.GetPhase() == converging && p.awaitsLock(ps, m)) {
 		switch {
 		case p.extendAfterRestore(m):
 		case state.Served(m), status.GetPhase() == converging && (p.adopted(m) || p.decided(ps, m).Recovers):
@@ -275,7 +275,7 @@ func (p *planner) markReady(ps *poolState, m *provisionrv1.Machine, reason strin
 
 // provesGeneration reports whether a machine whose proofs hold has just proven its target generation.
 func (p *planner) provesGeneration(ps *poolState, m *provisionrv1.Machine) bool {
-	return p.behind(ps, m) && p.converged(m) && len(p.decided(ps, m).Growths) == 0 && !ps.watching(p, m)
+	return p.behind(ps, m) && p.converged(m) && !p.awaitsLock(ps, m) && len(p.decided(ps, m).Growths) == 0 && !ps.watching(p, m)
 }
 
 // planServing moves a ready or degraded machine to the phase that its proofs and its session call for.

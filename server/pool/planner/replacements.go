@@ -136,7 +136,7 @@ func (p *planner) planReplacement(ps *poolState, s *slot) {
 // nameProofs.
 func (p *planner) prepared(ps *poolState, m *provisionrv1.Machine) bool {
 	id := m.GetMetadata().GetName()
-	if !p.Presence[id].Connected || p.outdated(ps, m) != "" || p.duplicated(m) || !p.converged(m) {
+	if !p.Presence[id].Connected || p.outdated(ps, m) != "" || p.duplicated(m) || !p.converged(m) || p.awaitsLock(ps, m) {
 		return false
 	}
 	objection, proofs := p.judgeReplacement(ps, m)

@@ -252,12 +252,15 @@ func (ps *poolState) want(p *planner, s *slot) rollout.Want {
 	}
 	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
 		want := wantOf(w, m)
+		if want.Kind == rollout.Replace && p.awaitsLock(ps, m) {
+			return rollout.Want{}
+		}
 		// Only a report on the present state shows what the agent has put off.
 		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || ps.rollout.Failed == m.GetSpec().GetSlot()
 		want.PassesHalt = known && !rollout.HaltKeeps(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
 		return want
 	}
-	if p.Snapshot.RunHold(m) != nil {
+	if p.Snapshot.RunHold(m) != nil || poolview.Works(m) && p.awaitsLock(ps, m) {
 		return rollout.Want{}
 	}
 	if r := ps.rollout; r.Halted != "" && r.Failed != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {

@@ -93,7 +93,7 @@ func (t *term) run(ctx context.Context) error {
 	for {
 		// Watch before reading, so that no change is missed.
 		changed := t.Store.Watch(state.TableCluster, state.TablePools, state.TableMachines, state.TableSlots, state.TableNetworks, state.TableProviders,
-			state.TableProofs, state.TableRuns, state.TableWorkflows, state.TableDiskHomes)
+			state.TableProofs, state.TableRuns, state.TableWorkflows, state.TableDiskHomes, state.TableRevisions)
 		start := time.Now()
 		snapshot := t.Store.Read()
 		t.syncAccounts(ctx, snapshot)

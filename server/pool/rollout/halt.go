@@ -38,6 +38,9 @@ func (w *planner) haltOnFailure() bool {
 		}
 		return false
 	}
+	if w.undoUnresolved() {
+		return true
+	}
 	othersToCome := slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Served && s.Proven != w.Generation })
 	for _, s := range w.Slots {
 		why, failure := "", s.Failure
@@ -145,7 +148,7 @@ func (w *planner) lasts(f *provisionrv1.Failure) bool {
 func (w *planner) overdue(s Slot) bool {
 	deadline := poolview.Deadline(w.Policy)
 	switch {
-	case !s.WatchedUntil.IsZero(), s.Turn.GetStage() == provisionrv1.Turn_STAGE_LEAVING:
+	case w.Unresolved != nil, !s.WatchedUntil.IsZero(), s.Turn.GetStage() == provisionrv1.Turn_STAGE_LEAVING:
 		return false
 	case s.Turn != nil && !s.AtRest:
 		return w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(deadline)))

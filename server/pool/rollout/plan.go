@@ -30,6 +30,7 @@ const (
 	forBudget   = provisionrv1.WaitKind_WAIT_KIND_BUDGET
 	forWindow   = provisionrv1.WaitKind_WAIT_KIND_WINDOW
 	forMachine  = provisionrv1.WaitKind_WAIT_KIND_MACHINE
+	forLock     = provisionrv1.WaitKind_WAIT_KIND_LOCK
 )
 
 // planner makes one plan.

@@ -41,6 +41,11 @@ type Pool struct {
 	Moves bool
 	// Secrets names those whose value the newest generation changes.
 	Secrets []string
+	// Locked is set if the newest generation has a package lock. While that is pending, Unresolved is the generation's spec, and
+	// LockFailure says why the last attempt to resolve it failed.
+	Locked      bool
+	Unresolved  *provisionrv1.PoolSpec
+	LockFailure string
 	// Undo is set if a failure rolls the generation back instead of halting it.
 	Undo bool
 	// Slots are those up to Members, by index.
@@ -56,12 +61,17 @@ type Pool struct {
 func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 	name, generation, r, spec := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration(), p.GetRollout(), p.GetSpec()
 	current, proven := s.CurrentRevision(p), s.LastProven(name, generation)
+	var unresolved *provisionrv1.PoolSpec
+	if s.LockPending(p) {
+		unresolved = spec
+	}
 	return Pool{
 		Name: name, Generation: generation, Settled: state.Wanted(p, nil), Since: r.GetSince().AsTime(), Size: spec.GetSize(), Members: state.Members(p),
 		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), Failed: r.GetFailed(),
 		FellSilent: r.GetFailure().GetKind() == silent, Committed: current.GetAt().AsTime(),
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
 		Done: current.GetProven(), EverProven: proven != nil, Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
+		Locked: state.Locked(spec), Unresolved: unresolved, LockFailure: current.GetLockFailure(),
 		Undo:  spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,
 		Moves: !slices.Equal(s.NamedPlaces(p), s.NamedPlaces(s.PoolAt(p, state.Wanted(p, nil)))),
 		Asks:  len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,

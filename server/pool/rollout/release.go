@@ -33,10 +33,12 @@ func (w *planner) release() {
 	case !serving && !w.holdsEmpty():
 		w.step(Step{Op: Release})
 	case w.Halted != "", !serving, w.Moves && !w.KnowsLast():
+	case w.Unresolved != nil:
+		w.awaitLock(has, others)
 	case w.Paused != "":
 		w.releaseCorrection(others)
 	case w.releaseToFailing(len(has), others):
-	case len(has) == 0 || w.passed(has):
+	case len(has) == 0 || w.firstWaveIncomplete(len(has)) || w.passed(has):
 		w.releaseWave(len(has), others)
 	}
 }

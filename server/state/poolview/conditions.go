@@ -32,6 +32,8 @@ const (
 	rolloutHalted      = provisionrv1.ConditionReason_CONDITION_REASON_HALTED
 	machinesFailing    = provisionrv1.ConditionReason_CONDITION_REASON_MACHINES_FAILING
 	lossRefused        = provisionrv1.ConditionReason_CONDITION_REASON_LOSS_REFUSED
+	lockPending        = provisionrv1.ConditionReason_CONDITION_REASON_LOCK_PENDING
+	lockFailing        = provisionrv1.ConditionReason_CONDITION_REASON_LOCK_FAILING
 )
 
 // An obstacle keeps a pool from being available, up to date or settled.
@@ -55,7 +57,7 @@ func (v *Pool) Conditions(now time.Time) []*provisionrv1.Condition {
 func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisionrv1.SlotFailure) {
 	deleting, halt, refusal := s.deletion(), s.halt(), s.refusedLoss(now)
 	unavailable := cmp.Or(deleting, s.shortage(), s.failingCheck)
-	outdated := cmp.Or(deleting, halt, s.unfinishedRollout(), s.restart, s.failingCheck)
+	outdated := cmp.Or(deleting, halt, s.failingLock(), s.unfinishedRollout(), s.restart, s.failingCheck)
 	if outdated == nil || s.goal.Condition == Available && unavailable == nil {
 		silence := s.silence() // It is asked last, because listing the connected agents is expensive.
 		outdated = cmp.Or(outdated, silence)
@@ -66,7 +68,7 @@ func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisio
 	unsettled := cmp.Or(outdated, refusal, s.leftover, s.unfinishedGrowth(), s.unrecordedProof(now))
 	var stall *obstacle
 	if unsettled != nil && deleting == nil {
-		stall = cmp.Or(halt, refusal, s.lastingFailure(now))
+		stall = cmp.Or(halt, refusal, s.failingLock(), s.lastingFailure(now))
 	}
 
 	proven := fmt.Sprintf("%d of %d machines are up to date", s.proven, s.pool.GetSpec().GetSize())
@@ -121,7 +123,7 @@ func (s *survey) shortage() *obstacle {
 // unfinishedRollout returns nil once enough machines have proven the generation, and none is behind.
 func (s *survey) unfinishedRollout() *obstacle {
 	behind := s.behind > 0 || state.Wanted(s.pool, nil) < s.goal.Generation
-	if !behind && s.enough() {
+	if !behind && s.enough() && !s.awaitsLock() {
 		return nil
 	}
 	r, resume := s.pool.GetRollout(), "provisionr rollout resume "
@@ -131,6 +133,8 @@ func (s *survey) unfinishedRollout() *obstacle {
 	}
 	o := because(machinesBehind, "%s", join(progress, cmp.Or(s.census.down, delay, r.GetWait().GetMessage())))
 	switch {
+	case s.awaitsLock() && !(behind && s.view.snapshot.Paused(s.pool)):
+		o = because(lockPending, "%s", join(progress, cmp.Or(s.census.down, delay, "the packages have yet to be resolved")))
 	case !behind:
 		o.reason = tooFewMachines
 	case s.view.snapshot.Cluster().GetPaused() != "":

@@ -33,7 +33,7 @@ func (v *Pool) status(s *survey) *provisionrv1.PoolStatus {
 	status := &provisionrv1.PoolStatus{
 		Machines: uint32(c.machines), Available: uint32(v.Available), UpToDate: uint32(v.UpToDate), Ready: uint32(v.UpToDate),
 		Behind: uint32(v.Available - v.UpToDate), Outlook: outlook(v.snapshot, p), Places: places(v.snapshot, p, uint32(c.machines)),
-		Backups: backupStatus(v.snapshot, p),
+		Backups: backupStatus(v.snapshot, p), PackageLock: lockStatus(v.snapshot, p),
 	}
 	if s.deletion() != nil {
 		status.State, status.Message = StateDeleting, join(fmt.Sprintf("%d machines left to delete", c.machines), cmp.Or(c.delay, c.unconfirmed))
@@ -46,6 +46,8 @@ func (v *Pool) status(s *survey) *provisionrv1.PoolStatus {
 	switch unfinished := s.unfinishedRollout() != nil; {
 	case s.halt() != nil:
 		status.State, status.Message = StateDegraded, c.delay
+	case s.failingLock() != nil:
+		status.State, status.Message = StateDegraded, s.failingLock().message
 	case unfinished && c.down != "":
 		status.State, status.Message = StateDegraded, join(c.down, c.delay)
 	case v.UpToDate < v.OnGeneration && v.OnGeneration == v.Available && v.Health() != "":

@@ -377,6 +377,7 @@ metadata: {name: shop}
 spec:
   os: {distribution: debian, release: "12"}
   packages: [nginx]
+  packageLock: auto
   variables: {backends: [{host: a, port: 8080}]}
   ssh: {port: 2222}
   downloads:

@@ -41,6 +41,9 @@ type Recipe struct {
 // errUnpinned means that the pool has not launched a machine at the provider yet.
 var errUnpinned = errors.New("its base image is not chosen yet")
 
+// errUnresolved means that the generation's package lock is pending.
+var errUnresolved = errors.New("the packages have yet to be resolved")
+
 // Bakes reports whether a pool's settings ask for an image at a provider. By default only pools that list something to install do.
 func Bakes(s *state.Snapshot, p *provisionrv1.Pool, provider string) bool {
 	object, settings := s.Provider(provider), p.GetSpec()
@@ -72,8 +75,11 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool, generation uint64, provider str
 	}
 	mirrors := s.SettingsIn(r.Pool, s.NetworkOf(r.Pool)).GetPackageMirrors()
 	var err error
-	if r.Install, err = desired.Recipe(r.Pool, mirrors, traits.GetSharedKernel()); err != nil {
+	if r.Install, err = desired.Recipe(r.Pool, s.LockOf(r.Pool), mirrors, traits.GetSharedKernel()); err != nil {
 		return nil, err
+	}
+	if s.LockPending(r.Pool) {
+		return nil, errUnresolved
 	}
 	base := cmp.Or(settings.GetImage(), &provisionrv1.Image{})
 	if r.Base != "" {

@@ -57,7 +57,7 @@ func waitsFor(s *state.Snapshot, p *provisionrv1.Pool, provider string, now time
 func describe(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
 	line := "new machines at provider " + provider + " boot from the base image"
 	r, err := Of(s, p, p.GetMetadata().GetGeneration(), provider)
-	if err != nil && !errors.Is(err, errUnpinned) {
+	if err != nil && !errors.Is(err, errUnpinned) && !errors.Is(err, errUnresolved) {
 		return line + "; no image is baked, because " + err.Error()
 	}
 	var latest, ready *raftlogv1.Bake

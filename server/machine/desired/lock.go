@@ -1,0 +1,41 @@
+package desired
+
+import (
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// PackageLock compiles a package lock for agents. A nil lock gives one that is pending.
+func PackageLock(lock *provisionrv1.PackageLock) *agentv1.PackageLock {
+	out := &agentv1.PackageLock{Id: lock.GetId(), IndexSha256: lock.GetIndex().GetSha256()}
+	for _, p := range lock.GetPackages() {
+		out.Packages = append(out.Packages, &agentv1.LockedPackage{
+			Name: p.GetName(), Architecture: p.GetArchitecture(), Version: p.GetVersion(),
+			Sha256: p.GetFile().GetSha256(), Size: p.GetFile().GetSize(), Required: p.GetRequired(),
+		})
+	}
+	for _, f := range lock.GetDownloads() {
+		out.Downloads = append(out.Downloads, f.GetSha256())
+	}
+	return out
+}
+
+// PoolComponent compiles a locked pool, which may come from [state.Snapshot.PoolAt], for a machine that is to resolve its packages.
+// Its firewall rules lack the addresses of networks and the pools of roles.
+func PoolComponent(s *state.Snapshot, p *provisionrv1.Pool) (*agentv1.PoolComponent, error) {
+	component, err := poolComponent(p, networks{}, func(string) []string { return nil })
+	if err != nil {
+		return nil, err
+	}
+	component.Secrets, component.PackageLock = (&view{s: s}).secretRefs(p, state.SecretsOf(p)), PackageLock(nil)
+	return component, nil
+}
+
+// lockFor returns the ID of the lock that a machine gets, or "". A machine never gets the packages of another operating system.
+func (v *view) lockFor(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
+	if lock := v.s.LockOf(p); lock != nil && state.SamePlatform(p.GetSpec(), m.GetSpec()) {
+		return lock.GetId()
+	}
+	return ""
+}

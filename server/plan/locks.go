@@ -1,0 +1,64 @@
+package plan
+
+import (
+	"cmp"
+
+	"github.com/provisionr/provisionr/internal/status/lockfile"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// lockFields describes how the package locks of two revisions differ, with one entry for each package whose version does.
+func lockFields(snapshot *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
+	was, is := snapshot.Lock(from.GetPackageLock()), snapshot.Lock(to.GetPackageLock())
+	if is == nil || was.GetId() == is.GetId() {
+		return nil
+	}
+	fields := []*provisionrv1.FieldChange{{Path: "lock", Before: was.GetId(), After: is.GetId()}}
+	if was = cmp.Or(was, snapshot.PreviousLock(snapshot.PoolAt(snapshot.Pool(from.GetPool()), from.GetGeneration()))); was == nil {
+		return fields // Only the machines know which versions they have.
+	}
+	for _, change := range lockfile.Diff(was, is) {
+		field := &provisionrv1.FieldChange{Path: "lock[" + change.Name + "]", Before: change.Before, After: change.After}
+		if change.Security {
+			field.After += " (security)"
+		}
+		fields = append(fields, field)
+	}
+	return fields
+}
+
+// describeLock says what a change means for a pool's package lock. before is nil for a new pool.
+func (r *Plan) describeLock(before *provisionrv1.Pool, c *provisionrv1.Change) {
+	if r.Refused != nil {
+		return
+	}
+	after, warnings := r.After.Pool(c.Name), (*listing)(&c.Warnings)
+	switch was, is := state.Locked(before.GetSpec()), state.Locked(after.GetSpec()); {
+	case was && !is:
+		warnings.add("the packages are no longer locked: machines keep their versions, and new ones install what the repositories offer")
+	case r.After.LockPending(after):
+		r.describePendingLock(before, after, c)
+	case is && !was && r.Before.HasMachines(c.Name):
+		warnings.add("packages are upgraded or downgraded to the versions of the lock: `provisionr plan --machines` lists them")
+	}
+}
+
+// describePendingLock tells of versions that nobody knows until a machine has resolved them.
+func (r *Plan) describePendingLock(before, after *provisionrv1.Pool, c *provisionrv1.Change) {
+	outlook, interruptions := (*listing)(&c.Outlook), (*listing)(&OverviewOf(c).Interruptions)
+	switch {
+	case !r.Before.HasMachines(c.Name):
+		outlook.add("the first machine resolves the packages, and every later one gets the same versions")
+	case !reconfigured(r.Before, r.After, c.Name):
+	case !state.SamePlatform(before.GetSpec(), after.GetSpec()):
+		c.Warnings = append(c.Warnings, "only a machine with the new operating system and architecture can resolve the packages, "+
+			"so the first replacement begins before it is known whether they can be installed")
+	case state.Locked(before.GetSpec()):
+		outlook.add("the packages are resolved again before the rollout begins; locked versions stay unless the change needs others")
+		interruptions.add("if the new lock changes a package that a service uses, that service may restart in its machine's turn")
+	default:
+		outlook.add("the versions that one machine has now are locked; those that no repository offers any more may be upgraded")
+		interruptions.add("a machine with other versions is upgraded or downgraded to the lock in its turn, which may restart its services")
+	}
+}

@@ -1,0 +1,64 @@
+package plan
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// lockedState has a pool of one machine. lock is "off", "pending", "failing", or the ID "1" or "2", which is also the version of app.
+func lockedState(t *testing.T, generation uint64, lock string) *state.Snapshot {
+	r := &provisionrv1.Revision{Pool: "web", Generation: generation, Spec: &provisionrv1.PoolSpec{Size: 1, PackageLock: "auto"}}
+	switch lock {
+	case "off":
+		r.Spec.PackageLock = ""
+	case "failing":
+		r.LockFailure = "no such package"
+	case "1", "2":
+		r.PackageLock = lock
+	}
+	store := state.New()
+	tx := store.Begin()
+	for _, id := range []string{"1", "2"} {
+		tx.Put(&provisionrv1.PackageLock{Id: id, Packages: []*provisionrv1.LockedPackage{{Name: "app", Version: id, Security: id == "2"}}})
+	}
+	tx.Put(r)
+	tx.Put(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Generation: generation}, Spec: r.Spec})
+	tx.Put(&provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: &provisionrv1.MachineSpec{Pool: "web", Index: 1}})
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+	return store.Read()
+}
+
+func TestPlanOfLock(t *testing.T) {
+	for _, test := range []struct{ from, to, want string }{
+		{"off", "pending", "may restart its services"},
+		{"off", "1", "upgraded or downgraded"},
+		{"1", "2", "2 (security)"},
+		{"1", "off", "no longer locked"},
+	} {
+		r := &Plan{Request: Request{Before: lockedState(t, 1, test.from)}, After: lockedState(t, 2, test.to)}
+		c := &provisionrv1.Change{Name: "web", Fields: lockFields(r.After, r.Before.Revision("web", 1), r.After.Revision("web", 2))}
+		r.describeLock(r.Before.Pool("web"), c)
+		if !strings.Contains(fmt.Sprint(c), test.want) {
+			t.Errorf("from %s to %s: %v lacks %q", test.from, test.to, c, test.want)
+		}
+	}
+}
+
+func TestWaitForLock(t *testing.T) {
+	for lock, want := range map[string]provisionrv1.WaitResult{"pending": poolview.Undecided, "failing": poolview.Halted} {
+		s, start := lockedState(t, 1, lock), time.Unix(1e9, 0)
+		got := new(poolview.Statuses).Verdict(s, poolview.NewGoal(s, "web", 0, start), start.Add(poolview.StallAfter))
+		if got.Result != want || !strings.Contains(got.Message, "be resolved") {
+			t.Errorf("%s: got %s (%s), want %s", lock, got.Result, got.Message, want)
+		}
+	}
+}

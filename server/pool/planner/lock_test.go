@@ -1,0 +1,21 @@
+package planner_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestNoDeadlineWhileTheLockIsPending(t *testing.T) {
+	for lock, fails := range map[string]bool{"": true, "auto": false} {
+		s := newScene(1, func(p *provisionrv1.Pool) { p.Spec.PackageLock = lock })
+		s.machine(1, provisionrv1.Phase_PHASE_CONVERGING, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(epoch) })
+		if got := strings.Join(s.plan(t, epoch.Add(time.Hour)), "; "); strings.Contains(got, "converge deadline") != fails {
+			t.Errorf("with packageLock %q, the plan is %q", lock, got)
+		}
+	}
+}

@@ -1,0 +1,32 @@
+package rollout_test
+
+import (
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+)
+
+// Safeguard: A change reaches no working machine while its package lock is pending.
+func TestPendingLock(t *testing.T) {
+	for name, test := range map[string]struct {
+		want   string
+		change func(*rollout.Pool)
+	}{
+		"nobody gets it":                   {"", func(*rollout.Pool) {}},
+		"a failure does not halt it":       {"", func(p *rollout.Pool) { p.LockFailure = "no such package" }},
+		"a failure is undone on request":   {"undo", func(p *rollout.Pool) { p.LockFailure, p.Undo = "no such package", true }},
+		"one slot gets another platform":   {"release m-1", func(p *rollout.Pool) { p.Unresolved.Os = &provisionrv1.OperatingSystem{Release: "13"} }},
+		"the first wave follows that slot": {"release m-2", func(p *rollout.Pool) { p.Unresolved, p.Slots[0].Wanted = nil, 2 }},
+	} {
+		p := whole(3)
+		p.Locked, p.Unresolved, p.Policy = true, &provisionrv1.PoolSpec{}, &provisionrv1.RolloutPolicy{Waves: []string{"2"}}
+		for i := range p.Slots {
+			p.Slots[i].Holder = &provisionrv1.Machine{}
+		}
+		test.change(&p)
+		if got := steps(p.Plan(now)); got != test.want {
+			t.Errorf("%s: got %q, want %q", name, got, test.want)
+		}
+	}
+}

@@ -1,0 +1,31 @@
+package poolview
+
+import (
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// lockStatus returns nil if the pool has no package lock.
+func lockStatus(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.PackageLockStatus {
+	if !state.Locked(p.GetSpec()) {
+		return nil
+	}
+	r := s.CurrentRevision(p)
+	return &provisionrv1.PackageLockStatus{Id: r.GetPackageLock(), Pending: r.GetPackageLock() == "", Failure: r.GetLockFailure()}
+}
+
+// awaitsLock reports whether the packages of the awaited generation have yet to be resolved. An empty pool does not wait for that,
+// because it takes a machine.
+func (s *survey) awaitsLock() bool {
+	snapshot := s.view.snapshot
+	return s.size > 0 && snapshot.LockPending(s.pool) && snapshot.LockPending(snapshot.PoolAt(s.pool, s.goal.Generation))
+}
+
+// failingLock reports that the pool waits for packages that cannot be resolved.
+func (s *survey) failingLock() *obstacle {
+	why := lockStatus(s.view.snapshot, s.pool).GetFailure()
+	if why == "" || !s.awaitsLock() {
+		return nil
+	}
+	return because(lockFailing, "the packages cannot be resolved: %s", why)
+}
