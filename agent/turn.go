@@ -32,10 +32,11 @@ func turnMessage(interrupts []string) string {
 	return clip(converge.ErrTurn.Error() + ": " + strings.Join(interrupts, "; "))
 }
 
-// waitingKinds returns the kinds of resources that a proof covers, if those can wait for a turn. In a hold, all can.
-func waitingKinds(assumption string, held bool) []string {
+// waitingKinds returns the kinds of resources that a proof covers, if those can wait for a turn. In a hold, and while the package
+// lock is pending, all can.
+func waitingKinds(assumption string, all bool) []string {
 	for _, q := range Proofs() {
-		if (q.Waits || held) && q.Name.Assumption() == assumption {
+		if (q.Waits || all) && q.Name.Assumption() == assumption {
 			return q.Covers
 		}
 	}
@@ -52,7 +53,7 @@ func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 		if p.State != agentv1.ProofState_PROOF_STATE_FAILED || p.Failure != nil && !prove.WarnsOfExpiry(p) {
 			continue
 		}
-		if why := onlyWaits(run, waitingKinds(p.Assumption, run.Held)); why != "" {
+		if why := onlyWaits(run, waitingKinds(p.Assumption, run.Held || run.AwaitsLock())); why != "" {
 			p.State, p.Found, p.Remedy = agentv1.ProofState_PROOF_STATE_PROVEN, text.Clip("as before: "+why, maxInterrupt), ""
 		}
 	}

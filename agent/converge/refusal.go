@@ -40,8 +40,8 @@ func (o *Outcome) refusal() *Refusal {
 	return nil
 }
 
-// Deferred reports whether the resource is as before because its change waits for a turn or was refused.
-func (o *Outcome) Deferred() bool { return o.Waits() || o.Refused() }
+// Deferred reports whether the resource is as before because its change waits for a turn or the package lock, or was refused.
+func (o *Outcome) Deferred() bool { return o.Waits() || o.Refused() || o.servesUntilLocked() }
 
 // resumes reports whether a resource is a service that has run before and may pass a predecessor's refusal, which leaves it the files
 // that it had. If that refusal may yet end by itself, the service must be down.

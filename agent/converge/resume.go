@@ -38,8 +38,8 @@ func markFailedFetch(ctx context.Context, r Resource, o *Outcome) {
 	}
 }
 
-// lacksFetch reports whether a resource has failed to fetch something, or is blocked by one that has.
-func lacksFetch(o Outcome) bool { return causedBy[fetchError](o) }
+// lacksFetch reports whether a resource has failed to fetch something or waits for the package lock, or is blocked by such a one.
+func lacksFetch(o Outcome) bool { return causedBy[fetchError](o) || causedBy[LockPending](o) }
 
 // driftError marks the failure to repair a file that has been as desired before. systemd would start a service with that file too.
 type driftError struct{ error }
@@ -55,12 +55,16 @@ func (s *pass) markFailedRepair(i int, o *Outcome) {
 
 // causedBy reports whether a resource, or the one that blocks it, has an error of a type.
 func causedBy[E error](o Outcome) bool {
+	_, ok := causeOf[E](o)
+	return ok
+}
+
+func causeOf[E error](o Outcome) (E, bool) {
 	err := o.Err
 	if b, ok := errors.AsType[*blockedError](err); ok {
 		err = b.why
 	}
-	_, ok := errors.AsType[E](err)
-	return ok
+	return errors.AsType[E](err)
 }
 
 func retires(r Resource) bool {

@@ -197,6 +197,7 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 	} else {
 		w.checkAndRepair(ctx, s, i, &o)
 		s.waitIfMissing(i, &o)
+		s.waitForLock(i, &o)
 		markFailedFetch(ctx, r, &o)
 		s.markFailedRepair(i, &o)
 	}

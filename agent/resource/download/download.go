@@ -60,6 +60,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		list = append(list, &download{
 			host: h, accounts: db, want: d, pool: pool, client: client, broken: err, limits: defaultLimits,
 			nested: nestedIn(d.Path, s.Pool), services: s.Pool.GetServices(), early: pkgconf.Download(d, s.Pool),
+			stored: storedCandidates(d, s.Pool),
 		})
 	}
 	return append(list, unlistedDownloads(h, s.Pool, pool)...)
@@ -75,6 +76,8 @@ type download struct {
 	pool   *starts.Pool
 	client *fetch.Client
 	limits limits
+	// stored has the digests under which the servers may keep it.
+	stored [][]byte
 	// early means that it configures the package manager.
 	early bool
 	// broken is the error from creating client.
@@ -267,7 +270,7 @@ func (d *download) put(ctx context.Context) error {
 	if done, err := d.reuse(dir, base, own); done || err != nil {
 		return err
 	}
-	if err := d.client.File(ctx, dir, part, d.want.Urls, d.digest().NewHash(), d.digest(), maxDownload); err != nil {
+	if err := d.fetchTo(ctx, dir, part); err != nil {
 		return fmt.Errorf("%s: %w", d.want.Path, err)
 	}
 	entries, err := d.install(ctx, dir, base, part, own)
@@ -357,8 +360,10 @@ func (d *download) installFile(dir *os.Root, base, part string, own host.Owner) 
 	return syncDir(dir)
 }
 
-func syncDir(dir *os.Root) error {
-	f, err := dir.Open(".")
+func syncDir(dir *os.Root) error { return syncFile(dir, ".") }
+
+func syncFile(dir *os.Root, name string) error {
+	f, err := dir.Open(name)
 	if err != nil {
 		return err
 	}

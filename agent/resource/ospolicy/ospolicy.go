@@ -23,7 +23,10 @@ const (
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "ospolicy", Field: "os_policy", New: New, Validate: validate, Proofs: proofs}
+var Kind = resource.Kind{
+	Name: "ospolicy", Field: "os_policy",
+	New: New, Leave: resource.Unlist(newLockedUpgrades), Validate: validate, Proofs: proofs,
+}
 
 func validate(s *desired.State, v *desired.Validator) {
 	o := s.Pool.OsPolicy
@@ -37,10 +40,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	p := s.Pool.GetOsPolicy()
 	distribution := s.Machine.GetOs().GetDistribution()
 	shared := s.Machine.GetSharedKernel()
-	var list []converge.Resource
+	list := newLockedUpgrades(s, h)
 	if mode := p.GetUnattendedUpgrades(); mode != "" {
 		list = append(list, newUpgrades(h, mode, distribution))
-		if mode != "off" && !s.Pool.GetAudit() {
+		if mode != "off" && !s.Pool.GetAudit() && s.Pool.GetPackageLock() == nil {
 			list = append(list, newPending(h, mode, distribution))
 		}
 	} else if u := unlistedUpgrades(h, distribution); u != nil {

@@ -31,6 +31,8 @@ type apt struct {
 	host   *host.Host
 	limits limits
 	status status
+	// lock is the only source of packages, unless it is nil.
+	lock *packageLock
 }
 
 func (a *apt) triggers() []converge.Trigger { return resource.OnFiles(statusPath) }
@@ -100,6 +102,9 @@ func (a *apt) updateIfStale(ctx context.Context) error {
 }
 
 func (a *apt) update(ctx context.Context) error {
+	if a.lock != nil {
+		return nil
+	}
 	return packager.Update(ctx, a.host, a.limits.update)
 }
 
@@ -121,6 +126,9 @@ func (a *apt) change(ctx context.Context, c *change) error {
 
 // install runs the transaction with apt-get. If packages must be removed, it names the wanted ones so that apt-get keeps them.
 func (a *apt) install(ctx context.Context, c *change, options []string) error {
+	if a.lock != nil {
+		return a.getLocked(ctx, c, options...)
+	}
 	if len(c.remove) == 0 {
 		if err := a.get(ctx, c, slices.Concat(options, []string{"--no-remove"})...); !errs.Is(err, errs.Conflict) {
 			return err
@@ -133,6 +141,9 @@ func (a *apt) install(ctx context.Context, c *change, options []string) error {
 
 // get runs apt-get with further options.
 func (a *apt) get(ctx context.Context, c *change, options ...string) error {
+	if a.lock != nil {
+		return a.getLocked(ctx, c, options...)
+	}
 	return a.run(ctx, "change packages", host.Command{Path: "apt-get", Args: a.installArgs(c, options...), Timeout: a.limits.transaction})
 }
 

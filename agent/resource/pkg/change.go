@@ -16,6 +16,8 @@ type installed struct {
 	versions map[string]string
 	// provided are the virtual packages that those provide.
 	provided map[string]bool
+	// provides has the same names by the package that provides them.
+	provides map[string][]string
 	// held are the packages that keep their version.
 	held map[string]bool
 	// broken describes partly installed packages, as "name is half-configured".
@@ -41,6 +43,8 @@ type target struct {
 	repository string
 	// have is the installed version that will be replaced; empty for a new package.
 	have string
+	// dependency means that only the package lock names it.
+	dependency bool
 }
 
 // argument returns the name, followed by the separator and version if there is one.
@@ -67,6 +71,10 @@ type change struct {
 	repair bool
 	// onlyAdditions skips the transaction if it would change any installed package.
 	onlyAdditions bool
+	// obsolete lists the dependencies of earlier package locks, which may be removed.
+	obsolete []string
+	// completesLock means that the machine has the whole lock afterwards.
+	completesLock bool
 }
 
 // diff compares what is wanted with what is installed.
@@ -90,6 +98,7 @@ func (p *packages) diff(in *installed, notes *packageNotes) *change {
 			c.lines = append(c.lines, "+"+w.Name+" held")
 		}
 	}
+	p.diffLock(c, in, notes)
 	for _, name := range notes.Holds {
 		wanted := slices.ContainsFunc(p.want, func(w *agentv1.Package) bool { return w.Name == name && w.Hold && !w.Absent })
 		if !wanted && in.held[name] {

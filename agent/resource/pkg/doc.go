@@ -22,6 +22,13 @@
 //
 // [Updates] is no resource: it tells a server which updates are pending, and which packages are older than a version (inventory.go).
 //
+// # Package locks
+//
+// Under a lock (lock.go), apt-get sees the lock's index as its only source, and the machine's own sources and lists stay untouched.
+// Each transaction is simulated first. That shows which files to fetch from the servers, and whether apt-get would remove a package
+// that nobody asked to remove, which is a failure (lock_apt.go). Dependencies that only earlier locks needed are removed
+// (lock_dependencies.go).
+//
 // # Power cuts
 //
 // apt-get resolves, installs and runs its hooks, and dpkg syncs each file. Only while [cloudinit.FirstBootPath] shows that the machine

@@ -30,6 +30,11 @@ func (p *packages) interrupts(ctx context.Context, part func(*change) *change) (
 	} else if err != nil {
 		return "", err
 	}
+	if len(c.replaced()) == 0 {
+		if err := p.removeUnneeded(ctx, c); err != nil {
+			return "", err
+		}
+	}
 	replaced := c.replaced()
 	if len(replaced) == 0 && len(c.install) > 0 {
 		// Apply reports a package that cannot be installed.
@@ -81,7 +86,7 @@ func (c *change) replaced() []string {
 func (c *change) additions() *change {
 	a := &change{repair: c.repair, keep: c.keep, from: make(map[string]string), onlyAdditions: true}
 	for _, t := range c.install {
-		if t.have == "" {
+		if t.have == "" && !t.dependency {
 			a.install = append(a.install, t)
 			if t.repository != "" {
 				a.from[t.name] = t.repository
@@ -93,6 +98,9 @@ func (c *change) additions() *change {
 
 // sideEffects simulates the transaction with apt-get.
 func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
+	if a.lock != nil {
+		return a.lockedSideEffects(ctx, c)
+	}
 	simulate := host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update}
 	said, err := packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
 	return parseSimulation(said), err

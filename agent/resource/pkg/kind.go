@@ -12,6 +12,10 @@ var Kind = resource.Kind{
 }
 
 func validate(s *desired.State, v *desired.Validator) {
+	for _, p := range s.Pool.GetPackageLock().GetPackages() {
+		v.Each("locked package", desired.Name("+._-"), p.Name)
+		v.Each("locked version of package "+p.Name, desired.Name(".+:~-"), p.Version)
+	}
 	for _, p := range s.Pool.Packages {
 		v.Each("package", desired.Name("+.-"), p.Name)
 		v.Optional("version of package "+p.Name, desired.Name(".+:~-"), p.Version)

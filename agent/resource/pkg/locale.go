@@ -41,6 +41,11 @@ func (l localePackages) part(c *change) *change {
 	first.onlyAdditions = false
 	first.install = slices.DeleteFunc(first.install, func(t target) bool { return later(t.name) })
 	maps.DeleteFunc(first.from, func(name, _ string) bool { return later(name) })
+	if l.all.lock != nil && len(first.install) > 0 {
+		// The locked locales may need the locked C library, to whose version other installed packages are tied.
+		first.install = append(first.install, slices.DeleteFunc(slices.Clone(c.install), func(t target) bool { return t.have == "" })...)
+		first.blocked, first.obsolete = c.blocked, c.obsolete
+	}
 	return first
 }
 

@@ -27,6 +27,8 @@ type packageNotes struct {
 	Kept []string `json:"kept,omitempty"`
 	// Origins maps a package to its version and repository; see origin.
 	Origins map[string]string `json:"origins,omitempty"`
+	// Lock is shared between copies of the notes, so its fields are replaced and never changed in place.
+	Lock lockNotes `json:"lock,omitzero"`
 }
 
 // ledger caches the notes, which only this resource writes.
@@ -56,7 +58,7 @@ func (p *packages) updateNotes(f func(*packageNotes)) error {
 	if err != nil {
 		return err
 	}
-	n := &packageNotes{Holds: slices.Clone(old.Holds), Kept: slices.Clone(old.Kept), Origins: maps.Clone(old.Origins)}
+	n := &packageNotes{Holds: slices.Clone(old.Holds), Kept: slices.Clone(old.Kept), Origins: maps.Clone(old.Origins), Lock: old.Lock}
 	if n.Origins == nil {
 		n.Origins = make(map[string]string)
 	}

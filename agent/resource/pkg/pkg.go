@@ -68,6 +68,7 @@ func newPackages(s *desired.State, h *host.Host, l limits) *packages {
 	} else {
 		p.manager = &apt{host: h, limits: l, status: status{host: h}}
 	}
+	p.useLock(s.Pool.GetPackageLock())
 	return p
 }
 
@@ -92,6 +93,9 @@ type packages struct {
 	repositories map[string]*agentv1.Repository
 	locale       string
 	listsChrony  bool
+	// lock is nil if the pool has no package lock, or if that is pending.
+	lock        *packageLock
+	lockPending bool
 
 	// mu guards the caches, because proofs and the runner may call Check concurrently.
 	mu     sync.Mutex
@@ -181,6 +185,9 @@ func (p *packages) apply(ctx context.Context, part func(*change) *change) (err e
 	}
 	if err := p.noteTimeDaemon(ctx, c); err != nil {
 		return err
+	}
+	if p.lock != nil {
+		return p.applyLocked(ctx, c)
 	}
 	return p.applyChange(ctx, c)
 }

@@ -28,9 +28,9 @@ type dpkgEntry struct {
 // observe checks presence, version and hold in dpkg's database. On systems without dpkg, the resource's check decides. So it does
 // for the origin, which it records at installation: a repository may since have dropped the installed version.
 func observe(p *prove.Round) prove.Verdict {
-	wanted := p.State.Pool.GetPackages()
+	wanted, lock := p.State.Pool.GetPackages(), p.State.Pool.GetPackageLock()
 	content, err := p.Host.ReadFile("/var/lib/dpkg/status")
-	if errors.Is(err, fs.ErrNotExist) || len(wanted) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || len(wanted) == 0 && lock == nil {
 		return prove.Nothing
 	}
 	const expected = "packages as desired"
@@ -52,6 +52,9 @@ func observe(p *prove.Round) prove.Verdict {
 		case w.Hold && !got.held:
 			wrong = append(wrong, w.Name+" is not held back")
 		}
+	}
+	if lock.GetId() != "" && len(wrong) == 0 {
+		return observeLock(lock, found)
 	}
 	return prove.Mismatch(expected, wrong, prove.Repairs)
 }

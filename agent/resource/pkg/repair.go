@@ -71,10 +71,12 @@ func (a *apt) damaged(ctx context.Context, note *unsyncedNote, cut bool) ([]targ
 				return nil, err
 			}
 		}
-		if selection != "hold" {
+		// A version that cannot be configured must not keep the machine from returning to the locked one.
+		superseded := a.lock.replaces(name, version) && (state == "unpacked" || state == "half-configured")
+		if selection != "hold" || a.lock != nil {
 			version = ""
 		}
-		if unpacked || state == "half-installed" {
+		if unpacked || superseded || state == "half-installed" {
 			again = append(again, target{name: qualified, version: version})
 		}
 	}

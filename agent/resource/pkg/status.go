@@ -71,6 +71,7 @@ type entry struct{ name, status, version, provides string }
 // parseStatus reads dpkg's status file, which costs a check far less than starting dpkg-query.
 func parseStatus(r io.Reader) (*installed, error) {
 	in := &installed{versions: make(map[string]string, 256), provided: make(map[string]bool), held: make(map[string]bool)}
+	in.provides = make(map[string][]string)
 	var e entry
 	fields := map[string]*string{"Package": &e.name, "Status": &e.status, "Version": &e.version, "Provides": &e.provides}
 	lines := bufio.NewScanner(r)
@@ -115,6 +116,7 @@ func (in *installed) add(e entry) {
 	for relation := range strings.SplitSeq(e.provides, ",") {
 		if virtual, _, _ := strings.Cut(strings.TrimSpace(relation), " "); virtual != "" {
 			in.provided[virtual] = true
+			in.provides[name] = append(in.provides[name], virtual)
 		}
 	}
 }

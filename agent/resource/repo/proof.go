@@ -22,6 +22,9 @@ const aptAnswer = "/var/lib/provisionr-agent/apt-answer"
 // observe reports the result of apt's last update of all sources. It also checks that apt kept each repository's lists, which
 // shows that their signatures were valid.
 func observe(p *prove.Round) prove.Verdict {
+	if p.State.Pool.GetPackageLock() != nil {
+		return observeLocked(p)
+	}
 	const expected = "apt reads every source"
 	if _, err := p.Host.ReadFile("/var/lib/dpkg/status"); errors.Is(err, fs.ErrNotExist) {
 		return prove.Nothing

@@ -55,14 +55,17 @@ func onlyMirrors(s *desired.State, h *host.Host) []converge.Resource {
 	return slices.DeleteFunc(New(s, h), func(r converge.Resource) bool { _, ok := r.(*mirrors); return !ok })
 }
 
-// New returns resources for the repositories and the mirrors, and one that updates apt's lists if the pool has repositories.
+// New returns resources for the repositories and the mirrors, and one that updates apt's lists if the pool has repositories or a lock.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	l := layoutOf(s)
 	client, err := fetch.New(s.Machine)
 	m := &mirrors{host: h, layout: l, prefixes: s.Machine.GetPackageMirrors()}
 	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, broken: err, keys: make(map[string][]byte)}
 	list := []converge.Resource{r, m}
-	if len(r.repos) > 0 && l == aptLayout {
+	r.locked = s.Pool.GetPackageLock().GetId() != ""
+	if r.locked && !s.Pool.GetAudit() {
+		list = append(list, &backgroundArchives{archives: newArchives(s, h)})
+	} else if len(r.repos) > 0 && l == aptLayout {
 		list = append(list, newArchives(s, h))
 	}
 	return list
@@ -82,6 +85,8 @@ type sources struct {
 	mirrors *mirrors
 	client  *fetch.Client
 	broken  error
+	// locked means that the repositories were read when the pool's package lock was resolved, and may be gone by now.
+	locked bool
 	// keys caches keys by repository. Those given by URL are absent until read from disk or fetched.
 	keys map[string][]byte
 	// wanted are the repositories whose keys are known; files has their files, and those to be removed.
@@ -150,7 +155,7 @@ func (r *sources) Apply(ctx context.Context) error {
 		if r.keys[repo.Name] != nil {
 			continue
 		}
-		key, err := r.client.Bytes(ctx, []string{repo.SignedByUrl}, repo.SignedBySha256, maxKey)
+		key, err := r.fetchKey(ctx, repo)
 		if err != nil {
 			failed = append(failed, fmt.Errorf("key of repository %s: %w", repo.Name, err))
 			continue

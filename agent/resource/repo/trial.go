@@ -34,7 +34,7 @@ func (r *sources) installReadable(ctx context.Context) error {
 	refused := make(map[string]bool)
 	for _, w := range r.wanted {
 		err := w.err
-		if err == nil {
+		if err == nil && !r.locked {
 			err = r.testRepository(ctx, w)
 		}
 		if err == nil {

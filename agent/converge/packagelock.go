@@ -1,0 +1,35 @@
+package converge
+
+import "slices"
+
+// LockPending is the error of a resource that waits for the servers to resolve the pool's package lock. It is an [ErrPending].
+type LockPending struct {
+	// FirstBoot means that the machine has never served. Any other machine works as before while it waits.
+	FirstBoot bool
+}
+
+func (LockPending) Error() string { return "waiting for the pool's package lock to be resolved" }
+
+func (LockPending) Unwrap() error { return ErrPending }
+
+// AwaitsLock reports whether the run has left resources alone because the package lock is pending.
+func (r *Run) AwaitsLock() bool { return slices.ContainsFunc(r.Outcomes, causedBy[LockPending]) }
+
+// servesUntilLocked reports whether the resource waits for the package lock on a machine that has been set up before.
+func (o *Outcome) servesUntilLocked() bool {
+	pending, ok := causeOf[LockPending](*o)
+	return ok && !pending.FirstBoot
+}
+
+// waitForLock turns the failure of a [Protecting] resource into waiting while the lock is pending, because its package may be missing.
+func (s *pass) waitForLock(i int, o *Outcome) {
+	if s.right[i] || o.Failure() == nil {
+		return
+	}
+	for _, j := range s.graph.before[i] {
+		if earlier := &s.run.Outcomes[j]; causedBy[LockPending](*earlier) {
+			o.Err = blocked(earlier)
+			return
+		}
+	}
+}

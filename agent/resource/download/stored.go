@@ -1,0 +1,42 @@
+package download
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"slices"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// storedCandidates returns the files of the pool's lock that may be the download. The servers name files by SHA-256, so a download with
+// a SHA-512 may be any file that no other download claims.
+func storedCandidates(d *agentv1.Download, pool *agentv1.PoolComponent) [][]byte {
+	return slices.DeleteFunc(slices.Clone(pool.GetPackageLock().GetDownloads()), func(digest []byte) bool {
+		claims := func(d *agentv1.Download) bool { return bytes.Equal(d.Sha256, digest) }
+		if len(d.Sha256) > 0 {
+			return !claims(d)
+		}
+		return slices.ContainsFunc(pool.Downloads, claims)
+	})
+}
+
+// fetchTo writes the download to a file. It tries the servers first. The manifest's digest makes the URLs an equally exact source.
+func (d *download) fetchTo(ctx context.Context, dir *os.Root, name string) error {
+	var failed error
+	for _, digest := range d.stored {
+		err := fetch.StoredFile(ctx, d.host, digest, dir, name, d.digest().NewHash(), d.digest())
+		if err == nil {
+			return syncFile(dir, name)
+		}
+		if !errors.Is(err, fetch.ErrOtherContent) {
+			failed = err
+		}
+	}
+	if err := d.client.File(ctx, dir, name, d.want.Urls, d.digest().NewHash(), d.digest(), maxDownload); err != nil {
+		return errors.Join(failed, err)
+	}
+	return nil
+}

@@ -1,0 +1,137 @@
+package pkg
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/formertime"
+	"github.com/provisionr/provisionr/cloudinit"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// packageLock is the resolved lock of the machine's pool.
+type packageLock struct {
+	*agentv1.PackageLock
+	// byName has the packages that have a file. dpkg keeps all architectures of a package at one version, so one entry stands for all.
+	byName map[string]*agentv1.LockedPackage
+	// wanted has the listed and implied packages, and unwanted those that are absent or that chrony replaces.
+	wanted, unwanted map[string]bool
+}
+
+func newPackageLock(lock *agentv1.PackageLock, want []*agentv1.Package) *packageLock {
+	l := &packageLock{PackageLock: lock, byName: map[string]*agentv1.LockedPackage{}, wanted: map[string]bool{}, unwanted: map[string]bool{}}
+	for _, locked := range lock.Packages {
+		if len(locked.Sha256) > 0 && !l.requires(locked.Name) {
+			l.byName[locked.Name] = locked
+		}
+	}
+	for _, w := range want {
+		l.wanted[w.Name], l.unwanted[w.Name] = !w.Absent, w.Absent
+	}
+	for _, name := range formertime.Packages {
+		if l.wanted[chrony] && !l.wanted[name] {
+			l.unwanted[name] = true
+		}
+	}
+	return l
+}
+
+func (l *packageLock) requires(name string) bool { return l.byName[name].GetRequired() }
+
+// replaces reports whether there is a lock, and it has another version of a package.
+func (l *packageLock) replaces(name, version string) bool {
+	return l != nil && l.byName[name] != nil && l.byName[name].Version != version
+}
+
+// useLock makes the resource install from the pool's lock, if there is one. The servers refuse a lock for pools that use dnf.
+func (p *packages) useLock(lock *agentv1.PackageLock) {
+	a, ok := p.manager.(*apt)
+	if !ok || lock.GetId() == "" {
+		p.lockPending = ok && lock != nil
+		return
+	}
+	p.lock = newPackageLock(lock, p.want)
+	a.lock = p.lock
+	for i, w := range p.want {
+		exact := proto.CloneOf(w)
+		exact.Repository = "" // The origin was settled when the lock was resolved.
+		if exact.Version == "" && !exact.Absent {
+			exact.Version = p.lock.byName[w.Name].GetVersion()
+		}
+		p.want[i] = exact
+	}
+}
+
+// Vet implements converge.Vetted: no package changes while the lock is pending.
+func (p *packages) Vet(context.Context) error {
+	if p.lockPending {
+		return converge.LockPending{FirstBoot: conffile.Exists(p.host, cloudinit.FirstBootPath)}
+	}
+	return nil
+}
+
+// Vet implements converge.Vetted.
+func (l localePackages) Vet(ctx context.Context) error { return l.all.Vet(ctx) }
+
+// diffLock adds to a change what the lock asks for beyond the listed and implied packages.
+func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
+	if p.lockPending {
+		c.lines = append(c.lines, "exact versions and dependencies are known once the pool's package lock is resolved")
+	}
+	l := p.lock
+	if l == nil {
+		return
+	}
+	lacksRequired := false
+	for _, locked := range l.Packages {
+		name, have := locked.Name, in.versions[locked.Name]
+		lacksRequired = lacksRequired || locked.Required && have == ""
+		if have == locked.Version || l.byName[name] != locked || l.wanted[name] || l.unwanted[name] {
+			continue
+		}
+		if !locked.Required && (have == "" || keepsNewer(locked, have)) {
+			continue
+		}
+		if have != "" {
+			c.lines = append(c.lines, "-"+name+" "+have)
+			c.block(in, name)
+		}
+		c.lines = append(c.lines, "+"+name+" "+locked.Version)
+		c.install = append(c.install, target{name: name, version: locked.Version, have: have, dependency: true})
+	}
+	if lacksRequired {
+		// A wanted name that the lock does not have is virtual, and the lock has chosen the package that provides it.
+		c.install = slices.DeleteFunc(c.install, func(t target) bool { return t.version == "" })
+	}
+	if notes.Lock.Installed != l.Id {
+		c.lines = append(c.lines, "+package lock "+l.Id)
+		c.obsolete = l.obsolete(in, notes)
+		for _, name := range c.obsolete {
+			c.lines = append(c.lines, "-"+name+" "+in.versions[name]+", unless another package needs it")
+		}
+	}
+	c.completesLock = true
+}
+
+// bootsMachine reports whether a package is part of a kernel or a boot loader.
+func bootsMachine(name string) bool {
+	if name == "linux-libc-dev" {
+		return false
+	}
+	prefixes := []string{"linux-", "grub", "shim-", "systemd-boot", "u-boot"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+// keepsNewer reports whether the image's kernel or boot loader stays, because the locked version is older.
+func keepsNewer(locked *agentv1.LockedPackage, have string) bool {
+	if locked.Required || !bootsMachine(locked.Name) {
+		return false
+	}
+	order, err := compareDeb(have, locked.Version)
+	return err != nil || order > 0
+}

@@ -1,0 +1,195 @@
+package pkg
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/agent/stored"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// noSources hides the machine's sources and caches from apt, and leaves them untouched.
+var noSources = []string{
+	"-o", "Dir::Etc::sourcelist=/dev/null", "-o", "Dir::Etc::sourceparts=/dev/null", "-o", "APT::Default-Release=",
+	"-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache=",
+}
+
+// lockSource runs apt-get with the lock as its only source.
+type lockSource struct {
+	apt *apt
+	// dir has the source's settings and list. Each use has its own, because a preview may run beside a transaction.
+	dir string
+}
+
+// withLockSource sets a source up for the duration of a call.
+func (a *apt) withLockSource(ctx context.Context, use func(lockSource) error) (err error) {
+	index, err := fetch.StoredBytes(ctx, a.host, a.lock.IndexSha256)
+	if err != nil {
+		return err
+	}
+	s := lockSource{apt: a, dir: "/run/provisionr-apt-" + rand.Text()}
+	defer func() { err = errors.Join(err, conffile.RemoveAll(a.host, s.dir)) }()
+	// The index is put where apt-get update would put it. That command would also run the machine's hooks, which are slow.
+	list := strings.ReplaceAll(packager.LockFilesDir+"/./Packages", "/", "_")
+	err = conffile.ApplyAll(a.host,
+		conffile.File{Path: s.dir + "/lists/" + list, Content: index},
+		conffile.File{Path: s.dir + "/lock.list", Content: []byte("deb [trusted=yes] file:" + packager.LockFilesDir + " ./\n")},
+		// A priority above 1000 prefers the locked version even to a newer one that is installed (apt_preferences(5)).
+		conffile.File{Path: s.dir + "/preferences", Content: []byte("Package: *\nPin: origin \"\"\nPin-Priority: 1001\n")})
+	if err != nil {
+		return err
+	}
+	return use(s)
+}
+
+// args returns apt-get's arguments for a change.
+func (s lockSource) args(c *change, options ...string) []string {
+	return s.apt.installArgs(c, slices.Concat(options, noSources, []string{
+		"-o", "Dir::Etc::sourcelist=" + s.dir + "/lock.list", "-o", "Dir::State::lists=" + s.dir + "/lists",
+		"-o", "Dir::Etc::preferences=" + s.dir + "/preferences", "-o", "Dir::Etc::preferencesparts=/dev/null",
+		// apt would take a file from the machine's cache without checking its digest.
+		"-o", "Dir::Cache::archives=" + packager.LockFilesDir,
+		"-o", "APT::Sandbox::User=root", "-o", "APT::Get::Always-Include-Phased-Updates=true",
+		"-o", "APT::Install-Suggests=false", "-o", "APT::Get::Purge=false",
+	})...)
+}
+
+// simulate returns what apt-get says that it would do. That may be too long for a host.Result, so it goes through a file.
+func (s lockSource) simulate(ctx context.Context, c *change, options ...string) (string, error) {
+	const script = `apt-get --simulate "$@" >"$0" || { cat "$0"; exit 100; }`
+	a, output := s.apt, s.dir+"/simulation"
+	command := host.Command{Path: "sh", Args: append([]string{"-c", script, output}, s.args(c, options...)...), Timeout: a.limits.update}
+	err := a.run(ctx, "install from package lock "+a.lock.Id+" alone", command)
+	if errs.Is(err, errs.NotFound) || errs.Is(err, errs.Conflict) {
+		return "", errs.New(errs.KindOf(err), "%w", err).
+			WithHint("list that package in the pool, so that the lock includes it, or give it absent: true; then run: provisionr apply")
+	}
+	if err != nil {
+		return "", err
+	}
+	said, err := conffile.Read(a.host, output, maxAnswer)
+	return string(said), err
+}
+
+// simulateLocked returns what apt-get would do for a change. It fails if that goes beyond the lock.
+func (a *apt) simulateLocked(ctx context.Context, c *change) (said string, err error) {
+	err = a.withLockSource(ctx, func(s lockSource) error {
+		if said, err = s.simulate(ctx, c); err != nil || c.onlyAdditions {
+			return err
+		}
+		return a.lock.checkRemovals(c, said)
+	})
+	return said, err
+}
+
+// lockedSideEffects is sideEffects under a lock. Additions that are impossible by themselves wait for the rest of the lock.
+func (a *apt) lockedSideEffects(ctx context.Context, c *change) ([]string, error) {
+	said, err := a.simulateLocked(ctx, c)
+	if c.onlyAdditions && errs.Is(err, errs.Conflict) {
+		return []string{"other packages of the lock change"}, nil
+	}
+	return parseSimulation(said), err
+}
+
+// getLocked runs a transaction with the files of the lock, and fetches only those that apt-get is going to install.
+func (a *apt) getLocked(ctx context.Context, c *change, options ...string) error {
+	return a.withLockSource(ctx, func(s lockSource) error {
+		said, err := s.simulate(ctx, c, options...)
+		if err != nil {
+			return err
+		}
+		if err := a.lock.checkRemovals(c, said); err != nil {
+			return err
+		}
+		needed, err := a.lock.installedBy(said)
+		if err != nil {
+			return err
+		}
+		err = a.fetchPackages(ctx, needed)
+		if errs.Is(err, errs.Unavailable) {
+			return err // The next attempt uses the files that have arrived.
+		}
+		if err == nil {
+			err = a.run(ctx, "change packages", host.Command{Path: "apt-get", Args: s.args(c, options...), Timeout: a.limits.transaction})
+		}
+		return errors.Join(err, conffile.RemoveAll(a.host, packager.LockFilesDir))
+	})
+}
+
+func (a *apt) fetchPackages(ctx context.Context, needed []*agentv1.LockedPackage) error {
+	dir, partial, err := conffile.Parent(a.host, packager.LockFilesDir+"/partial", true)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := dir.MkdirAll(partial, 0o700); err != nil { // apt expects this directory in its cache.
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(stored.Parallel)
+	for _, p := range needed {
+		group.Go(func() error {
+			if err := fetch.StoredFile(ctx, a.host, p.Sha256, dir, fmt.Sprintf("%x.deb", p.Sha256), sha256.New(), p.Sha256); err != nil {
+				return fmt.Errorf("package %s %s: %w", p.Name, p.Version, err)
+			}
+			return nil
+		})
+	}
+	return group.Wait()
+}
+
+// installedBy returns the packages that a simulation installs. See parseSimulation for the format.
+func (l *packageLock) installedBy(said string) (needed []*agentv1.LockedPackage, err error) {
+	for line := range strings.Lines(said) {
+		f := strings.Fields(line)
+		if len(f) < 3 || f[0] != "Inst" {
+			continue
+		}
+		name, _, _ := strings.Cut(f[1], ":")
+		at := slices.IndexFunc(l.Packages, func(p *agentv1.LockedPackage) bool {
+			return p.Name == name && len(p.Sha256) > 0 && strings.Contains(line, "["+p.Architecture+"])")
+		})
+		if at < 0 {
+			return nil, errs.New(errs.Conflict, "cannot install package lock %s: that would also change %s, which is not locked", l.Id, name).
+				WithHint("list %s in the pool's packages, and run: provisionr apply", name)
+		}
+		if !slices.Contains(needed, l.Packages[at]) {
+			needed = append(needed, l.Packages[at])
+		}
+	}
+	return needed, nil
+}
+
+// removedBy returns the names of the packages that a simulation removes.
+func removedBy(said string) (names []string) {
+	for line := range strings.Lines(said) {
+		if f := strings.Fields(line); len(f) > 1 && f[0] == "Remv" {
+			name, _, _ := strings.Cut(f[1], ":")
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// checkRemovals fails if a simulation removes a package that nobody asked to remove.
+func (l *packageLock) checkRemovals(c *change, said string) error {
+	lost := slices.DeleteFunc(removedBy(said), func(name string) bool { return l.unwanted[name] || slices.Contains(c.obsolete, name) })
+	if len(lost) == 0 {
+		return nil
+	}
+	return errs.New(errs.Conflict, "cannot install package lock %s: that would remove %s", l.Id, text.Few(lost)).
+		WithHint("list each in the pool's packages, with absent: true if it may go, and run: provisionr apply")
+}

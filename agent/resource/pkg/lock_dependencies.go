@@ -1,0 +1,194 @@
+package pkg
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+)
+
+// marksPath is where apt records which packages were installed automatically (apt-mark(8)).
+const marksPath = "/var/lib/apt/extended_states"
+
+// lockNotes remember what locks have done, so that a machine that has had other locks ends up like a new one.
+type lockNotes struct {
+	// Installed is the ID of the lock that was last installed completely. It is empty during a change.
+	Installed string `json:"installed,omitempty"`
+	// Adding lists the locked packages that were missing when the change began.
+	Adding []string `json:"adding,omitempty"`
+	// Automatic lists the automatic packages whose version changes. apt marks them as manual when it is asked for a version.
+	Automatic []string `json:"automatic,omitempty"`
+	// Dependencies has the packages that a lock has needed. The value is true if a lock installed it, and false if it was there before.
+	Dependencies map[string]bool `json:"dependencies,omitempty"`
+}
+
+// awaitsMark reports whether a package is to be marked as automatic at the end of the change.
+func (n *lockNotes) awaitsMark(name string) bool {
+	return slices.Contains(n.Adding, name) || slices.Contains(n.Automatic, name)
+}
+
+// dependencies returns a copy of Dependencies, with what the current change has added and without what is gone.
+func (n *lockNotes) dependencies(in *installed) map[string]bool {
+	all := map[string]bool{}
+	maps.Copy(all, n.Dependencies)
+	for _, name := range n.Adding {
+		all[name] = true
+	}
+	maps.DeleteFunc(all, func(name string, _ bool) bool { return !in.has(name) })
+	return all
+}
+
+// obsolete returns the installed dependencies of earlier locks that this one does not require.
+func (l *packageLock) obsolete(in *installed, notes *packageNotes) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(notes.Lock.dependencies(in))), func(name string) bool {
+		return l.requires(name) || l.wanted[name] || l.unwanted[name] || in.held[name] || bootsMachine(name)
+	})
+}
+
+// removeUnneeded adds to a change the removal of those obsolete packages that nothing needs afterwards. It lets apt find them, by
+// simulating an autoremove in which no other package is marked as automatic.
+func (p *packages) removeUnneeded(ctx context.Context, c *change) error {
+	if len(c.obsolete) == 0 {
+		return nil
+	}
+	in, notes, err := p.state(ctx)
+	if err != nil {
+		return err
+	}
+	marks, err := automaticMarks(p.host)
+	if err != nil {
+		return err
+	}
+	// A package that someone has marked as manual is theirs.
+	c.obsolete = slices.DeleteFunc(c.obsolete, func(name string) bool { return !marks[name] && !notes.Lock.awaitsMark(name) })
+	brought := notes.Lock.dependencies(in)
+	rest := *c
+	rest.install = slices.DeleteFunc(slices.Clone(c.install), func(t target) bool { return slices.Contains(c.obsolete, t.name) })
+	return p.manager.(*apt).withLockSource(ctx, func(s lockSource) error {
+		said, err := s.simulate(ctx, &rest, "--auto-remove")
+		if err != nil {
+			return err
+		}
+		unused := removedBy(said)
+		candidates := conffile.File{Path: s.dir + "/marks"}
+		for _, name := range c.obsolete {
+			// What the image brought is on new machines too, so a mere recommendation is enough to keep it.
+			if brought[name] || slices.Contains(unused, name) {
+				candidates.Content = append(candidates.Content, "Package: "+name+"\nAuto-Installed: 1\n\n"...)
+			}
+		}
+		if err := conffile.Apply(p.host, &candidates); err != nil {
+			return err
+		}
+		said, err = s.simulate(ctx, &rest, "--auto-remove", "-o", "Dir::State::extended_states="+candidates.Path,
+			"-o", "APT::AutoRemove::RecommendsImportant=false", "-o", "APT::AutoRemove::SuggestsImportant=false")
+		for _, name := range removedBy(said) {
+			if slices.Contains(c.obsolete, name) {
+				c.remove = append(c.remove, name)
+			}
+		}
+		c.install = slices.DeleteFunc(c.install, func(t target) bool { return slices.Contains(c.remove, t.name) })
+		return err
+	})
+}
+
+// automaticMarks returns the packages that apt has marked as automatic.
+func automaticMarks(h *host.Host) (map[string]bool, error) {
+	content, err := conffile.ReadOptional(h, marksPath, maxAnswer)
+	marks := map[string]bool{}
+	for stanza := range strings.SplitSeq(string(content), "\n\n") {
+		if f := strings.Fields(stanza); len(f) > 1 && strings.Contains(stanza, "Auto-Installed: 1") {
+			marks[f[1]] = true
+		}
+	}
+	return marks, err
+}
+
+// applyLocked applies a change under a lock.
+func (p *packages) applyLocked(ctx context.Context, c *change) error {
+	if err := p.removeUnneeded(ctx, c); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(c.install, func(t target) bool { return t.have != t.version }) {
+		if err := p.noteLockChange(ctx, c); err != nil {
+			return err
+		}
+	}
+	if err := p.applyChange(ctx, c); err != nil || !c.completesLock {
+		return err
+	}
+	return p.recordLock(ctx)
+}
+
+// noteLockChange records beforehand what recordLock needs to know, so that a crash does not lose track of any dependency.
+func (p *packages) noteLockChange(ctx context.Context, c *change) error {
+	in, notes, err := p.state(ctx)
+	if err != nil {
+		return err
+	}
+	marks, err := automaticMarks(p.host)
+	if err != nil {
+		return err
+	}
+	next := lockNotes{Adding: slices.Clone(notes.Lock.Adding), Automatic: slices.Clone(notes.Lock.Automatic), Dependencies: notes.Lock.Dependencies}
+	for name := range p.lock.byName {
+		if !in.has(name) && !p.lock.wanted[name] && !next.awaitsMark(name) {
+			next.Adding = append(next.Adding, name)
+		}
+	}
+	for _, t := range c.install {
+		if marks[t.name] && !next.awaitsMark(t.name) {
+			next.Automatic = append(next.Automatic, t.name)
+		}
+	}
+	return p.updateNotes(func(n *packageNotes) { n.Lock = next })
+}
+
+// recordLock marks new dependencies as automatic and the pool's own packages as manual, and notes that the lock is installed.
+func (p *packages) recordLock(ctx context.Context) error {
+	in, notes, err := p.state(ctx)
+	if err != nil {
+		return err
+	}
+	marks, err := automaticMarks(p.host)
+	if err != nil {
+		return err
+	}
+	dependencies, remark := notes.Lock.dependencies(in), map[string][]string{}
+	for name := range in.versions {
+		switch {
+		case p.lock.wanted[name] || p.lock.standsIn(in, name):
+			delete(dependencies, name)
+			if marks[name] {
+				remark["manual"] = append(remark["manual"], name)
+			}
+		case marks[name] || notes.Lock.awaitsMark(name):
+			if !marks[name] {
+				remark["auto"] = append(remark["auto"], name)
+			}
+			if _, known := dependencies[name]; !known && p.lock.requires(name) {
+				dependencies[name] = false
+			}
+		}
+	}
+	for mark, names := range remark {
+		command := host.Command{Path: "apt-mark", Args: slices.Concat(noSources, ownLock, []string{mark}, names)}
+		if err := packager.Run(ctx, p.host, "mark packages as "+mark, command); err != nil {
+			return err
+		}
+	}
+	if err := conffile.RemoveAll(p.host, packager.LockFilesDir); err != nil {
+		return err
+	}
+	return p.updateNotes(func(n *packageNotes) { n.Lock = lockNotes{Installed: p.lock.Id, Dependencies: dependencies} })
+}
+
+// standsIn reports whether the lock has chosen a package to provide a virtual one that the pool lists.
+func (l *packageLock) standsIn(in *installed, name string) bool {
+	listed := func(virtual string) bool { return l.wanted[virtual] && !in.has(virtual) }
+	return l.requires(name) && slices.ContainsFunc(in.provides[name], listed)
+}

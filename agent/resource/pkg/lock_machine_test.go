@@ -1,0 +1,212 @@
+//go:build machine
+
+package pkg
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// lockedMachine runs the real apt-get and dpkg. Its only repository is gone.
+type lockedMachine struct {
+	*testing.T
+	host    host.Host
+	archive *hosttest.Archive
+	store   hosttest.Store
+}
+
+// newLockedMachine builds two versions of app. Each needs the same version of lib, and the second also needs extra.
+func newLockedMachine(t *testing.T) *lockedMachine {
+	t.Parallel()
+	m := &lockedMachine{T: t, host: hosttest.Debian(t)}
+	m.host.Stored, m.archive = &m.store, hosttest.NewArchive(t, m.host.Root+"/archive")
+	hosttest.Write(t, m.host, "/etc/apt/sources.list", "deb file:/gone stable main\n")
+	m.build("app", "1", "Depends: lib (= 1)\n")
+	m.build("app", "2", "Depends: lib (= 2), extra\n")
+	m.build("lib", "1", "Recommends: extra\n")
+	m.build("lib", "2", "")
+	m.build("extra", "1", "")
+	return m
+}
+
+func (m *lockedMachine) build(name, version, fields string) {
+	m.archive.Add("main", name, version, fields, nil)
+}
+
+func debPath(file string) string { return "/archive/pool/main/" + file + "_all.deb" }
+
+// pool returns a state that lists some names, with a lock of files given as NAME_VERSION. A question mark follows those not required.
+func (m *lockedMachine) pool(listed, files string) *desired.State {
+	lock, index := &agentv1.PackageLock{Id: listed + ": " + files}, []byte{}
+	for _, file := range strings.Fields(files) {
+		file, optional := strings.CutSuffix(file, "?")
+		name, version, _ := strings.Cut(file, "_")
+		content := read(m.T, &m.host, debPath(file))
+		digest := m.store.Add(content)
+		control := run(m.T, "dpkg-deb", "--field", m.host.Root+debPath(file))
+		index = fmt.Appendf(index, "%sFilename: ./%x.deb\nSize: %d\nSHA256: %[2]x\n\n", control, digest, len(content))
+		locked := &agentv1.LockedPackage{Name: name, Architecture: "all", Version: version, Sha256: digest, Required: !optional}
+		lock.Packages = append(lock.Packages, locked)
+	}
+	lock.IndexSha256 = m.store.Add(index)
+	pool := &agentv1.PoolComponent{PackageLock: lock}
+	for _, name := range strings.Fields(listed) {
+		pool.Packages = append(pool.Packages, &agentv1.Package{Name: name})
+	}
+	pool.Packages = append(pool.Packages, &agentv1.Package{Name: chrony, Absent: true})
+	return &desired.State{Pool: pool}
+}
+
+func (m *lockedMachine) apply(s *desired.State) {
+	m.Helper()
+	apply(m.T, &m.host, s)
+}
+
+func (m *lockedMachine) fails(s *desired.State, with string) {
+	m.Helper()
+	if err := New(s, &m.host)[0].Apply(m.Context()); err == nil || !strings.Contains(err.Error(), with) {
+		m.Fatalf("the error is %v, want %q", err, with)
+	}
+}
+
+func (m *lockedMachine) run(command ...string) string {
+	m.Helper()
+	return strings.Join(strings.Fields(run(m.T, "chroot", append([]string{m.host.Root}, command...)...)), " ")
+}
+
+func (m *lockedMachine) prints(want string, command ...string) {
+	m.Helper()
+	if got := m.run(command...); got != want {
+		m.Errorf("%v prints %q, want %q", command, got, want)
+	}
+}
+
+func (m *lockedMachine) has(want string) {
+	m.Helper()
+	m.prints(want, "dpkg-query", "-W", "-f", "${Package}_${Version} ")
+}
+
+func TestLockIsInstalledUpgradedAndUndone(t *testing.T) {
+	m := newLockedMachine(t)
+	first, second := m.pool("app", "app_1 lib_1"), m.pool("app", "app_2 extra_1 lib_2")
+	first.Pool.Packages[0].Hold, second.Pool.Packages[0].Hold, first.Pool.Packages[0].Repository = true, true, "gone"
+	m.apply(first)
+	m.apply(second)
+	m.has("app_2 extra_1 lib_2")
+	m.prints("extra lib", "apt-mark", "showauto")
+	m.apply(first)
+	m.has("app_1 lib_1")
+	m.prints("lib", "apt-mark", "showauto")
+	m.prints("app", "apt-mark", "showhold")
+	m.prints("", "find", "/run", "/var/cache", packager.ListsDir, "-name", "*provisionr-apt-*", "-o", "-name", "*provisionr-packages*")
+}
+
+func TestLockedVersionsReturnOnlyInATurn(t *testing.T) {
+	m := newLockedMachine(t)
+	m.build("tool", "1", "")
+	m.run("dpkg", "-i", debPath("app_2"), debPath("lib_2"), debPath("extra_1"))
+	s := m.pool("app tool", "app_1 lib_1 tool_1")
+	r := newPackages(s, &m.host, defaultLimits)
+	if err := r.ApplyRest(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	m.has("app_2 extra_1 lib_2 tool_1")
+	if got, err := r.Interrupts(t.Context()); err != nil || !strings.HasSuffix(got, "app 2 to 1, lib 2 to 1") {
+		t.Errorf("it interrupts %q, %v", got, err)
+	}
+	m.apply(s)
+	m.has("app_1 extra_1 lib_1 tool_1")
+}
+
+func TestLockLeavesADroppedPackageWithItsDependencies(t *testing.T) {
+	m := newLockedMachine(t)
+	m.apply(m.pool("app", "app_1 lib_1"))
+	m.apply(m.pool("extra", "extra_1"))
+	m.has("app_1 extra_1 lib_1")
+}
+
+func TestLockRemovesADependencyFromBeforeTheFirstLock(t *testing.T) {
+	m := newLockedMachine(t)
+	m.build("app", "3", "")
+	m.run("dpkg", "-i", debPath("app_1"), debPath("lib_1"))
+	m.run("apt-mark", "auto", "lib")
+	m.apply(m.pool("app", "app_1 lib_1"))
+	m.apply(m.pool("app", "app_3 lib_2?"))
+	m.has("app_3")
+}
+
+func TestLockMovesOtherPackagesOnlyWhereTheyAre(t *testing.T) {
+	m := newLockedMachine(t)
+	m.run("dpkg", "-i", debPath("lib_1"))
+	s := m.pool("", "extra_1? lib_2?")
+	m.store.Replace(s.Pool.PackageLock.Packages[0].Sha256, nil) // Fetching extra would fail.
+	m.apply(s)
+	m.has("lib_2")
+}
+
+func TestLockChoosesTheProviderOfAVirtualPackage(t *testing.T) {
+	m := newLockedMachine(t)
+	m.build("exim", "1", "Provides: mailer\n")
+	m.build("postfix", "1", "Provides: mailer\n")
+	m.apply(m.pool("mailer", "exim_1? postfix_1"))
+	m.has("postfix_1")
+	m.prints("", "apt-mark", "showauto")
+}
+
+func TestLockNamesWhatStandsInItsWay(t *testing.T) {
+	m := newLockedMachine(t)
+	m.run("dpkg", "-i", debPath("app_1"), debPath("lib_1"))
+	m.fails(m.pool("lib", "lib_2"), "would remove app")
+	m.fails(m.pool("app", "app_2 lib_2"), "Depends: extra")
+	damaged := m.pool("extra", "extra_1")
+	m.store.Replace(damaged.Pool.PackageLock.Packages[0].Sha256, []byte("damaged"))
+	m.fails(damaged, "another digest")
+	m.has("app_1 lib_1")
+}
+
+func TestLockUndoesAVersionThatCannotBeConfigured(t *testing.T) {
+	m := newLockedMachine(t)
+	m.archive.Add("main", "app", "3", "Depends: lib (= 2), extra\n", map[string]string{"postinst": "exit 1"})
+	m.fails(m.pool("app", "app_3 extra_1 lib_2"), "cannot change packages")
+	m.apply(m.pool("app", "app_1 lib_1"))
+	m.has("app_1 lib_1")
+}
+
+func TestLockRepairsAfterAPowerCut(t *testing.T) {
+	m := newLockedMachine(t)
+	s := m.pool("app", "app_1 lib_1")
+	m.apply(s)
+	if err := conffile.SaveJSON(&m.host, unsyncedPath, &unsyncedNote{Boot: "earlier", Had: map[string]string{}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Truncate(m.host.Root+"/opt/lib", 0); err != nil {
+		t.Fatal(err)
+	}
+	m.apply(s)
+	m.prints("1", "cat", "/opt/lib")
+	m.prints("lib", "apt-mark", "showauto")
+}
+
+func TestLockInstallsLocalesFirst(t *testing.T) {
+	m := newLockedMachine(t)
+	m.build("locales", "2", "Depends: lib (= 2)\n")
+	m.build("database", "1", "")
+	m.run("dpkg", "-i", debPath("app_1"), debPath("lib_1"))
+	s := m.pool("database", "app_2? database_1 extra_1? lib_2 locales_2")
+	s.Pool.Locale = "de_DE.UTF-8"
+	if err := (localePackages{newPackages(s, &m.host, defaultLimits)}).Apply(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	m.has("app_2 extra_1 lib_2 locales_2")
+	m.apply(s)
+	m.has("app_2 database_1 extra_1 lib_2 locales_2")
+}

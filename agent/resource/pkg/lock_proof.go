@@ -1,0 +1,47 @@
+package pkg
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// observeLock compares dpkg's database with a lock. It names the packages that the lock does not decide, kernels first.
+func observeLock(lock *agentv1.PackageLock, found map[string]dpkgEntry) prove.Verdict {
+	expected := "the versions of package lock " + lock.Id
+	var wrong []string
+	matching := map[string]bool{}
+	for _, locked := range lock.Packages {
+		switch got := found[locked.Name]; {
+		case !got.installed && locked.Required:
+			wrong = append(wrong, locked.Name+" is not installed")
+		case !got.installed, len(locked.Sha256) == 0, keepsNewer(locked, got.version):
+		case got.version != locked.Version:
+			wrong = append(wrong, fmt.Sprintf("%s is %s instead of %s", locked.Name, got.version, locked.Version))
+		default:
+			matching[locked.Name] = true
+		}
+	}
+	if len(wrong) > 0 {
+		return prove.Failed(expected, text.Few(wrong), prove.Repairs)
+	}
+	var kernels, others []string
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		switch got := found[name]; {
+		case !got.installed, matching[name]:
+		case bootsMachine(name):
+			kernels = append(kernels, name+" "+got.version)
+		default:
+			others = append(others, name+" "+got.version)
+		}
+	}
+	v := prove.Proven(expected, text.Count(len(matching), "package")+" as in lock "+lock.Id)
+	if outside := append(kernels, others...); len(outside) > 0 {
+		v.Found += "; from the image or outside the lock: " + text.Few(outside)
+	}
+	return v
+}

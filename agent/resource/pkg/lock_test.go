@@ -1,0 +1,28 @@
+package pkg
+
+import (
+	"testing"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestProofComparesLockedVersions(t *testing.T) {
+	file := []byte{1}
+	lock := &agentv1.PackageLock{Id: "a1", Packages: []*agentv1.LockedPackage{
+		{Name: "lib", Version: "1", Sha256: file, Required: true},
+		{Name: "linux-image-amd64", Version: "1", Sha256: file},
+		{Name: "udev", Version: "1", Sha256: file},
+		{Name: "cloud", Version: "1"},
+	}}
+	one, two := dpkgEntry{version: "1", installed: true}, dpkgEntry{version: "2", installed: true}
+	for want, found := range map[string]map[string]dpkgEntry{
+		"lib is not installed":   {},
+		"lib is 2 instead of 1":  {"lib": two},
+		"udev is 2 instead of 1": {"lib": one, "udev": two},
+		"1 package as in lock a1; from the image or outside the lock: linux-image-amd64 2, cloud 2": {"lib": one, "cloud": two, "linux-image-amd64": two},
+	} {
+		if got := observeLock(lock, found).Found; got != want {
+			t.Errorf("found %q, want %q", got, want)
+		}
+	}
+}

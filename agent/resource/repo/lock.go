@@ -1,0 +1,75 @@
+package repo
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/cloudinit"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// fetchKey fetches a key that is given by URL. Under a package lock, the servers have a copy.
+func (r *sources) fetchKey(ctx context.Context, repo *agentv1.Repository) ([]byte, error) {
+	if r.locked {
+		if key, err := fetch.StoredBytes(ctx, r.host, repo.SignedBySha256); err == nil {
+			return key, nil
+		}
+	}
+	return r.client.Bytes(ctx, []string{repo.SignedByUrl}, repo.SignedBySha256, maxKey)
+}
+
+// backgroundArchives replaces archives under a package lock. Only `provisionr updates` reads apt's lists then, so they are fetched
+// in the background, where an archive that never answers delays nothing.
+type backgroundArchives struct {
+	*archives
+
+	mu sync.Mutex
+	// next is the earliest time for another update. It is zero in previews and on baking machines, which fetch nothing.
+	next time.Time
+}
+
+// Baseline implements converge.Baselined, which only the running agent calls.
+func (a *backgroundArchives) Baseline() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.next = time.Now()
+	return nil
+}
+
+// Check implements converge.Resource. It starts an update if one is due, and never finds a difference.
+func (a *backgroundArchives) Check(ctx context.Context) (converge.Diff, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.next.IsZero() || time.Now().Before(a.next) || conffile.Exists(a.host, cloudinit.FirstBootPath) {
+		return converge.Diff{}, nil
+	}
+	why, _, err := a.updateReason()
+	if why != "" {
+		a.next = time.Now().Add(time.Hour)
+		// The timeout ends the update, which records its own failure for the proof.
+		go func() { _ = packager.Update(context.WithoutCancel(ctx), a.host, trialTimeout) }()
+	}
+	return converge.Diff{}, err
+}
+
+// observeLocked only warns of a source that apt cannot read, because the machine installs nothing from it.
+func observeLocked(p *prove.Round) prove.Verdict {
+	v := prove.Proven("repositories as desired", "configured; packages come from the lock")
+	last, err := packager.Asked(p.Host)
+	if cause := cmp.Or(last.Outage, last.Refusal); err == nil && cause != "" {
+		warning := converge.Failure{
+			Kind: agentv1.FailureKind_FAILURE_KIND_STEP, Cause: cause,
+			Next:    "machines still get the locked packages, but updates cannot be found; the agent tries again every hour",
+			Command: "provisionr exec " + p.State.Machine.GetName() + " -- apt-get update",
+		}
+		v.Failure = warning.Of("archives/apt")
+	}
+	return v
+}
