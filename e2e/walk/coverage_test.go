@@ -18,7 +18,7 @@ import (
 
 // exempt gives the reasons for which methods, fields, or all fields of a message are not in the walk.
 var exempt = map[string][]string{
-	"it changes nothing": {"PlanMachines", "VerifyPool", "SaveSnapshot", "ExportAuditTrail", "CaptureProfile", "SendTestNotice"},
+	"it changes nothing": {"PlanMachines", "VerifyPool", "SaveSnapshot", "SaveLockFiles", "ExportAuditTrail", "CaptureProfile", "SendTestNotice"},
 	"it concerns people's access, and no pool": {
 		"BeginSignIn", "FinishSignIn", "DeleteUser", "IssueCertificate", "RevokeCertificate", "SignSshKey", "CreateToken", "DeleteToken",
 		"EndSession", "CreateSignInLink",
@@ -27,7 +27,10 @@ var exempt = map[string][]string{
 	"it is refused for what a pool uses":             {"DeleteVpn", "DeleteSecret"},
 	"it only decides whether a schedule starts runs": {"SteerWorkflow"},
 	"it needs real servers, with Raft and keys": {
-		"CreateJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreSnapshot", "SetLogLevel",
+		"CreateJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreSnapshot", "RestoreLockFiles", "SetLogLevel",
+	},
+	"it needs signed indexes and files on disk; the walk's locks have no packages": {
+		"UpdateLock", "ExportLock", "ImportLock", "SaveLockFiles", "RestoreLockFiles",
 	},
 	"it needs a real agent":                                      {"AdoptMachine", "EnforceMachine", "LeaveMachine", "PoolSpec.keep_hostname", "UpgradeAgents"},
 	"it is resolved before a request is made":                    {"PoolSpec.extends"},

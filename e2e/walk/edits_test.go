@@ -68,7 +68,8 @@ var settings = []string{
 	"repositories: [{name: extra, uris: ['https://example.com/apt'], suites: [stable], components: [main], " +
 		"signedByUrl: 'https://example.com/key', signedBySha256: " + strings.Repeat("a", 64) + "}]",
 	"downloads: [{path: /opt/tool, urls: ['https://example.com/tool'], sha256: " + strings.Repeat("a", 64) + "}]",
-	"packages: [{name: <curl|git>}]", "users: [{name: ada}]; groups: [{name: staff}]", "ntp: {servers: [time.example.com]}",
+	"packages: [{name: <curl|git>}]; packageLock: auto",
+	"users: [{name: ada}]; groups: [{name: staff}]", "ntp: {servers: [time.example.com]}",
 	"firewall: {rules: [{name: app, ports: ['80'], from: [any]}]}", "variables: {a: b}; structuredVariables: {c: '[1]'}",
 	"aliases: [app]; roles: [store]", "mode: enforce; skipInContainers: true", "size: null; keepSize: true", "ssh: {port: 2222}",
 	"verify: {unprovable: [clock], profiles: [hadoop], hadoopConfig: /etc/hadoop}", "vpn: <{name: office}|null>",

@@ -148,6 +148,9 @@ func (w *walk) work(m *machine) {
 		w.Connect(m.id, true)
 		w.runAgent(m)
 	}
+	if m.seen != nil { // Its agent is connected.
+		w.resolveLocks(m)
+	}
 	if m.serves() {
 		w.write(m)
 	}

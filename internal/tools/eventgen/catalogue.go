@@ -52,7 +52,7 @@ var catalogue = []group{
 			"[Resume](../how-to/pools/change.md#pause-and-abort) when the reason has passed."},
 		{"RolloutResumed", normal, "A pause or a halt has ended.", ""},
 		{"PackagesLocked", normal, "The packages of a generation were resolved, and its machines can install them.", ""},
-		{"LockFailed", warning, "The packages of a locked pool cannot be resolved. The servers keep trying.", "Correct the manifest or the repository."},
+		{"LockFailed", warning, "The packages of a locked pool cannot be resolved.", "Correct the manifest or the repository."},
 		{"RolloutApproved", normal, "An operator let the generation continue after its first wave.", ""},
 		{"RolloutAtOnce", warning, "An operator skipped waves and turns, so the whole pool may be out of service.", ""},
 		{"ChangeHeld", warning, "A change cannot get a turn, because failing machines use up `safety.maxUnavailable` or that is 0.",

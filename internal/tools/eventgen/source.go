@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	camelCase = regexp.MustCompile(`^[A-Z][a-z0-9]+([A-Z][a-z0-9]*)+$`)
+	camelCase = regexp.MustCompile(`^[A-Z][0-9]*[a-z][a-z0-9]*([A-Z][a-z0-9]*)+$`)
 	oneWord   = regexp.MustCompile(`^[A-Z][A-Za-z0-9]*$`)
 )
 

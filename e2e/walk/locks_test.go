@@ -1,0 +1,30 @@
+package walk
+
+import (
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// resolvingTakes is long enough for other steps to meet a pending lock.
+const resolvingTakes = 30 * time.Second
+
+// resolveLocks has a machine resolve the pending generations of its pool that it can. It stands in for the leader's loop, which
+// needs signed indexes and files on disk.
+func (w *walk) resolveLocks(m *machine) {
+	s := w.Read()
+	made := s.Machine(m.id).GetSpec()
+	for r := range s.Revisions(made.GetPool()) {
+		pending := state.Locked(r.Spec) && r.PackageLock == ""
+		if !pending || !state.SamePlatform(r.Spec, made) || time.Since(r.At.AsTime()) < resolvingTakes {
+			continue
+		}
+		lock := &provisionrv1.PackageLock{Inputs: state.LockInputs(r.Spec)}
+		lock.Id = state.LockID(lock)
+		// A command that is refused is sent again at the next tick.
+		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_StoreLock{StoreLock: &raftlogv1.StoreLock{Lock: lock}}})
+		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SetLock{SetLock: &raftlogv1.SetLock{Pool: r.Pool, Id: lock.Id}}})
+	}
+}
