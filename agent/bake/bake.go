@@ -11,6 +11,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"path"
@@ -21,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/stored"
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -33,6 +35,8 @@ const (
 	begunPath = "/var/lib/provisionr-agent/baking"
 	// maxRecipe bounds a recipe in bytes.
 	maxRecipe = 16 << 20
+	// connectTimeout bounds the dial of a server, and also the handshake.
+	connectTimeout = 15 * time.Second
 )
 
 // Order returns the bootstrap file of a baking machine, or nil on any other.
@@ -50,7 +54,12 @@ func Run(ctx context.Context, h *host.Host, order *cloudinit.Bootstrap, log *slo
 	if err != nil {
 		return err
 	}
-	servers := servers{order, &http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: 30 * time.Second}, log}
+	transport := &http.Transport{
+		DialContext:     (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSClientConfig: config, TLSHandshakeTimeout: connectTimeout, MaxIdleConnsPerHost: stored.Parallel,
+	}
+	h.Stored = &lockFiles{order: order, client: &http.Client{Transport: transport, Timeout: fileTimeout}}
+	servers := servers{order, &http.Client{Transport: transport, Timeout: 30 * time.Second}, log}
 	answer, err := servers.ask(ctx, http.MethodGet, nil)
 	if err != nil {
 		return err

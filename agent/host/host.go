@@ -9,6 +9,8 @@ import (
 	"io"
 	"strings"
 	"time"
+
+	"github.com/provisionr/provisionr/agent/stored"
 )
 
 // Host is the machine as resources see it.
@@ -21,6 +23,8 @@ type Host struct {
 	Units Units
 	// Scratch calls a function in a throwaway copy of the machine's files. It is nil on a machine that runs no programs.
 	Scratch func(func() error) error
+	// Stored reaches the files that the servers keep for package locks. It is nil in a run without servers.
+	Stored stored.Files
 }
 
 // Commands runs programs.

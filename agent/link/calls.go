@@ -15,11 +15,11 @@ import (
 const callTimeout = 30 * time.Second
 
 // Linked reports whether there is a session.
-func (l *Link) Linked() bool { return l.client.Load() != nil }
+func (l *Link) Linked() bool { return l.conn.Load() != nil }
 
-func (l *Link) current() (agentv1.AgentServiceClient, error) {
-	if c := l.client.Load(); c != nil {
-		return *c, nil
+func (l *Link) current() (*grpc.ClientConn, error) {
+	if c := l.conn.Load(); c != nil {
+		return c, nil
 	}
 	return nil, errs.New(errs.Unavailable, "there is no session with a server")
 }
@@ -32,7 +32,7 @@ func call[Q, R any](ctx context.Context, l *Link, method func(agentv1.AgentServi
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	r, err := method(c, ctx, request)
+	r, err := method(agentv1.NewAgentServiceClient(c), ctx, request)
 	if err != nil {
 		return *new(R), errs.FromRPC(err)
 	}
@@ -75,7 +75,7 @@ func (l *Link) Fetch(ctx context.Context, request *agentv1.FetchRequest) (next f
 	if err != nil {
 		return nil, err
 	}
-	stream, err := c.Fetch(ctx, request)
+	stream, err := agentv1.NewAgentServiceClient(c).Fetch(ctx, request)
 	if err != nil {
 		return nil, errs.FromRPC(err)
 	}

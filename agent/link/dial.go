@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/internal/machine/filestream"
 )
 
 const (
@@ -57,7 +58,7 @@ func connect(endpoint string, config *tls.Config, agentVersion string, dial Dial
 		grpc.WithReadBufferSize(0),
 		grpc.WithWriteBufferSize(4<<10),
 		grpc.WithInitialWindowSize(64<<10),
-		grpc.WithInitialConnWindowSize(64<<10),
+		grpc.WithInitialConnWindowSize(filestream.ConnectionWindow),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(desired.MaxComponent+64<<10)),
 		// This package retries across all endpoints, so gRPC must not retry by itself.

@@ -69,8 +69,8 @@ type Link struct {
 	previous string
 	verifies chan struct{}
 	asks     chan struct{}
-	// client uses the session's connection. It is nil between sessions.
-	client atomic.Pointer[agentv1.AgentServiceClient]
+	// conn is the session's connection. It is nil between sessions.
+	conn atomic.Pointer[grpc.ClientConn]
 }
 
 // New returns a Link that Run connects.
@@ -193,7 +193,7 @@ func (l *Link) runSession(ctx context.Context, endpoint string) (began bool, err
 		return false, err
 	}
 	defer conn.Close()
-	return l.session(ctx, agentv1.NewAgentServiceClient(conn))
+	return l.session(ctx, conn)
 }
 
 func (l *Link) renewAt(ctx context.Context, endpoint string) error {

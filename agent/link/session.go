@@ -40,7 +40,8 @@ type session struct {
 }
 
 // session opens a stream and holds it until it breaks. It reports whether the server welcomed the machine.
-func (l *Link) session(ctx context.Context, client agentv1.AgentServiceClient) (began bool, err error) {
+func (l *Link) session(ctx context.Context, conn *grpc.ClientConn) (began bool, err error) {
+	client := agentv1.NewAgentServiceClient(conn)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	welcome := time.AfterFunc(attemptTimeout, func() {
@@ -75,8 +76,8 @@ func (l *Link) session(ctx context.Context, client agentv1.AgentServiceClient) (
 	}
 	s.trust(w.Trust)
 	l.Logger.Info("session began", "server", w.Server, "clock_skew", l.Identity.Skew().Round(time.Millisecond))
-	l.client.Store(&client)
-	defer l.client.Store(nil)
+	l.conn.Store(conn)
+	defer l.conn.Store(nil)
 	l.Connected(w.Server)
 	defer l.Connected("")
 	l.Outbox.restart()

@@ -90,6 +90,17 @@ func (n *Node) Servers() []string {
 	return names
 }
 
+// Voters returns the names of the voters in this member's Raft configuration.
+func (n *Node) Voters() []string {
+	var names []string
+	for _, s := range n.configuration() {
+		if s.Suffrage == raft.Voter {
+			names = append(names, string(s.ID))
+		}
+	}
+	return names
+}
+
 func (n *Node) awaitChange(ctx context.Context, what string, future raft.Future) error {
 	if err := await(ctx, future); err != nil {
 		return raftError(what, err)

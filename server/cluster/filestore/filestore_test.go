@@ -1,0 +1,162 @@
+package filestore
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// alone is a cluster of one server. The tests of package server cover several.
+type alone struct{ behind atomic.Bool }
+
+func (*alone) Servers() []string { return []string{"a"} }
+func (*alone) Voters() []string  { return []string{"a"} }
+func (a *alone) Sync(context.Context, provisionrv1.Consistency) error {
+	if a.behind.Load() {
+		return errs.New(errs.Unavailable, "no leader")
+	}
+	return nil
+}
+
+func newStore(t *testing.T, dir string) *Store {
+	t.Helper()
+	disk, err := OpenDisk(dir, "a", slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return New(Config{Disk: disk, State: state.New(), Cluster: &alone{}})
+}
+
+func put(t *testing.T, s *Store, content string) *provisionrv1.LockedFile {
+	t.Helper()
+	digest, size, err := s.Put(t.Context(), strings.NewReader(content))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &provisionrv1.LockedFile{Sha256: digest, Size: size}
+}
+
+// need makes the state name exactly these files.
+func need(t *testing.T, s *Store, files ...*provisionrv1.LockedFile) {
+	t.Helper()
+	tx := s.config.State.Begin()
+	tx.Put(&provisionrv1.PackageLock{Id: "1234", Downloads: files})
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	s.config.State.Publish()
+}
+
+// expectFiles compares the sorted contents of the directory, and checks the size that the store counts.
+func expectFiles(t *testing.T, s *Store, want ...string) {
+	t.Helper()
+	var got []string
+	paths, _ := filepath.Glob(filepath.Join(s.dir, "*"))
+	for _, path := range paths {
+		content, _ := os.ReadFile(path)
+		got = append(got, string(content))
+	}
+	if slices.Sort(got); !slices.Equal(got, want) || s.Size() != int64(len(strings.Join(want, ""))) {
+		t.Errorf("the store has %q and counts %d bytes, want %q", got, s.Size(), want)
+	}
+}
+
+// Safeguard: A file is deleted only a day after a lock last named it, and never by a server that is behind.
+func TestCollection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t, t.TempDir())
+		kept := put(t, s, "kept")
+		need(t, s, kept, put(t, s, "newer"))
+		put(t, s, "stray")
+		behind := &s.config.Cluster.(*alone).behind
+		behind.Store(true)
+		go s.Run(t.Context())
+		time.Sleep(2*grace + time.Minute)
+		expectFiles(t, s, "kept", "newer", "stray")
+
+		behind.Store(false)
+		need(t, s, kept) // An older snapshot is restored.
+		time.Sleep(grace - time.Hour + time.Minute)
+		expectFiles(t, s, "kept", "newer")
+		time.Sleep(2 * time.Hour)
+		expectFiles(t, s, "kept")
+	})
+}
+
+func TestRefusedFileLeavesNothing(t *testing.T) {
+	digest := sha256.Sum256([]byte("content"))
+	for want, c := range map[string]struct {
+		content                  string
+		size, maxTotal, keepFree int64
+	}{
+		"is too full":         {"content", 7, maxTotal, 1 << 62},
+		"reached their limit": {"content", 7, 9, 0},
+		"at most 1 GiB":       {"content", maxFile + 1, maxTotal, 0},
+		"does not match":      {"contest", 7, maxTotal, 0},
+		"digest and size":     {"content and more", 7, maxTotal, 0},
+	} {
+		s := newStore(t, t.TempDir())
+		put(t, s, "old")
+		s.maxTotal, s.keepFree = c.maxTotal, c.keepFree
+		if err := s.Add(digest[:], c.size, strings.NewReader(c.content)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("error %v, want %q", err, want)
+		}
+		expectFiles(t, s, "old")
+	}
+}
+
+func TestRestartDropsOnlyPartialFiles(t *testing.T) {
+	dir := t.TempDir()
+	s := newStore(t, dir)
+	put(t, s, "whole")
+	if err := os.WriteFile(filepath.Join(s.dir, partialPrefix+"1"), []byte("half"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	expectFiles(t, newStore(t, dir), "whole")
+}
+
+func TestSilentDamageIsNoticedWithinADay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t, t.TempDir())
+		file := put(t, s, "content")
+		need(t, s, file)
+		name := hex.EncodeToString(file.GetSha256())
+		path := filepath.Join(s.dir, name)
+		if err := errors.Join(os.WriteFile(path, []byte("contest"), 0o600), os.Chtimes(path, time.Time{}, s.files[name].modified)); err != nil {
+			t.Fatal(err)
+		}
+		go s.Run(t.Context())
+		time.Sleep(checkEvery + passEvery)
+		if problem := s.Problem(); !strings.Contains(problem, "lock 1234") || !strings.Contains(problem, lostHint) {
+			t.Errorf("problem %q", problem)
+		}
+	})
+}
+
+func TestArchiveKeepsTheRestIfAFileIsLost(t *testing.T) {
+	from, to := newStore(t, t.TempDir()), newStore(t, t.TempDir())
+	need(t, from, &provisionrv1.LockedFile{Sha256: make([]byte, sha256.Size)}, put(t, from, ""), put(t, from, "content"))
+	var archive bytes.Buffer
+	if err := from.Save(t.Context(), &archive); !errs.Is(err, errs.NotFound) {
+		t.Errorf("error %v", err)
+	}
+	if _, err := to.Load(&archive); err != nil {
+		t.Fatal(err)
+	}
+	expectFiles(t, to, "", "content")
+}

@@ -1,0 +1,129 @@
+package filestore
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// passEvery is the time between two passes over the files, and retryEvery the same while some are missing.
+	passEvery, retryEvery = 10 * time.Minute, 30 * time.Second
+	// checkEvery is how often every needed file is hashed.
+	checkEvery = 24 * time.Hour
+	// grace is how long a file that no lock names is kept.
+	grace = 24 * time.Hour
+)
+
+// Run fetches the files that this server lacks, and deletes those that are no longer needed. It returns nil when ctx ends.
+func (s *Store) Run(ctx context.Context) error {
+	for {
+		changed := s.config.State.Watch(state.TableLocks)
+		// A server that is behind may not know the lock that names a file.
+		if s.Size() > 0 && s.config.Cluster.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE) == nil {
+			s.collect(digestsOf(s.Needed()), grace)
+		}
+		problem, wait := s.describe(s.catchUp(ctx)), passEvery
+		if ctx.Err() != nil {
+			return nil
+		}
+		if problem != "" {
+			wait = retryEvery
+		}
+		if s.problem.Swap(problem) != problem && problem != "" {
+			s.log.Warn("files of package locks are missing", "problem", problem)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-s.wake:
+		case <-time.After(wait):
+		}
+	}
+}
+
+func (s *Store) requestPass() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Problem returns why this server could not get all needed files, with the remedy, or "".
+func (s *Store) Problem() string {
+	problem, _ := s.problem.Load().(string)
+	return problem
+}
+
+// Needed returns each file that a lock names once, sorted by digest.
+func (s *Store) Needed() (files []*provisionrv1.LockedFile) {
+	for lock := range s.config.State.Read().Locks() {
+		files = slices.AppendSeq(files, state.LockFiles(lock))
+	}
+	slices.SortFunc(files, func(a, b *provisionrv1.LockedFile) int { return bytes.Compare(a.GetSha256(), b.GetSha256()) })
+	return slices.CompactFunc(files, func(a, b *provisionrv1.LockedFile) bool { return bytes.Equal(a.GetSha256(), b.GetSha256()) })
+}
+
+func digestsOf(files []*provisionrv1.LockedFile) (digests [][]byte) {
+	for _, file := range files {
+		digests = append(digests, file.GetSha256())
+	}
+	return digests
+}
+
+// catchUp fetches the needed files that are missing or damaged, and returns the failures by digest.
+func (s *Store) catchUp(ctx context.Context) map[string]error {
+	var mu sync.Mutex
+	failures := map[string]error{}
+	var group errgroup.Group
+	group.SetLimit(parallel)
+	for _, digest := range digestsOf(s.Needed()) {
+		if ctx.Err() != nil || s.has(digest, checkEvery) {
+			continue
+		}
+		group.Go(func() error {
+			if err := s.fetch(ctx, digest); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				failures[string(digest)] = err
+			}
+			return nil
+		})
+	}
+	_ = group.Wait() // The errors are in failures.
+	return failures
+}
+
+// describe names the locks that the failures affect, with one cause and its remedy.
+func (s *Store) describe(failures map[string]error) string {
+	var locks []string
+	var cause error
+	for lock := range s.config.State.Read().Locks() {
+		for file := range state.LockFiles(lock) {
+			if err := failures[string(file.GetSha256())]; err != nil {
+				locks, cause = append(locks, "lock "+lock.GetId()), err
+				break
+			}
+		}
+	}
+	if cause == nil {
+		return ""
+	}
+	problem := fmt.Sprintf("files of %s are missing: %v", text.Few(locks), cause)
+	if hint := errs.HintOf(cause); hint != "" {
+		problem += "; " + hint
+	}
+	return strings.ToValidUTF8(problem, "")
+}

@@ -1,0 +1,127 @@
+package filestore
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// write stores content under its digest, unless accept returns an error.
+func (d *Disk) write(content io.Reader, accept func(digest []byte, size int64) error) (digest []byte, size int64, err error) {
+	if err = os.Mkdir(d.dir, 0o700); err == nil {
+		err = syncDir(filepath.Dir(d.dir))
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, 0, d.writeError(err)
+	}
+	file, err := os.CreateTemp(d.dir, partialPrefix)
+	if err != nil {
+		return nil, 0, d.writeError(err)
+	}
+	p, sum := &partial{disk: d, file: file}, sha256.New()
+	defer p.discard()
+	if size, err = io.Copy(io.MultiWriter(p, sum), content); err != nil {
+		return nil, 0, err
+	}
+	digest = sum.Sum(nil)
+	if err := accept(digest, size); err != nil {
+		return nil, 0, err
+	}
+	return digest, size, d.writeError(p.keepAs(hex.EncodeToString(digest)))
+}
+
+// partial is a file that is being written. It checks the bounds at every write, because other files and the Raft log grow meanwhile.
+type partial struct {
+	disk *Disk
+	file *os.File
+	// reserved is the file's share of the disk's total.
+	reserved int64
+}
+
+func (p *partial) Write(data []byte) (int, error) {
+	if err := p.reserve(int64(len(data))); err != nil {
+		return 0, err
+	}
+	n, err := p.file.Write(data)
+	return n, p.disk.writeError(err)
+}
+
+func (p *partial) reserve(size int64) error {
+	d := p.disk
+	var space unix.Statfs_t
+	if err := unix.Statfs(d.dir, &space); err != nil {
+		return d.writeError(err)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case p.reserved+size > maxFile:
+		return tooLarge()
+	case int64(space.Bavail)*int64(space.Bsize)-size < d.keepFree:
+		return d.writeError(unix.ENOSPC)
+	case d.total+size > d.maxTotal:
+		return errs.New(errs.Exhausted, "the files of package locks on server %s have reached their limit of %d GiB", d.server, d.maxTotal>>30).
+			WithHint("delete locked pools that you no longer need, or move large downloads out of them; unused files go within eight days")
+	}
+	p.reserved += size
+	d.total += size
+	return nil
+}
+
+// keepAs makes the file durable under a name.
+func (p *partial) keepAs(name string) error {
+	d := p.disk
+	info, err := p.file.Stat()
+	if err := errors.Join(err, p.file.Sync()); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	if err = os.Rename(p.file.Name(), filepath.Join(d.dir, name)); err == nil {
+		d.total -= p.reserved
+		p.reserved = 0
+		d.markChecked(name, info)
+	}
+	d.mu.Unlock()
+	return errors.Join(err, syncDir(d.dir))
+}
+
+// discard closes the file, and deletes it unless it was kept.
+func (p *partial) discard() {
+	p.file.Close()
+	p.disk.mu.Lock()
+	defer p.disk.mu.Unlock()
+	p.disk.total -= p.reserved
+	p.disk.remove(filepath.Base(p.file.Name()))
+}
+
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+func (d *Disk) writeError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
+		return errs.New(errs.Exhausted, "the disk of server %s is too full for the files of package locks", d.server).
+			WithHint("free space on the disk that holds %s, or enlarge it; the last %d MiB are left to the cluster's state", d.dir, keepFree>>20)
+	}
+	return errs.New(errs.Internal, "server %s cannot store a file: %w", d.server, err)
+}
+
+func tooLarge() error {
+	return errs.New(errs.Exhausted, "a package or download of a locked pool can have at most %d GiB", maxFile>>30).
+		WithHint("fetch a larger file with a script, or remove spec.packageLock")
+}
