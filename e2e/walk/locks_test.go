@@ -18,7 +18,8 @@ func (w *walk) resolveLocks(m *machine) {
 	made := s.Machine(m.id).GetSpec()
 	for r := range s.Revisions(made.GetPool()) {
 		pending := state.Locked(r.Spec) && r.PackageLock == ""
-		if !pending || !state.SamePlatform(r.Spec, made) || time.Since(r.At.AsTime()) < resolvingTakes {
+		able := state.SamePlatform(r.Spec, made) && state.SameAptSettings(r.Spec, s.PoolOf(s.Machine(m.id)).GetSpec())
+		if !pending || !able || time.Since(r.At.AsTime()) < resolvingTakes {
 			continue
 		}
 		lock := &provisionrv1.PackageLock{Inputs: state.LockInputs(r.Spec)}

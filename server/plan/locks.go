@@ -6,6 +6,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/lockfile"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // lockFields describes how the package locks of two revisions differ, with one entry for each package whose version does.
@@ -54,6 +55,9 @@ func (r *Plan) describePendingLock(before, after *provisionrv1.Pool, c *provisio
 	case !state.SamePlatform(before.GetSpec(), after.GetSpec()):
 		c.Warnings = append(c.Warnings, "only a machine with the new operating system and architecture can resolve the packages, "+
 			"so the first replacement begins before it is known whether they can be installed")
+	case !state.SameAptSettings(before.GetSpec(), after.GetSpec()) && r.keepsSettingsUntilDeleted(after):
+		c.Warnings = append(c.Warnings, "the rollout will wait, because the packages need the new files below /etc/apt, which the present "+
+			"machines do not get with this change: apply those files first, and then the rest")
 	case state.Locked(before.GetSpec()):
 		outlook.add("the packages are resolved again before the rollout begins; locked versions stay unless the change needs others")
 		interruptions.add("if the new lock changes a package that a service uses, that service may restart in its machine's turn")
@@ -61,4 +65,15 @@ func (r *Plan) describePendingLock(before, after *provisionrv1.Pool, c *provisio
 		outlook.add("the versions that one machine has now are locked; those that no repository offers any more may be upgraded")
 		interruptions.add("a machine with other versions is upgraded or downgraded to the lock in its turn, which may restart its services")
 	}
+}
+
+// keepsSettingsUntilDeleted reports whether a machine never gets a pool's new generation, and must go before its replacement comes.
+func (r *Plan) keepsSettingsUntilDeleted(pool *provisionrv1.Pool) bool {
+	for m := range r.After.MachinesOf(pool.GetMetadata().GetName()) {
+		staysBehind := state.Living(m) && r.After.GenerationOn(pool, m) != pool.GetMetadata().GetGeneration()
+		if staysBehind && decide(r.After, pool, m).Order == replace.DeleteFirst {
+			return true
+		}
+	}
+	return false
 }

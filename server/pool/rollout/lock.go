@@ -8,18 +8,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// awaitLock keeps a generation from the machines until its packages are resolved. If none of them has the operating system and
-// architecture to do that, a single slot gets it, so that its next machine can.
+// awaitLock keeps a generation from the machines until its packages are resolved. If none of them has the operating system, the
+// architecture and the settings of apt to do that, a single slot gets it.
 func (w *planner) awaitLock(has, others []Slot) {
 	w.waits(forLock, "", "the packages of generation %d must be resolved first", w.Generation)
-	canResolve := func(s Slot) bool { return s.Holder != nil && state.SamePlatform(w.Unresolved, s.Holder.GetSpec()) }
+	canResolve := func(s Slot) bool {
+		return s.Holder != nil && state.SamePlatform(w.Unresolved, s.Holder.GetSpec()) && !w.OtherAptSettings[s.Wanted]
+	}
 	if len(has) > 0 || w.Paused != "" || slices.ContainsFunc(w.Slots, canResolve) {
 		return
 	}
 	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Machine == "" || s.Hold != nil })
 	w.sort(others)
 	slices.SortStableFunc(others, func(a, b Slot) int {
-		return cmp.Or(trueLast(a.Works(), b.Works()), trueLast(w.ahead(b), w.ahead(a)))
+		return cmp.Or(trueLast(a.Silent, b.Silent), trueLast(a.Works(), b.Works()), trueLast(w.ahead(b), w.ahead(a)))
 	})
 	if len(others) > 0 {
 		w.releaseTo([]string{others[0].Machine})

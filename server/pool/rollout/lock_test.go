@@ -17,6 +17,7 @@ func TestPendingLock(t *testing.T) {
 		"a failure does not halt it":       {"", func(p *rollout.Pool) { p.LockFailure = "no such package" }},
 		"a failure is undone on request":   {"undo", func(p *rollout.Pool) { p.LockFailure, p.Undo = "no such package", true }},
 		"one slot gets another platform":   {"release m-1", func(p *rollout.Pool) { p.Unresolved.Os = &provisionrv1.OperatingSystem{Release: "13"} }},
+		"one slot gets new apt settings":   {"release m-1", func(p *rollout.Pool) { p.OtherAptSettings = map[uint64]bool{1: true} }},
 		"the first wave follows that slot": {"release m-2", func(p *rollout.Pool) { p.Unresolved, p.Slots[0].Wanted = nil, 2 }},
 	} {
 		p := whole(3)

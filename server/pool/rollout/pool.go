@@ -46,6 +46,8 @@ type Pool struct {
 	Locked      bool
 	Unresolved  *provisionrv1.PoolSpec
 	LockFailure string
+	// OtherAptSettings holds the generations whose machines cannot resolve it, because they configure apt differently.
+	OtherAptSettings map[uint64]bool
 	// Undo is set if a failure rolls the generation back instead of halting it.
 	Undo bool
 	// Slots are those up to Members, by index.
@@ -62,8 +64,12 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 	name, generation, r, spec := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration(), p.GetRollout(), p.GetSpec()
 	current, proven := s.CurrentRevision(p), s.LastProven(name, generation)
 	var unresolved *provisionrv1.PoolSpec
+	var otherApt map[uint64]bool
 	if s.LockPending(p) {
-		unresolved = spec
+		unresolved, otherApt = spec, map[uint64]bool{}
+		for earlier := range s.Revisions(name) {
+			otherApt[earlier.GetGeneration()] = !state.SameAptSettings(earlier.GetSpec(), spec)
+		}
 	}
 	return Pool{
 		Name: name, Generation: generation, Settled: state.Wanted(p, nil), Since: r.GetSince().AsTime(), Size: spec.GetSize(), Members: state.Members(p),
@@ -71,7 +77,7 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 		FellSilent: r.GetFailure().GetKind() == silent, Committed: current.GetAt().AsTime(),
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
 		Done: current.GetProven(), EverProven: proven != nil, Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
-		Locked: state.Locked(spec), Unresolved: unresolved, LockFailure: current.GetLockFailure(),
+		Locked: state.Locked(spec), Unresolved: unresolved, LockFailure: current.GetLockFailure(), OtherAptSettings: otherApt,
 		Undo:  spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,
 		Moves: !slices.Equal(s.NamedPlaces(p), s.NamedPlaces(s.PoolAt(p, state.Wanted(p, nil)))),
 		Asks:  len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
