@@ -55,6 +55,11 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		if list, err = a.listUpdates(ctx, kind.ListUpdates); err == nil {
 			answer.Kind = &agentv1.Answer_Updates{Updates: list}
 		}
+	case *agentv1.Ask_ResolvePackages:
+		var resolution *agentv1.Resolution
+		if resolution, err = a.resolvePackages(ctx, kind.ResolvePackages); err == nil {
+			answer.Kind = &agentv1.Answer_Resolution{Resolution: resolution}
+		}
 	case *agentv1.Ask_Preview:
 		var result *agentv1.PreviewResult
 		if result, err = a.preview(ctx, kind.Preview); err == nil {

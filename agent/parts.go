@@ -18,6 +18,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/endpoint"
 	"github.com/provisionr/provisionr/agent/resource/filesystem"
 	"github.com/provisionr/provisionr/agent/resource/pkg"
+	"github.com/provisionr/provisionr/agent/resource/pkg/resolve"
+	"github.com/provisionr/provisionr/agent/resource/repo"
 	"github.com/provisionr/provisionr/agent/resource/sshd"
 	"github.com/provisionr/provisionr/agent/transfer"
 	"github.com/provisionr/provisionr/internal/machine/metadata"
@@ -43,6 +45,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		},
 		Stub:    names,
 		Updates: pkg.NewUpdates(h),
+		Resolve: (&resolve.Resolver{Host: h, WriteSources: repo.WriteAptSources}).Resolve,
 		Watcher: func(touch func(...converge.Trigger), lost func()) (Watcher, error) {
 			return watch.New(watch.Config{Root: h.Root, Touch: touch, Lost: lost, Logger: logger})
 		},

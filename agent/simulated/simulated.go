@@ -76,8 +76,13 @@ func Run(ctx context.Context, m Machine) (err error) {
 		Prover: func(last func(context.Context) (*converge.Run, error)) (agent.Prover, error) {
 			return NewProver(last), nil
 		},
-		Facts: facts.Collect, Examine: examine, Commands: commands{}, Reclaim: m.awaitNotice, Copy: copyDisks,
+		Facts: facts.Collect, Examine: examine, Commands: commands{}, Reclaim: m.awaitNotice, Copy: copyDisks, Resolve: resolveNothing,
 	}})
+}
+
+// resolveNothing proposes a lock without packages, which the servers accept only from the machines of a simulated provider.
+func resolveNothing(context.Context, *agentv1.MachineComponent, *agentv1.ResolvePackages) (*agentv1.Resolution, error) {
+	return &agentv1.Resolution{}, nil
 }
 
 // awaitNotice stands in for the metadata service, which a simulated machine must never ask: its host may have a real one.

@@ -85,8 +85,13 @@ var releases = map[string]map[string]string{
 	"ubuntu": {"focal": "20.04", "jammy": "22.04", "noble": "24.04", "resolute": "26.04"},
 }
 
+// ReleaseNumber returns the number of the release with a code name, or "".
+func ReleaseNumber(distribution, codename string) string {
+	return releases[distribution][strings.ToLower(codename)]
+}
+
 func defaultPool(s *provisionrv1.PoolSpec) {
-	if number := releases[s.GetOs().GetDistribution()][strings.ToLower(s.GetOs().GetRelease())]; number != "" {
+	if number := ReleaseNumber(s.GetOs().GetDistribution(), s.GetOs().GetRelease()); number != "" {
 		s.Os.Release = number
 	}
 	s.Zone = cmp.Or(s.Zone, defaultName)

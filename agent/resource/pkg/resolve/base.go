@@ -1,0 +1,141 @@
+package resolve
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/machine/debindex"
+	"github.com/provisionr/provisionr/internal/machine/implied"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// previousIndex is the previous lock as a source for apt, which knows its format by the name.
+const previousIndex = "previous/Packages"
+
+// listed returns the pool's entry for a package, or nil.
+func (j *job) listed(name string) *agentv1.Package {
+	for _, p := range j.pool.Packages {
+		if p.Name == name {
+			return p
+		}
+	}
+	return nil
+}
+
+// wanted returns the packages that every machine of the pool has.
+func (j *job) wanted() (names []string) {
+	for _, p := range j.pool.Packages {
+		if !p.Absent {
+			names = append(names, p.Name)
+		}
+	}
+	return append(names, j.unlisted(implied.Packages(&agentv1.MachineComponent{Os: j.machine.GetOs(), SharedKernel: true}, j.pool))...)
+}
+
+// needed adds to the wanted packages those that only some machines have: those with their own kernel, and those that copy a disk for a move.
+func (j *job) needed() []string {
+	some := implied.Packages(&agentv1.MachineComponent{Os: j.machine.GetOs()}, j.pool)
+	if len(j.pool.Filesystems) > 0 {
+		some = append(some, "rsync")
+	}
+	return append(j.wanted(), j.unlisted(some)...)
+}
+
+func (j *job) unlisted(names []string) []string {
+	return slices.DeleteFunc(names, func(name string) bool { return j.listed(name) != nil })
+}
+
+// readPrevious fetches the index of the previous lock. It leaves out the files that the request no longer names.
+func (j *job) readPrevious(ctx context.Context) error {
+	j.previous = set{}
+	lock := j.request.GetPrevious()
+	if len(lock.GetPackages()) == 0 {
+		return nil
+	}
+	var text bytes.Buffer
+	if err := j.host.Stored.Get(ctx, lock.IndexSha256, &text); err != nil {
+		return fmt.Errorf("cannot get the index of lock %s: %w", lock.Id, err)
+	}
+	var kept []byte
+	err := debindex.Scan(&text, func(stanza []byte) {
+		v := &version{Package: debindex.Parse(stanza), stanza: bytes.Clone(stanza)}
+		if bytes.Equal(j.lockedBefore(v.Name).GetSha256(), v.digest()) {
+			j.previous[v.Name], kept = v, fmt.Appendf(kept, "%s\n\n", stanza)
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("cannot read the index of lock %s: %w", lock.Id, err)
+	}
+	return conffile.Apply(j.host, &conffile.File{Path: workDir + "/" + previousIndex, Content: kept})
+}
+
+// lockedBefore returns the previous lock's entry for a package, or nil.
+func (j *job) lockedBefore(name string) *agentv1.LockedPackage {
+	for _, p := range j.request.GetPrevious().GetPackages() {
+		if p.Name == name {
+			return p
+		}
+	}
+	return nil
+}
+
+// readInstalled returns the packages that are on the machine.
+func (j *job) readInstalled() (set, error) {
+	status, err := conffile.Open(j.host, "/var/lib/dpkg/status")
+	if err != nil {
+		return nil, err
+	}
+	defer status.Close()
+	installed := set{}
+	return installed, debindex.Scan(status, func(stanza []byte) {
+		v, state := &version{Package: debindex.Parse(stanza), stanza: bytes.Clone(stanza)}, debindex.Field(stanza, "Status")
+		if v.isNative() && !strings.HasSuffix(state, " not-installed") && !strings.HasSuffix(state, " config-files") {
+			v.SHA256 = ""
+			installed[v.Name] = v
+		}
+	})
+}
+
+// writeBase writes the status that the machine would have under the previous lock. apt refuses to start from a status that has conflicts
+// or unmet dependencies, so the packages that cause them are left out.
+func (j *job) writeBase() error {
+	installed, err := j.readInstalled()
+	if err != nil {
+		return fmt.Errorf("cannot read the installed packages: %w", err)
+	}
+	inUse := maps.Clone(j.previous)
+	maps.DeleteFunc(inUse, func(name string, _ *version) bool {
+		return !j.lockedBefore(name).GetRequired() && installed[name] == nil
+	})
+	j.base = inUse.closure(j.needed())
+	further := slices.DeleteFunc(slices.Concat(j.needed(), slices.Collect(maps.Keys(installed))), j.base.has)
+	for _, v := range slices.Concat(j.previous.closure(further).sorted(), installed.sorted()) {
+		if j.base[v.Name] == nil && (len(j.previous) == 0 || !j.base.excludes(v)) {
+			j.base[v.Name] = v
+		}
+	}
+	j.base.dropIncomplete()
+	var status []byte
+	for _, v := range j.base.sorted() {
+		selection := "install"
+		if j.isHeld(v.Name, installed[v.Name]) {
+			selection = "hold"
+		}
+		status = append(status, debindex.WithField(v.stanza, "Status", selection+" ok installed")...)
+	}
+	return os.WriteFile(j.path("status"), status, 0o644)
+}
+
+// isHeld reports whether apt must leave a package alone unless it is told a version. A hold that somebody set on the machine counts too.
+func (j *job) isHeld(name string, installed *version) bool {
+	if p := j.listed(name); p != nil {
+		return p.Hold || p.Version != "" || p.Repository != ""
+	}
+	return installed != nil && strings.HasPrefix(debindex.Field(installed.stanza, "Status"), "hold ")
+}

@@ -1,0 +1,196 @@
+package resolve
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/debindex"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// targets holds the arguments of apt-get install, by package name.
+type targets map[string]string
+
+// choose returns the packages that the machine has under the new lock. All needed ones and their dependencies have a file.
+func (j *job) choose(ctx context.Context) (set, error) {
+	asked, err := j.upgradeTargets(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := j.addListed(asked); err != nil {
+		return nil, err
+	}
+	// apt upgrades whatever is named, so a package is named only once it turns out to be missing or to have no file.
+	chosen := j.after("")
+	for simulated := 0; ; {
+		j.addMissing(asked, chosen)
+		if len(asked) == simulated {
+			return chosen, j.checkFiles(chosen)
+		}
+		simulated = len(asked)
+		if chosen, err = j.simulate(ctx, asked); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// addListed adds the removals and the versions that the manifest asks for.
+func (j *job) addListed(asked targets) error {
+	for _, p := range j.pool.Packages {
+		have := j.base[p.Name]
+		switch {
+		case p.Absent:
+			if have != nil || j.previous[p.Name] != nil || len(j.offers[p.Name]) > 0 {
+				asked[p.Name] = p.Name + "-"
+			}
+		case p.Repository != "":
+			v, err := j.fromRepository(p)
+			if err != nil {
+				return err
+			}
+			asked[p.Name] = v.target()
+		case p.Version != "":
+			asked[p.Name] = p.Name + "=" + p.Version
+		case p.Hold && have != nil:
+			asked[p.Name] = have.target()
+		}
+	}
+	return nil
+}
+
+// addMissing adds the needed packages that a choice lacks, and those that must change because their version is on offer nowhere.
+func (j *job) addMissing(asked targets, chosen set) {
+	for _, name := range j.needed() {
+		if asked[name] == "" && !chosen.has(name) {
+			asked[name] = name
+			if v := j.withFile(name, j.lockedBefore(name).GetVersion()); v != nil && j.base[name] == nil {
+				asked[name] = v.target()
+			}
+		}
+	}
+	for name, v := range chosen.closure(j.needed()) {
+		switch offers := j.offers[name]; {
+		case v.SHA256 != "" || asked[name] != "" || len(offers) == 0:
+		case debindex.Compare(offers[0].Version, v.Version) > 0:
+			asked[name] = name
+		case j.lockedBefore(name) != nil:
+			// Its repository has left the manifest. A newer version that somebody installed on purpose is never taken back.
+			asked[name] = offers[0].target()
+		}
+	}
+}
+
+func (j *job) checkFiles(chosen set) error {
+	for _, v := range chosen.closure(j.needed()).sorted() {
+		if v.SHA256 == "" {
+			return errs.New(errs.NotFound, "cannot lock %s %s: it is installed, but no repository offers that version", v.Name, v.Version).
+				WithHint("add its repository under repositories, or list the package with a version that `apt-cache policy %s` shows", v.Name)
+		}
+	}
+	return nil
+}
+
+// fromRepository chooses the version of a package that the manifest ties to a repository.
+func (j *job) fromRepository(p *agentv1.Package) (*version, error) {
+	offers := j.permittedOffers(p.Name)
+	if p.Version != "" {
+		if v := j.withFile(p.Name, p.Version); v != nil {
+			return v, nil
+		}
+	} else if have := j.base[p.Name]; have != nil && j.withFile(have.Name, have.Version) != nil {
+		if !p.Hold && len(offers) > 0 && j.takes(offers[0]) {
+			return offers[0], nil
+		}
+		return have, nil
+	} else if len(offers) > 0 {
+		return offers[0], nil
+	}
+	return nil, errs.New(errs.NotFound, "cannot lock %s: repository %s does not have it", strings.TrimSpace(p.Name+" "+p.Version), p.Repository).
+		WithHint("correct the package's name, version or repository")
+}
+
+// permittedOffers returns the offers of a package, within its repository if the manifest names one.
+func (j *job) permittedOffers(name string) []*version {
+	for _, r := range j.pool.Repositories {
+		if r.Name == j.listed(name).GetRepository() {
+			return slices.DeleteFunc(slices.Clone(j.offers[name]), func(v *version) bool { return !v.index.belongsTo(r) })
+		}
+	}
+	return j.offers[name]
+}
+
+func (x *index) belongsTo(r *agentv1.Repository) bool {
+	place := func(uri string) string {
+		u, err := url.Parse(uri)
+		if err != nil {
+			return uri
+		}
+		return u.Host + strings.TrimRight(u.Path, "/")
+	}
+	sameSuite := func(suite string) bool { return strings.Trim(suite, "./") == strings.Trim(x.suite, "./") }
+	return slices.ContainsFunc(r.Uris, func(uri string) bool { return place(uri) == place(x.uri) }) &&
+		slices.ContainsFunc(r.Suites, sameSuite) && (len(r.Components) == 0 || slices.Contains(r.Components, x.component))
+}
+
+// withFile returns a version from the previous lock or else from the repositories, or nil.
+func (j *job) withFile(name, number string) *version {
+	if v := j.previous[name]; v != nil && v.Version == number {
+		return v
+	}
+	for _, v := range j.permittedOffers(name) {
+		if v.Version == number {
+			return v
+		}
+	}
+	return nil
+}
+
+// simulate has apt install the targets on the base.
+func (j *job) simulate(ctx context.Context, asked targets) (set, error) {
+	var plan string
+	apt := func(ctx context.Context, program string, args ...string) (host.Result, error) {
+		if len(j.previous) > 0 {
+			args = append([]string{"--with-source", j.path(previousIndex)}, args...)
+		}
+		r, err := j.apt(ctx, program, args...)
+		if program == "apt-get" && err == nil && r.Exit == 0 {
+			plan = string(r.Stdout)
+		}
+		return r, err
+	}
+	args := slices.Sorted(maps.Values(asked))
+	if slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "=") }) {
+		_, err := packager.PinDependencies(ctx, apt, args)
+		return j.after(plan), err
+	}
+	r, err := apt(ctx, "apt-get", append([]string{"--simulate", "install"}, args...)...)
+	return j.after(plan), failure("resolve the packages", r, err)
+}
+
+// after returns the base as a simulation leaves it, with the files of its versions. The plan has lines such as
+// "Inst app [1.0] (2.0 stable [amd64])" and "Remv tool [1.0]".
+func (j *job) after(plan string) set {
+	result := set{}
+	for name, v := range j.base {
+		result[name] = cmp.Or(j.withFile(name, v.Version), v)
+	}
+	for _, step := range planStep.FindAllStringSubmatch(plan, -1) {
+		name, number := step[1], step[2]
+		if number == "" {
+			delete(result, name)
+		} else {
+			result[name] = cmp.Or(j.withFile(name, number), &version{Package: debindex.Package{Name: name, Version: number}})
+		}
+	}
+	return result
+}
+
+var planStep = regexp.MustCompile(`(?m)^(?:Inst|Remv|Purg) (\S+)(?: \[\S+\])?(?: \((\S+))?`)

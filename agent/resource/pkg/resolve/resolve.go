@@ -1,0 +1,116 @@
+package resolve
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const (
+	// workDir exists during a resolution. apt's unprivileged user must be able to enter it.
+	workDir = "/var/cache/apt/provisionr-resolve"
+	// architecture is the machine's. Go and dpkg have the same names for those that agents run on.
+	architecture = runtime.GOARCH
+)
+
+// Resolver resolves packages, one request at a time.
+type Resolver struct {
+	Host *host.Host
+	// WriteSources fills a directory with apt's sources for a desired state, and returns the keys of the pool's repositories.
+	WriteSources func(ctx context.Context, s *desired.State, h *host.Host, dir string) ([][]byte, error)
+
+	mu sync.Mutex
+}
+
+// job is the state of one resolution.
+type job struct {
+	host    *host.Host
+	machine *agentv1.MachineComponent
+	pool    *agentv1.PoolComponent
+	request *agentv1.ResolvePackages
+
+	// offers holds the versions in the repositories by name, newest first. previous holds those of the previous lock that have a file.
+	offers   map[string][]*version
+	previous set
+	// base is what apt is told is installed.
+	base set
+}
+
+// Resolve answers a server's request.
+func (r *Resolver) Resolve(ctx context.Context, m *agentv1.MachineComponent, q *agentv1.ResolvePackages) (_ *agentv1.Resolution, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	j := &job{host: r.Host, machine: m, pool: &agentv1.PoolComponent{}, request: q}
+	if err := proto.Unmarshal(q.GetPool(), j.pool); err != nil {
+		return nil, fmt.Errorf("cannot read the pool to resolve: %w", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(j.path(""))) }()
+	if err := j.prepareApt(); err != nil {
+		return nil, err
+	}
+	keys, err := r.WriteSources(ctx, &desired.State{Machine: m, Pool: j.pool}, r.Host, workDir+"/sources")
+	if err != nil {
+		return nil, err
+	}
+	if err := j.readPrevious(ctx); err != nil {
+		return nil, err
+	}
+	if err := j.writeBase(); err != nil {
+		return nil, err
+	}
+	// A change that needs nothing new, such as dropping a package, works while the repositories are gone.
+	unreachable := j.updateLists(ctx)
+	if unreachable != nil && (q.GetPrevious() == nil || j.upgrades() || errs.Is(unreachable, errs.Denied)) {
+		return nil, unreachable
+	}
+	resolution, err := j.resolve(ctx, keys)
+	if err != nil {
+		return nil, errors.Join(unreachable, err)
+	}
+	return resolution, nil
+}
+
+func (j *job) resolve(ctx context.Context, keys [][]byte) (*agentv1.Resolution, error) {
+	if err := j.readOffers(ctx); err != nil {
+		return nil, err
+	}
+	chosen, err := j.choose(ctx)
+	if err != nil {
+		return nil, err
+	}
+	required, locked := chosen.closure(j.wanted()), j.lockedWith(chosen)
+	out := &agentv1.Resolution{Architecture: architecture}
+	for _, v := range locked.sorted() {
+		out.Packages = append(out.Packages, &agentv1.ResolvedPackage{
+			Name: v.Name, Architecture: v.Architecture, Version: v.Version, Sha256: v.digest(),
+			Required: required[v.Name] != nil, Security: j.isSecurityFix(v),
+		})
+	}
+	uploads, ctx := errgroup.WithContext(ctx)
+	uploads.Go(func() error { return j.uploadPackages(ctx, locked, required) })
+	uploads.Go(func() (err error) { out.Evidence, err = j.uploadEvidence(ctx, locked, keys); return err })
+	uploads.Go(func() (err error) { out.Downloads, err = j.uploadDownloads(ctx); return err })
+	return out, uploads.Wait()
+}
+
+// path returns the full path of a file in the working directory.
+func (j *job) path(name string) string { return filepath.Join(j.host.Root, workDir, name) }
+
+// digest returns the SHA-256 of the version's file, which is empty if it has none.
+func (v *version) digest() []byte {
+	sum, _ := hex.DecodeString(v.SHA256) // The servers refuse an invalid one.
+	return sum
+}

@@ -1,0 +1,213 @@
+package resolve
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/klauspost/compress/zstd"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/agent/stored"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// maxDownload is the size of the largest file that the servers keep.
+const maxDownload = 1 << 30
+
+// upload gives the servers a file unless they have it, and returns its SHA-256.
+func (j *job) upload(ctx context.Context, content io.ReadSeeker) ([]byte, error) {
+	sum := sha256.New()
+	size, err := io.Copy(sum, content)
+	if err != nil {
+		return nil, err
+	}
+	digest := sum.Sum(nil)
+	if missing, err := j.host.Stored.Missing(ctx, [][]byte{digest}); err != nil || len(missing) == 0 {
+		return digest, err
+	}
+	if _, err := content.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	return digest, j.host.Stored.Put(ctx, digest, size, content)
+}
+
+func (j *job) uploadFile(ctx context.Context, name string) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return j.upload(ctx, f)
+}
+
+// uploadPackages fetches and uploads the packages that the servers lack. Those that this machine is about to install stay on it.
+func (j *job) uploadPackages(ctx context.Context, locked, required set) error {
+	var digests [][]byte
+	byDigest := map[string]*version{}
+	for _, v := range locked {
+		if v.index != nil {
+			digests, byDigest[string(v.digest())] = append(digests, v.digest()), v
+		}
+	}
+	missing, err := j.host.Stored.Missing(ctx, digests)
+	if err != nil || len(missing) == 0 {
+		return err
+	}
+	var names []string
+	for _, digest := range missing {
+		if v := byDigest[string(digest)]; v != nil {
+			names = append(names, v.target())
+		}
+	}
+	files, err := j.fetchPackages(ctx, names)
+	if err != nil {
+		return err
+	}
+	uploads, ctx := errgroup.WithContext(ctx)
+	uploads.SetLimit(stored.Parallel)
+	for _, name := range files {
+		uploads.Go(func() error {
+			digest, err := j.uploadFile(ctx, name)
+			if v := byDigest[string(digest)]; err == nil && v != nil && required[v.Name] != nil && j.changes(v) && !j.upgrades() {
+				j.keep(name, fmt.Sprintf("%x.deb", digest))
+			}
+			return err
+		})
+	}
+	return uploads.Wait()
+}
+
+// keep moves a file to where the installation looks first. If that fails, the installation gets the file from the servers.
+func (j *job) keep(file, name string) {
+	if dir := filepath.Join(j.host.Root, packager.LockFilesDir); os.MkdirAll(dir, 0o755) == nil {
+		_ = os.Rename(file, filepath.Join(dir, name))
+	}
+}
+
+// fetchPackages has apt download packages, and returns their files.
+func (j *job) fetchPackages(ctx context.Context, targets []string) ([]string, error) {
+	dir := j.path("packages")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	// apt downloads without root's rights only into a directory of its own user.
+	if own, err := conffile.Stat(j.host, packager.ListsDir+"/partial"); err == nil {
+		if err := os.Chown(dir, int(own.Uid), -1); err != nil {
+			return nil, err
+		}
+	}
+	r, err := j.run(ctx, io.Discard, "env", slices.Concat([]string{"-C", dir, "apt-get"}, j.aptOptions(), packager.Options("download"), targets)...)
+	if err := failure("fetch the packages", r, err); err != nil {
+		return nil, err
+	}
+	return filepath.Glob(dir + "/*.deb")
+}
+
+// uploadEvidence uploads the keys, and the signed lists that have the newly locked packages.
+func (j *job) uploadEvidence(ctx context.Context, locked set, keys [][]byte) (*agentv1.PackageEvidence, error) {
+	keyring, err := os.ReadFile(filepath.Join(j.host.Root, "/usr/share/keyrings", j.machine.GetOs().GetDistribution()+"-archive-keyring.gpg"))
+	if err == nil {
+		keys = append(keys, keyring)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	evidence := &agentv1.PackageEvidence{}
+	for _, key := range keys {
+		digest, err := j.upload(ctx, bytes.NewReader(key))
+		if err != nil {
+			return nil, err
+		}
+		evidence.Keys = append(evidence.Keys, digest)
+	}
+	done := map[*index]bool{}
+	for _, v := range locked.sorted() {
+		if v.index == nil || done[v.index] {
+			continue
+		}
+		done[v.index] = true
+		switch signed, err := j.uploadIndex(ctx, v.index); {
+		case err == nil:
+			evidence.Indexes = append(evidence.Indexes, signed)
+		case !errors.Is(err, fs.ErrNotExist): // An unsigned list is left out, and the servers name the packages that lack evidence.
+			return nil, err
+		}
+	}
+	return evidence, nil
+}
+
+func (j *job) uploadIndex(ctx context.Context, x *index) (_ *agentv1.SignedIndex, err error) {
+	signed := &agentv1.SignedIndex{}
+	if signed.Release, err = j.uploadFile(ctx, x.prefix+"InRelease"); errors.Is(err, fs.ErrNotExist) {
+		if signed.Signature, err = j.uploadFile(ctx, x.prefix+"Release.gpg"); err == nil {
+			signed.Release, err = j.uploadFile(ctx, x.prefix+"Release")
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	// The same list always gives the same bytes, so the servers keep it once.
+	var packed bytes.Buffer
+	err = j.readIndex(ctx, x, func(text io.Reader) error {
+		w, err := zstd.NewWriter(&packed, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(w, text)
+		return errors.Join(err, w.Close())
+	})
+	if err != nil {
+		return nil, err
+	}
+	signed.Packages, err = j.upload(ctx, bytes.NewReader(packed.Bytes()))
+	return signed, err
+}
+
+// uploadDownloads fetches and uploads the pool's downloads that the servers lack.
+func (j *job) uploadDownloads(ctx context.Context) (digests map[string][]byte, err error) {
+	digests = map[string][]byte{}
+	for _, d := range j.pool.Downloads {
+		if slices.Contains(j.request.GetStoredDownloads(), d.Path) {
+			continue
+		}
+		if digests[d.Path], err = j.uploadDownload(ctx, d); err != nil {
+			return nil, fmt.Errorf("cannot lock the download %s: %w", d.Path, err)
+		}
+	}
+	return digests, nil
+}
+
+func (j *job) uploadDownload(ctx context.Context, d *agentv1.Download) ([]byte, error) {
+	if len(d.Sha256) > 0 {
+		if missing, err := j.host.Stored.Missing(ctx, [][]byte{d.Sha256}); err != nil || len(missing) == 0 {
+			return d.Sha256, err
+		}
+	}
+	client, err := fetch.New(j.machine)
+	if err != nil {
+		return nil, err
+	}
+	dir, err := os.OpenRoot(j.path(""))
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	const name = "download"
+	want := desired.DigestOf(d)
+	if err := client.File(ctx, dir, name, d.Urls, want.NewHash(), want, maxDownload); err != nil {
+		return nil, err
+	}
+	digest, err := j.uploadFile(ctx, j.path(name))
+	return digest, errors.Join(err, dir.Remove(name))
+}

@@ -1,0 +1,36 @@
+package debindex
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+)
+
+func TestRelationsCompareVersions(t *testing.T) {
+	for text, want := range map[string]bool{
+		"a": true, "a:any (= 1.10)": true, "a (>= 1.9)": true, "a(<=1.10)": true, "a (>> 1.10~rc1)": true,
+		"a (<< 1.10)": false, "a (>> 1.10)": false, "a (= 1.9)": false, "a (>= 1:1)": false,
+	} {
+		if r := Relations(text)[0][0]; r.Name != "a" || r.Allows("1.10") != want {
+			t.Errorf("%q gives %+v; want that it allows 1.10: %t", text, r, want)
+		}
+	}
+}
+
+// FuzzScan checks that no text makes a rewritten stanza name another file, or become two stanzas.
+func FuzzScan(f *testing.F) {
+	f.Add([]byte("Package: a\nfilename: x\nDepends: b (>= 1) | c:any,\n d\nDescription: e\n Filename: y\n\n\nPackage: b\nFilename: z"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		_ = Scan(bytes.NewReader(text), func(stanza []byte) {
+			p := Parse(stanza)
+			for _, r := range slices.Concat(Relations(p.Depends)...) {
+				r.Allows(p.Version)
+			}
+			var files []string
+			_ = Scan(bytes.NewReader(WithField(stanza, "Filename", "ours")), func(again []byte) { files = append(files, Field(again, "Filename")) })
+			if !slices.Equal(files, []string{"ours"}) {
+				t.Errorf("%q names the files %q", stanza, files)
+			}
+		})
+	})
+}

@@ -1,0 +1,171 @@
+//go:build linux
+
+package lock
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/ProtonMail/go-crypto/openpgp"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/pkg/resolve"
+	"github.com/provisionr/provisionr/agent/resource/repo"
+	"github.com/provisionr/provisionr/e2e/support/need"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// uploads is a machine's view of the servers' files.
+type uploads struct{ directory }
+
+func (u uploads) Get(_ context.Context, digest []byte, w io.Writer) error {
+	_, err := w.Write(must(os.ReadFile(u.path(digest))))
+	return err
+}
+
+func (u uploads) Put(_ context.Context, _ []byte, _ int64, r io.Reader) error {
+	u.add(must(io.ReadAll(r)))
+	return nil
+}
+
+func (u uploads) Missing(ctx context.Context, digests [][]byte) ([][]byte, error) {
+	return slices.DeleteFunc(slices.Clone(digests), func(d []byte) bool { return u.Replicate(ctx, [][]byte{d}) == nil }), nil
+}
+
+// aptWorld is a world whose machines resolve with the real apt, in a temporary directory and against a local repository.
+type aptWorld struct {
+	*world
+	t      *testing.T
+	root   string
+	served sync.Map
+}
+
+func newAptWorld(t *testing.T, installed ...string) *aptWorld {
+	need.Program(t, "apt-get")
+	t.Parallel()
+	w := &aptWorld{world: newWorld(t), t: t, root: t.TempDir()}
+	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		if content, ok := w.served.Load(path.Clean(r.URL.Path)); ok {
+			fmt.Fprint(out, content)
+		} else {
+			http.NotFound(out, r)
+		}
+	}))
+	t.Cleanup(server.Close)
+	w.pool.Spec.Repositories[0].Uris, w.pool.Spec.Repositories[0].Components = []string{server.URL}, []string{"main"}
+	w.write("etc/apt/apt.conf.d/test", `APT::Sandbox::User "root";`)
+	w.write("var/lib/apt/lists/lock", "")
+	w.write("var/lib/dpkg/status", strings.ReplaceAll(listOf(installed...), "\n\n", "\nStatus: install ok installed\n\n"))
+	machine := &resolve.Resolver{Host: &host.Host{Root: w.root, Stored: uploads{w.files}}, WriteSources: repo.WriteAptSources}
+	w.answer = func(_ string, q *agentv1.ResolvePackages) (*agentv1.Resolution, error) {
+		return machine.Resolve(t.Context(), &agentv1.MachineComponent{Os: &agentv1.OperatingSystem{Distribution: "debian"}}, q)
+	}
+	return w
+}
+
+func (w *aptWorld) write(name, content string) {
+	check(os.MkdirAll(filepath.Dir(filepath.Join(w.root, name)), 0o755))
+	check(os.WriteFile(filepath.Join(w.root, name), []byte(content), 0o644))
+}
+
+// publish replaces the packages of a suite. The suite "./" is flat.
+func (w *aptWorld) publish(suite string, packages ...string) {
+	dir, name, list := "/dists/"+suite+"/", "main/binary-"+runtime.GOARCH+"/Packages", listOf(packages...)
+	if suite == "./" {
+		dir, name = "/", "Packages"
+	}
+	text := releaseFile(suite, name, list)
+	var signature bytes.Buffer
+	check(openpgp.ArmoredDetachSign(&signature, w.Entity, strings.NewReader(text), nil))
+	w.served.Store(dir+"Release", text)
+	w.served.Store(dir+"Release.gpg", signature.String()+"\n")
+	w.served.Store(dir+name, list)
+	for _, p := range packages {
+		file := strings.Join(strings.Fields(p)[:2], "_") + ".deb"
+		w.served.Store("/"+file, file)
+	}
+}
+
+// expect resolves, compares the result, and gives it to the pool.
+func (w *aptWorld) expect(upgrade agentv1.ResolvePackages_Upgrade, want string) {
+	w.t.Helper()
+	lock, err := w.resolve(w.t.Context(), w.pool, &agentv1.ResolvePackages{Upgrade: upgrade}, 0)
+	var got []string
+	for _, p := range lock.GetPackages() {
+		line := p.Name + " " + p.Version
+		if !p.Required {
+			line += " optional"
+		}
+		if p.Security {
+			line += " security"
+		}
+		got = append(got, line)
+	}
+	if err != nil || strings.Join(got, ", ") != want {
+		w.t.Fatalf("got %q, %v; want %s", got, err, want)
+	}
+	w.use(lock)
+}
+
+const (
+	noUpgrades       = agentv1.ResolvePackages_UPGRADE_UNSPECIFIED
+	securityUpgrades = agentv1.ResolvePackages_UPGRADE_SECURITY
+	allUpgrades      = agentv1.ResolvePackages_UPGRADE_ALL
+)
+
+func TestAptKeepsVersionsUntilAnUpdate(t *testing.T) {
+	w := newAptWorld(t, "libc 0", "shell 1")
+	w.publish("stable", "app 1 lib (= 1), libc", "lib 1", "libc 1", "shell 2")
+	w.expect(noUpgrades, "app 1, lib 1, libc 1, shell 1 optional")
+	w.served.Clear()
+	w.publish("stable", "app 2 lib (= 2), libc", "lib 2", "libc 2", "shell 2", "tool 1 lib")
+	w.pool.Spec.Packages = append(w.pool.Spec.Packages, &provisionrv1.Package{Name: "tool"})
+	w.expect(noUpgrades, "app 1, lib 1, libc 1, shell 1 optional, tool 1")
+	w.expect(allUpgrades, "app 2, lib 2, libc 2, shell 2 optional, tool 1")
+	w.served.Clear()
+	w.pool.Spec.Packages = w.pool.Spec.Packages[1:]
+	w.expect(noUpgrades, "app 2 optional, lib 2, libc 2 optional, shell 2 optional, tool 1")
+}
+
+func TestAptPinInAFlatRepositoryBringsItsLibraryAndStays(t *testing.T) {
+	w := newAptWorld(t, "app 2 lib (= 2)", "lib 2")
+	w.pool.Spec.Repositories[0].Suites, w.pool.Spec.Repositories[0].Components = []string{"./"}, nil
+	w.pool.Spec.Packages[0] = &provisionrv1.Package{Name: "app", Version: "1", Repository: "vendor"}
+	w.publish("./", "app 1 lib (= 1)", "lib 1", "app 2 lib (= 2)", "lib 2")
+	w.expect(noUpgrades, "app 1, lib 1")
+	w.expect(allUpgrades, "app 1, lib 1")
+}
+
+func TestAptSecurityUpdateSparesHeldPackagesAndTheRestOfAnAdoptedMachine(t *testing.T) {
+	w := newAptWorld(t, "app 1 lib, ssl", "lib 1", "ssl 1", "theirs 1")
+	static := &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Static{Static: &provisionrv1.StaticProvider{}}}
+	w.put(&provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "cloud"}, Spec: static})
+	w.pool.Spec.Repositories[0].Suites, w.pool.Spec.Packages[0].Hold = []string{"stable", "stable-security"}, true
+	w.publish("stable", "app 1 lib, ssl", "lib 1", "lib 2", "ssl 1", "theirs 1")
+	w.publish("stable-security", "app 2 lib, ssl", "ssl 2", "theirs 2")
+	w.expect(noUpgrades, "app 1, lib 1, ssl 1")
+	w.expect(securityUpgrades, "app 1, lib 1, ssl 2 security")
+}
+
+func TestAptFollowsANewKey(t *testing.T) {
+	w := newAptWorld(t)
+	w.publish("stable", "app 1")
+	w.expect(noUpgrades, "app 1")
+	w.vendor = newVendor()
+	w.pool.Spec.Repositories[0].SignedBy = w.key
+	w.publish("stable", "app 1", "app 2")
+	w.expect(noUpgrades, "app 1")
+}

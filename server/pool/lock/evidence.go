@@ -1,0 +1,220 @@
+package lock
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/sha512"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/ProtonMail/go-crypto/openpgp"
+	"github.com/klauspost/compress/zstd"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/debindex"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Larger evidence is refused. maxList bounds an unpacked list of packages, maxWindow the memory to unpack it, maxSigned any other file
+// and the stanzas taken from one list, and maxEvidence the number of lists and keys.
+const maxList, maxWindow, maxSigned, maxEvidence = 1 << 30, 32 << 20, 32 << 20, 1024
+
+// findings is what the evidence shows about the packages of a lock.
+type findings struct {
+	// stanzas has the signed description of each package whose file is vouched for, by name.
+	stanzas map[string][]byte
+	// used is the part of the evidence that is needed to show it again.
+	used *agentv1.PackageEvidence
+	// doubts says why lists were not accepted.
+	doubts []string
+}
+
+// examiner checks evidence against the inputs of a lock.
+type examiner struct {
+	findings
+	store
+	inputs
+	// open has the packages that nothing has vouched for yet, by name.
+	open map[string]*provisionrv1.LockedPackage
+	// repositoryKeys has the manifest's keys by repository.
+	repositoryKeys map[string]openpgp.EntityList
+	systemKeys     openpgp.EntityList
+}
+
+// examine looks for the packages' files in the signed lists. Earlier lists are preferred, so that old ones drop out of a lock.
+func (s store) examine(ctx context.Context, in inputs, packages []*provisionrv1.LockedPackage, given *agentv1.PackageEvidence) (findings, error) {
+	if len(given.GetIndexes())+len(given.GetKeys()) > maxEvidence {
+		return findings{}, errs.New(errs.Exhausted, "the lock rests on more than %d package lists and keys", maxEvidence)
+	}
+	e := &examiner{
+		findings: findings{stanzas: map[string][]byte{}, used: &agentv1.PackageEvidence{}}, store: s, inputs: in,
+		open: map[string]*provisionrv1.LockedPackage{}, repositoryKeys: map[string]openpgp.EntityList{},
+	}
+	for _, p := range packages {
+		if p.GetFile() != nil {
+			e.open[p.Name] = p
+		}
+	}
+	for _, digest := range given.GetKeys() {
+		if err := e.addKeys(ctx, digest); err != nil {
+			return findings{}, err
+		}
+	}
+	for _, index := range given.GetIndexes() {
+		if len(e.open) == 0 {
+			break
+		}
+		if err := e.addIndex(ctx, index); err != nil {
+			return findings{}, err
+		}
+	}
+	return e.findings, nil
+}
+
+// addKeys reads a file with keys. The key of a repository is always kept, because machines get it from the servers too.
+func (e *examiner) addKeys(ctx context.Context, digest []byte) error {
+	if slices.ContainsFunc(e.used.Keys, func(known []byte) bool { return bytes.Equal(known, digest) }) {
+		return nil
+	}
+	file, err := e.read(ctx, digest)
+	if err != nil {
+		return err
+	}
+	keys := readKeys(file)
+	ofSystem := keysOf(e.distribution, keys)
+	e.systemKeys = append(e.systemKeys, ofSystem...)
+	used := len(ofSystem) > 0
+	for name, r := range e.repositories {
+		if r.key == hex.EncodeToString(digest) {
+			e.repositoryKeys[name], used = keys, true
+		}
+	}
+	if used {
+		e.used.Keys = append(e.used.Keys, digest)
+	}
+	return nil
+}
+
+// addIndex takes the stanzas of open packages from a list, if one of the pool's sources has signed it.
+func (e *examiner) addIndex(ctx context.Context, index *agentv1.SignedIndex) error {
+	file, err := e.read(ctx, index.GetRelease())
+	var signature []byte
+	if err == nil && len(index.GetSignature()) > 0 {
+		signature, err = e.read(ctx, index.GetSignature())
+	}
+	if err != nil {
+		return err
+	}
+	r := parseRelease(file, signature)
+	var signers []string
+	for name, keys := range e.repositoryKeys {
+		if slices.ContainsFunc(e.repositories[name].suites, r.isSuite) && signedBy(keys, r.text, r.signature) {
+			signers = append(signers, name)
+		}
+	}
+	suite := cmp.Or(r.field("Codename"), r.field("Suite"))
+	if len(signers) == 0 && !(r.isOfSystem(e.distribution, e.release) && signedBy(e.systemKeys, r.text, r.signature)) {
+		e.doubts = append(e.doubts, fmt.Sprintf("suite %.64q is not one of the pool's, or is signed with another key", suite))
+		return nil
+	}
+	list, err := e.Open(ctx, index.GetPackages())
+	if err != nil {
+		return err
+	}
+	defer list.Close()
+	found, err := e.search(list, r)
+	if err != nil {
+		e.doubts = append(e.doubts, fmt.Sprintf("a package list of suite %.64q is not valid: %v", suite, err))
+		return nil
+	}
+	maps.DeleteFunc(found, func(name string, _ []byte) bool {
+		origin := e.packages[name].repository
+		return origin != "" && !slices.Contains(signers, origin)
+	})
+	for name, stanza := range found {
+		e.stanzas[name] = stanza
+		delete(e.open, name)
+	}
+	if len(found) > 0 {
+		e.used.Indexes = append(e.used.Indexes, index)
+	}
+	return nil
+}
+
+// search returns the stanzas that a compressed list has for the open packages. It fails unless the Release file names that list.
+func (e *examiner) search(list io.Reader, r release) (map[string][]byte, error) {
+	text, err := zstd.NewReader(list, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+	if err != nil {
+		return nil, err
+	}
+	defer text.Close()
+	field, sum := "SHA256", sha256.New()
+	if r.field(field) == "" {
+		field, sum = "SHA512", sha512.New()
+	}
+	found, size := map[string][]byte{}, 0
+	err = debindex.Scan(io.TeeReader(io.LimitReader(text, maxList), sum), func(stanza []byte) {
+		want := e.open[debindex.Field(stanza, "Package")]
+		if want == nil || size > maxSigned {
+			return
+		}
+		p := debindex.Parse(stanza)
+		if p.Version == want.Version && p.Architecture == want.Architecture && p.SHA256 == hex.EncodeToString(want.File.Sha256) {
+			found[want.Name], size = bytes.Clone(stanza), size+len(stanza)
+		}
+	})
+	if err == nil && !r.lists(field, sum.Sum(nil)) {
+		err = errs.New(errs.Invalid, "it is not the one that was signed")
+	}
+	return found, err
+}
+
+// evidenceOf returns the evidence of a lock, which may be nil. The first of its files describes the others.
+func (s store) evidenceOf(ctx context.Context, lock *provisionrv1.PackageLock) (*agentv1.PackageEvidence, error) {
+	evidence := &agentv1.PackageEvidence{}
+	if len(lock.GetEvidence()) == 0 {
+		return evidence, nil
+	}
+	encoded, err := s.read(ctx, lock.Evidence[0].GetSha256())
+	if err != nil {
+		return nil, err
+	}
+	if err := proto.Unmarshal(encoded, evidence); err != nil {
+		return nil, errs.New(errs.Invalid, "cannot read the evidence of lock %s: %w", lock.Id, err)
+	}
+	return evidence, nil
+}
+
+// saveEvidence returns the files that evidenceOf reads.
+func (s store) saveEvidence(ctx context.Context, evidence *agentv1.PackageEvidence) ([]*provisionrv1.LockedFile, error) {
+	encoded, err := proto.Marshal(evidence)
+	if err != nil {
+		return nil, err
+	}
+	description, err := s.write(ctx, encoded)
+	if err != nil {
+		return nil, err
+	}
+	files, digests := []*provisionrv1.LockedFile{description}, slices.Clone(evidence.Keys)
+	for _, index := range evidence.Indexes {
+		digests = append(digests, index.Release, index.Packages)
+		if len(index.Signature) > 0 {
+			digests = append(digests, index.Signature)
+		}
+	}
+	for _, digest := range digests {
+		f, err := s.describe(ctx, digest)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, f)
+	}
+	return files, nil
+}

@@ -1,0 +1,193 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// maxResolving bounds the pools that resolve at once, and maxUpgrading how many may when an automatic upgrade begins. Others wait.
+	maxResolving, maxUpgrading = 16, 4
+	// The pause after a failure doubles from firstRetry to lastRetry.
+	firstRetry, lastRetry = 2 * time.Second, 5 * time.Minute
+	// lookAgain is the time between two passes while a generation is pending, because sessions are not part of the state.
+	lookAgain = 200 * time.Millisecond
+	// idle is the longest time between two passes.
+	idle = 10 * time.Minute
+)
+
+// task is the resolution of a pending generation or, if generation is 0, the automatic upgrade of a pool.
+type task struct {
+	pool, uid  string
+	generation uint64
+}
+
+// progress is what the leader remembers about a task.
+type progress struct {
+	failures  int
+	notBefore time.Time
+	// cancel is set while the task runs.
+	cancel context.CancelFunc
+}
+
+type outcome struct {
+	task
+	err error
+}
+
+// loop is the state of Run.
+type loop struct {
+	*Resolver
+	tasks map[task]*progress
+	// busy has the pools for which a task runs.
+	busy     map[string]bool
+	outcomes chan outcome
+	workers  sync.WaitGroup
+	// wake is when the next pass is due, even if nothing changes.
+	wake time.Time
+}
+
+// Run resolves pending generations, starts automatic upgrades and forgets unused locks. It works until ctx ends, which must happen when
+// this member stops leading.
+func (r *Resolver) Run(ctx context.Context) error {
+	l := &loop{Resolver: r, tasks: map[task]*progress{}, busy: map[string]bool{}, outcomes: make(chan outcome, maxResolving)}
+	defer l.workers.Wait()
+	hourly := time.NewTicker(time.Hour)
+	defer hourly.Stop()
+	for {
+		changed, began := r.Store.Watch(state.TablePools, state.TableRevisions), time.Now()
+		l.pass(ctx, r.Store.Read())
+		times.Sleep(ctx, min(20*time.Since(began), time.Second)) // Many pools must not keep a processor busy.
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case o := <-l.outcomes:
+			l.finish(o)
+		case <-hourly.C:
+			r.forgetUnused(ctx)
+		case <-changed:
+		case <-time.After(time.Until(l.wake)):
+		}
+	}
+}
+
+// pass starts the tasks that are due, and ends those that are no longer needed.
+func (l *loop) pass(ctx context.Context, s *state.Snapshot) {
+	l.wake = time.Now().Add(idle)
+	connected := sync.OnceValue(func() map[string]bool { machines, _ := l.Agents.Connected(); return machines })
+	needed := map[task]bool{}
+	for p := range s.Pools() {
+		t := task{pool: p.GetMetadata().GetName(), uid: p.GetMetadata().GetUid()}
+		if p.GetMetadata().GetDeleted() != nil {
+			continue
+		}
+		if upgradesItself(p) {
+			needed[t] = true
+			if l.isDue(t, maxUpgrading) && mayUpgrade(s, p) && len(candidates(s, p, connected())) > 0 {
+				l.start(ctx, t, func(ctx context.Context) error { return l.upgrade(ctx, p) })
+			}
+		}
+		// New machines get the settled generation, so that one needs its lock too.
+		for _, t.generation = range []uint64{p.GetMetadata().GetGeneration(), p.GetRollout().GetSettled()} {
+			at := s.PoolAt(p, t.generation)
+			if at.GetMetadata().GetGeneration() != t.generation || !s.LockPending(at) {
+				continue
+			}
+			if needed[t] = true; !l.isDue(t, maxResolving) || !s.HasMachines(t.pool) && p.GetSpec().GetSize() == 0 {
+				continue
+			}
+			if failures := l.tasks[t].failures; len(candidates(s, at, connected())) > 0 {
+				l.start(ctx, t, func(ctx context.Context) error { return l.resolvePending(ctx, at, failures) })
+			} else {
+				l.wake = times.Earliest(l.wake, time.Now().Add(lookAgain))
+			}
+		}
+	}
+	maps.DeleteFunc(l.tasks, func(t task, p *progress) bool {
+		if !needed[t] && p.cancel != nil {
+			p.cancel()
+		}
+		return !needed[t] && p.cancel == nil
+	})
+}
+
+// isDue reports whether a task may start now. If it is too early, the next pass is at its time at the latest.
+func (l *loop) isDue(t task, limit int) bool {
+	if l.tasks[t] == nil {
+		l.tasks[t] = &progress{}
+	}
+	if at := l.tasks[t].notBefore; at.After(time.Now()) {
+		l.wake = times.Earliest(l.wake, at)
+		return false
+	}
+	return !l.busy[t.pool] && len(l.busy) < limit
+}
+
+func (l *loop) start(ctx context.Context, t task, work func(context.Context) error) {
+	ctx, cancel := context.WithCancel(ctx)
+	l.busy[t.pool], l.tasks[t].cancel = true, cancel
+	l.workers.Go(func() {
+		defer cancel()
+		err := work(ctx)
+		if err != nil && ctx.Err() == nil {
+			l.Logger.Warn("cannot resolve the packages of a pool", "pool", t.pool, "error", err)
+		}
+		l.outcomes <- outcome{t, err}
+	})
+}
+
+// finish decides when a task runs again, if it is still needed then.
+func (l *loop) finish(o outcome) {
+	p := l.tasks[o.task]
+	delete(l.busy, o.pool)
+	pause := upgradeEvery
+	if o.generation != 0 {
+		pause = min(firstRetry<<min(p.failures, 10), lastRetry)
+		p.failures++
+	} else if o.err != nil {
+		pause = upgradeRetry
+	}
+	p.cancel, p.notBefore = nil, time.Now().Add(pause)
+}
+
+// resolvePending gives a generation its lock, or records why it cannot.
+func (r *Resolver) resolvePending(ctx context.Context, p *provisionrv1.Pool, failures int) error {
+	name := p.GetMetadata().GetName()
+	lock, err := r.resolve(ctx, p, &agentv1.ResolvePackages{}, failures)
+	if err == nil {
+		err = r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SetLock{SetLock: &raftlogv1.SetLock{Pool: name, Id: lock.Id}}})
+	}
+	// A recorded failure ends the user's wait, so a session that broke gets a second try first.
+	interrupted := failures == 0 && (errs.Is(err, errs.Canceled) || errs.Is(err, errs.Unavailable))
+	if err == nil || ctx.Err() != nil || interrupted || explain(err) == r.Store.Read().CurrentRevision(p).GetLockFailure() {
+		return err
+	}
+	record := &raftlogv1.RecordLockFailure{Pool: name, Generation: p.GetMetadata().GetGeneration(), Reason: explain(err)}
+	return errors.Join(err, r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordLockFailure{RecordLockFailure: record}}))
+}
+
+// explain returns an error with its remedy, on one line.
+func explain(err error) string {
+	return strings.ReplaceAll(strings.TrimSpace(err.Error()+"\n"+errs.HintOf(err)), "\n", "; ")
+}
+
+func (r *Resolver) forgetUnused(ctx context.Context) {
+	ids := r.Store.Read().ExpiredLocks(time.Now())
+	if len(ids) == 0 {
+		return
+	}
+	if err := r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_ForgetLocks{ForgetLocks: &raftlogv1.ForgetLocks{Ids: ids}}}); err != nil {
+		r.Logger.Warn("cannot forget unused package locks", "error", err)
+	}
+}

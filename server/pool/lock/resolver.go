@@ -1,0 +1,200 @@
+package lock
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// resolveTimeout bounds one machine's attempt, with its downloads and uploads.
+	resolveTimeout = 30 * time.Minute
+	// maxAsked is the number of machines that are tried before an attempt counts as failed.
+	maxAsked = 2
+	// agentLevel is the feature level from which agents resolve packages.
+	agentLevel = 8
+)
+
+// Resolver makes locks. Only Run needs the leader. All fields are required.
+type Resolver struct {
+	Store interface {
+		Read() *state.Snapshot
+		Watch(tables ...state.Table) <-chan struct{}
+	}
+	// Commit commits a command and waits until the local state has it.
+	Commit func(context.Context, *raftlogv1.Command) error
+	Agents interface {
+		Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
+		Connected() (machines map[string]bool, complete bool)
+	}
+	Files  Files
+	Logger *slog.Logger
+}
+
+// Update stores a lock with newer versions of a pool's packages, or of the named ones, and leaves the pool as it is. If there is nothing
+// to update, it returns the pool's lock.
+func (r *Resolver) Update(ctx context.Context, p *provisionrv1.Pool, securityOnly bool, names []string) (*provisionrv1.PackageLock, error) {
+	q := &agentv1.ResolvePackages{Upgrade: agentv1.ResolvePackages_UPGRADE_ALL, Names: names}
+	if securityOnly {
+		q.Upgrade = agentv1.ResolvePackages_UPGRADE_SECURITY
+	}
+	return r.resolve(ctx, p, q, 0)
+}
+
+// Import checks a lock from another cluster, whose files are in Files already, and stores it.
+func (r *Resolver) Import(ctx context.Context, lock *provisionrv1.PackageLock) error {
+	files := store{r.Files}
+	evidence, err := files.evidenceOf(ctx, lock)
+	if err != nil {
+		return err
+	}
+	checked := proto.CloneOf(lock)
+	if err := files.verify(ctx, checked, evidence); err != nil {
+		return errs.New(errs.KindOf(err), "cannot import lock %.64s: %v", lock.GetId(), err).WithHint(exportAgain)
+	}
+	if checked.Id != lock.Id {
+		return errs.New(errs.Invalid, "cannot import lock %.64s: its signed files do not give that ID", lock.Id).WithHint(exportAgain)
+	}
+	return r.save(ctx, checked)
+}
+
+const exportAgain = "export it again from a pool of real machines, with `provisionr lock export`"
+
+// save makes a lock's files durable, and then commits it.
+func (r *Resolver) save(ctx context.Context, lock *provisionrv1.PackageLock) error {
+	var digests [][]byte
+	for f := range state.LockFiles(lock) {
+		digests = append(digests, f.Sha256)
+	}
+	if err := r.Files.Replicate(ctx, digests); err != nil {
+		return fmt.Errorf("cannot store the files of the lock: %w", err)
+	}
+	return r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_StoreLock{StoreLock: &raftlogv1.StoreLock{Lock: lock}}})
+}
+
+// candidates returns the machines that can resolve for a pool at a generation, in the order of their slots.
+func candidates(s *state.Snapshot, p *provisionrv1.Pool, connected map[string]bool) (machines []*provisionrv1.Machine) {
+	name := p.GetMetadata().GetName()
+	for m := range s.MachinesOf(name) {
+		if !connected[m.GetMetadata().GetName()] || !state.SamePlatform(p.GetSpec(), m.GetSpec()) {
+			continue
+		}
+		has := cmp.Or(m.GetStatus().GetAgent().GetPoolGeneration(), state.Wanted(s.Pool(name), m))
+		if state.SameAptSettings(p.GetSpec(), s.PoolAt(s.Pool(name), has).GetSpec()) {
+			machines = append(machines, m)
+		}
+	}
+	slices.SortStableFunc(machines, func(a, b *provisionrv1.Machine) int { return cmp.Compare(a.Spec.GetIndex(), b.Spec.GetIndex()) })
+	return machines
+}
+
+// resolve makes and stores a lock for a pool at a generation. After earlier failures it begins with other machines.
+func (r *Resolver) resolve(ctx context.Context, p *provisionrv1.Pool, q *agentv1.ResolvePackages, failures int) (*provisionrv1.PackageLock, error) {
+	s, name := r.Store.Read(), p.GetMetadata().GetName()
+	connected, _ := r.Agents.Connected()
+	machines := candidates(s, p, connected)
+	if len(machines) == 0 {
+		return nil, errs.New(errs.Conflict, "pool %s has no connected machine that can resolve its packages", name).
+			WithHint("`provisionr status %s` shows its machines", name)
+	}
+	previous := cmp.Or(s.LockOf(p), s.PreviousLock(p))
+	if (store{r.Files}).hasLost(ctx, previous) {
+		previous = nil // The machine then keeps its installed versions, and uploads them again.
+	}
+	if err := (store{r.Files}).completeRequest(ctx, q, s, p, previous); err != nil {
+		return nil, err
+	}
+	var failed error
+	for i := range min(maxAsked, len(machines)) {
+		lock, err := r.resolveOn(ctx, machines[(failures*maxAsked+i)%len(machines)], q, state.LockInputs(p.GetSpec()), previous)
+		switch {
+		case err != nil:
+			failed = cmp.Or(failed, err)
+		case state.LockFits(previous, p.GetSpec()) && !upgrades(previous, lock):
+			return previous, nil
+		default:
+			return lock, r.save(ctx, lock)
+		}
+	}
+	return nil, failed
+}
+
+// resolveOn asks one machine, and returns its verified answer.
+func (r *Resolver) resolveOn(
+	ctx context.Context, m *provisionrv1.Machine, q *agentv1.ResolvePackages, inputs []string, previous *provisionrv1.PackageLock,
+) (*provisionrv1.PackageLock, error) {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	answer, err := r.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_ResolvePackages{ResolvePackages: q}})
+	if agent := m.GetStatus().GetAgent(); err != nil && agent != nil && agent.Level < agentLevel {
+		return nil, errs.New(errs.Unsupported, "the agent of %s is too old to resolve packages", m.Spec.GetSlot()).
+			WithHint("run `provisionr agents upgrade %s`", m.Spec.GetPool())
+	}
+	if err != nil {
+		return nil, err
+	}
+	files, resolution := store{r.Files}, answer.GetResolution()
+	draft := &provisionrv1.PackageLock{Inputs: inputs, Architecture: resolution.GetArchitecture(), Created: timestamppb.Now()}
+	if r.Store.Read().Provider(m.Spec.GetProvider()).GetSpec().GetSim() != nil && len(resolution.GetPackages()) == 0 {
+		// A simulated machine has no packages, so there is nothing to verify.
+		draft.Id, draft.Architecture = state.LockID(draft), state.Architecture(m)
+		draft.Index, err = files.write(ctx, nil)
+		return draft, err
+	}
+	fillDraft(draft, resolution, previous)
+	earlier, err := files.evidenceOf(ctx, previous)
+	if err != nil {
+		return nil, err
+	}
+	return draft, files.verify(ctx, draft, &agentv1.PackageEvidence{
+		Indexes: slices.Concat(resolution.GetEvidence().GetIndexes(), earlier.Indexes),
+		Keys:    slices.Concat(resolution.GetEvidence().GetKeys(), earlier.Keys),
+	})
+}
+
+// fillDraft adds the packages of a resolution to a draft, and all files that may be its downloads.
+func fillDraft(draft *provisionrv1.PackageLock, resolution *agentv1.Resolution, previous *provisionrv1.PackageLock) {
+	before := byName(previous)
+	for _, p := range resolution.GetPackages() {
+		locked := &provisionrv1.LockedPackage{Name: p.Name, Architecture: p.Architecture, Version: p.Version, Required: p.Required, Security: p.Security}
+		if len(p.Sha256) > 0 {
+			locked.File = &provisionrv1.LockedFile{Sha256: p.Sha256}
+		}
+		if old := before[p.Name]; old != nil && old.Version == p.Version {
+			locked.Security = old.Security
+		}
+		draft.Packages = append(draft.Packages, locked)
+	}
+	draft.Downloads = slices.Clone(previous.GetDownloads())
+	for _, digest := range resolution.GetDownloads() {
+		draft.Downloads = append(draft.Downloads, &provisionrv1.LockedFile{Sha256: digest})
+	}
+}
+
+// upgrades reports whether a lock has a file for a version that the previous one lacks. Other differences change no machine.
+func upgrades(previous, next *provisionrv1.PackageLock) bool {
+	before := byName(previous)
+	return slices.ContainsFunc(next.Packages, func(p *provisionrv1.LockedPackage) bool {
+		return p.File != nil && before[p.Name].GetVersion() != p.Version
+	})
+}
+
+func byName(lock *provisionrv1.PackageLock) map[string]*provisionrv1.LockedPackage {
+	packages := map[string]*provisionrv1.LockedPackage{}
+	for _, p := range lock.GetPackages() {
+		packages[p.Name] = p
+	}
+	return packages
+}

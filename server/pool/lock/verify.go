@@ -1,0 +1,95 @@
+package lock
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/debindex"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxPackages bounds a lock, which is one command in the log.
+const maxPackages = 6000
+
+// word matches the name, version or architecture of a package.
+var word = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9+.:~_-]{0,199}$`)
+
+// verify checks a draft against evidence, and completes it with its index, evidence, sizes and ID. A package that is not required loses its
+// file if nothing vouches for it, and then counts as a part of the image.
+func (s store) verify(ctx context.Context, draft *provisionrv1.PackageLock, evidence *agentv1.PackageEvidence) error {
+	slices.SortFunc(draft.Packages, func(a, b *provisionrv1.LockedPackage) int { return cmp.Compare(a.Name, b.Name) })
+	if err := checkForm(draft); err != nil {
+		return err
+	}
+	in := parseInputs(draft.Inputs)
+	found, err := s.examine(ctx, in, draft.Packages, evidence)
+	if err != nil {
+		return err
+	}
+	var index []byte
+	for _, p := range draft.Packages {
+		switch stanza := found.stanzas[p.Name]; {
+		case stanza != nil:
+			p.File.Size = debindex.Parse(stanza).Size
+			index = append(index, debindex.WithField(stanza, "Filename", fmt.Sprintf("./%x.deb", p.File.Sha256))...)
+		case p.Required:
+			reasons := append([]string{"no signed list of the distribution or of the pool's repositories has its file"}, found.doubts...)
+			return errs.New(errs.Invalid, "cannot verify %s %s: %s", p.Name, p.Version, strings.Join(reasons[:min(len(reasons), 3)], "; ")).
+				WithHint("list the repository that it comes from under repositories, with its suite and its key")
+		default:
+			p.File = nil
+		}
+	}
+	if err := in.checkChoice(draft.Packages, found.stanzas); err != nil {
+		return err
+	}
+	if draft.Downloads, err = s.verifyDownloads(ctx, in, draft.Downloads); err != nil {
+		return err
+	}
+	if draft.Evidence, err = s.saveEvidence(ctx, found.used); err != nil {
+		return err
+	}
+	draft.Id = state.LockID(draft)
+	draft.Index, err = s.write(ctx, index)
+	return err
+}
+
+// checkForm checks what no signature covers. The packages must be sorted.
+func checkForm(draft *provisionrv1.PackageLock) error {
+	if len(draft.Packages) > maxPackages {
+		return errs.New(errs.Exhausted, "the lock has %d packages, and at most %d are allowed", len(draft.Packages), maxPackages)
+	}
+	for i, p := range draft.Packages {
+		switch {
+		case !word.MatchString(p.Name) || !word.MatchString(p.Version) || !word.MatchString(p.Architecture):
+			return errs.New(errs.Invalid, "the lock has the invalid package %.64q %.64q", p.Name, p.Version)
+		case p.Architecture != "all" && p.Architecture != draft.Architecture:
+			return errs.New(errs.Invalid, "the lock is for %.16q, but has %s for %s", draft.Architecture, p.Name, p.Architecture)
+		case i > 0 && draft.Packages[i-1].Name == p.Name:
+			return errs.New(errs.Invalid, "the lock has %s twice", p.Name)
+		}
+	}
+	return nil
+}
+
+// verifyDownloads returns one of the files for each download of the inputs.
+func (s store) verifyDownloads(ctx context.Context, in inputs, files []*provisionrv1.LockedFile) (kept []*provisionrv1.LockedFile, _ error) {
+	found, err := s.findDownloads(ctx, in, files)
+	if err != nil {
+		return nil, err
+	}
+	for _, digest := range in.downloads {
+		if found[digest] == nil {
+			return nil, errs.New(errs.Invalid, "the lock has no file for the download with %s", digest)
+		}
+		kept = append(kept, found[digest])
+	}
+	return kept, nil
+}

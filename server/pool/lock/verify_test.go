@@ -1,0 +1,91 @@
+package lock
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestUnverifiedAnswerIsRefused(t *testing.T) {
+	type answer = agentv1.Resolution
+	for name, c := range map[string]struct {
+		want  string
+		spoil func(*world, *answer)
+	}{
+		"another file":  {"cannot verify app 1", func(w *world, r *answer) { r.Packages[0].Sha256 = w.files.add([]byte("other")) }},
+		"another key":   {"another key", func(w *world, r *answer) { r.Evidence = w.resolution(newVendor(), "stable", "app 1").Evidence }},
+		"not Debian's":  {"another key", func(w *world, r *answer) { r.Evidence = w.resolution(newVendor(), "bookworm", "app 1").Evidence }},
+		"another suite": {"not one of the pool's", func(w *world, r *answer) { r.Evidence = w.resolution(w.vendor, "unstable", "app 1").Evidence }},
+		"another list": {"not the one that was signed", func(w *world, r *answer) {
+			r.Evidence.Indexes[0].Packages = w.resolution(w.vendor, "stable", "app 1").Evidence.Indexes[0].Packages
+		}},
+		"ignored pin":      {"pinned version 2", func(w *world, _ *answer) { w.pool.Spec.Packages[0].Version = "2" }},
+		"unneeded package": {"requires tool", func(_ *world, r *answer) { r.Packages[1].Required = true }},
+		"no packages":      {"no signed file of package app", func(_ *world, r *answer) { r.Packages = nil }},
+		"no download": {"no file for the download", func(w *world, _ *answer) {
+			w.pool.Spec.Downloads = []*provisionrv1.Download{{Path: "/opt/tool", Sha256: strings.Repeat("0", 64)}}
+		}},
+	} {
+		w := newWorld(t)
+		r := w.resolution(w.vendor, "stable", "app 1", "tool 1")
+		r.Packages[1].Required = false
+		c.spoil(w, r)
+		w.answerWith(r)
+		if _, err := w.lock(t); err == nil || !strings.Contains(err.Error(), c.want) || len(w.commands) > 0 {
+			t.Errorf("%s: got %v and %d commands, want %q and none", name, err, len(w.commands), c.want)
+		}
+	}
+}
+
+func TestSimulatedMachinesNeedNoPackages(t *testing.T) {
+	w := newWorld(t)
+	simulated := &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Sim{Sim: &provisionrv1.SimProvider{}}}
+	w.put(&provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "cloud"}, Spec: simulated})
+	w.answerWith(&agentv1.Resolution{})
+	if lock, err := w.lock(t); err != nil || lock.Id == "" {
+		t.Errorf("got %v, %v", lock, err)
+	}
+}
+
+func TestKeptPackagesKeepTheirEvidenceForAnImport(t *testing.T) {
+	w := newWorld(t)
+	first, second := w.resolution(w.vendor, "stable", "app 1 lib", "lib 1"), w.resolution(w.vendor, "stable", "app 2 lib")
+	w.answerWith(first)
+	w.use(must(w.lock(t)))
+	second.Packages = append(second.Packages, first.Packages[1])
+	w.answerWith(second)
+	lock := must(w.Update(t.Context(), w.pool, false, nil))
+	other := newWorld(t)
+	for f := range state.LockFiles(lock) {
+		other.files.add(must(os.ReadFile(w.files.path(f.Sha256))))
+	}
+	if err := other.Import(t.Context(), lock); err != nil {
+		t.Fatal(err)
+	}
+	lock.Packages[1].File.Sha256 = other.files.add([]byte("other"))
+	lock.Id = state.LockID(lock)
+	if err := other.Import(t.Context(), lock); err == nil {
+		t.Error("a lock with an unsigned file was imported")
+	}
+}
+
+// FuzzRelease checks that no file passes as signed unless its text is the one that was signed.
+func FuzzRelease(f *testing.F) {
+	v := newVendor()
+	signed := v.sign(releaseFile("stable", "Packages", ""))
+	f.Add(signed)
+	f.Add(append([]byte("Codename: other\n"), signed...))
+	f.Add([]byte(v.key))
+	keys, want := readKeys([]byte(v.key)), parseRelease(signed, nil).text
+	f.Fuzz(func(t *testing.T, file []byte) {
+		readKeys(file)
+		if r := parseRelease(file, nil); signedBy(keys, r.text, r.signature) && !bytes.Equal(r.text, want) {
+			t.Errorf("%q passes as signed", r.text)
+		}
+	})
+}
