@@ -86,6 +86,8 @@ type Parts struct {
 	SSHPort func(*desired.State, *host.Host) uint32
 	// Updates lists the pending package updates. Optional.
 	Updates *pkg.Updates
+	// Resolve chooses the versions for a package lock. Optional.
+	Resolve func(context.Context, *agentv1.MachineComponent, *agentv1.ResolvePackages) (*agentv1.Resolution, error)
 	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// Published proves the ports in the pool's endpoints. Optional.
@@ -228,6 +230,7 @@ func (a *Agent) wire(boot string) (err error) {
 	if err != nil {
 		return err
 	}
+	c.Host.Stored = a.link.Files()
 	a.secrets, a.programs = secrets.New(c.Host, a.link.Secrets), programs.New(c.Host, a.link)
 	a.canary, a.confirming = newListener("canary", c.Parts.Canary), newListener("confirmations", nil)
 	if c.Parts.Confirm != nil {
@@ -419,8 +422,8 @@ func notify(c chan<- struct{}) {
 // handleRun reports a finished run and schedules proofs.
 func (a *Agent) handleRun(r converge.Report) {
 	before := a.lastRun.Swap(r.Run)
-	if before == nil {
-		// Once a run is reported, the machine may serve.
+	if (before == nil || before.AwaitsLock()) && !r.Run.AwaitsLock() {
+		// Once a run is reported that did not wait for the package lock, the machine may serve.
 		if err := a.config.Host.Remove(cloudinit.FirstBootPath); err != nil {
 			a.config.Logger.Warn("cannot record the end of the first boot", "error", err)
 		}

@@ -97,6 +97,7 @@ func (m membership) complete(status *provisionrv1.MemberStatus) {
 	status.Sessions = uint32(len(machines))
 	status.Behind = m.server.hub.Behind()
 	status.DnsQueries = m.server.names.QueriesPerMinute()
+	status.FilesError, status.FilesBytes = m.server.files.Problem(), uint64(m.server.files.Size())
 	var disk unix.Statfs_t
 	if err := unix.Statfs(m.server.config.DataDir, &disk); err == nil {
 		status.DiskSizeBytes, status.DiskAvailableBytes = disk.Blocks*uint64(disk.Bsize), disk.Bavail*uint64(disk.Bsize)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/filestore"
 	"github.com/provisionr/provisionr/server/cluster/hosting"
 	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/machine/session"
@@ -17,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
-// serveMembers creates the hub of agents, and serves it, Raft and the providers to the other members.
+// serveMembers creates the hub of agents, and serves it, Raft, the files and the providers to the other members.
 func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listener net.Listener, options []grpc.ServerOption) (err error) {
 	s.node = s.member.Node
 	s.hub, err = session.New(session.Config{
@@ -32,6 +33,12 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	service.ReadCopy = s.copies().Read
 	rpc := transport.NewServer(service, options...)
 	c := &s.config
+	disk, err := filestore.OpenDisk(c.DataDir, c.Name, c.Logger.With("part", "files"))
+	if err != nil {
+		return err
+	}
+	disk.Register(rpc)
+	s.files = filestore.New(filestore.Config{Disk: disk, State: s.store, Cluster: s.node, Conn: s.member.Conns.Conn})
 	s.providers, err = hosting.New(hosting.Config{
 		Kinds: c.Kinds, Store: s.store, Conns: s.member.Conns, Leads: s.node.IsLeader,
 		Env: provider.Env{

@@ -27,6 +27,7 @@ import (
 	"github.com/provisionr/provisionr/server/machine/session"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/pool/bake"
+	"github.com/provisionr/provisionr/server/pool/lock"
 	"github.com/provisionr/provisionr/server/pool/reconcile"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
@@ -95,6 +96,7 @@ func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts [
 	s.agentPort = listener
 	rpc := grpc.NewServer(session.ServerOptions(config, s.hub.HandshakeWaited)...)
 	s.hub.Register(rpc)
+	s.hub.RegisterFiles(rpc, s.files)
 	// Agents get nothing from a server that is behind, and thousands of handshakes would keep it from catching up. They wait in the
 	// kernel's queue.
 	group.Go(func() error {
@@ -134,7 +136,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	}
 	service, err := s.newObservedAPI(metrics, api.Config{
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca,
-		Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
+		Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node, Files: s.files, Locks: s.lockResolver(),
 		Agents: s.router, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Future: cluster.Future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview,
 		AgentProgram: s.agents.Agent,
@@ -179,8 +181,12 @@ func (s *Server) bootHandler() (http.Handler, error) {
 func (s *Server) bakeConfig() bake.Config {
 	return bake.Config{
 		Store: s.store, Commit: s.member.Commit, VerifyLeader: s.node.VerifyLeader, Provider: s.providers.Provider, Seed: s.seed, Tokens: s.ca,
-		Logger: s.config.Logger.With("part", "bake"),
+		OpenFile: s.files.Open, Logger: s.config.Logger.With("part", "bake"),
 	}
+}
+
+func (s *Server) lockResolver() *lock.Resolver {
+	return &lock.Resolver{Store: s.store, Commit: s.member.Commit, Agents: s.router, Files: s.files, Logger: s.config.Logger.With("part", "lock")}
 }
 
 // startLoops starts the control loops. Most of them run only while this member leads.
@@ -206,8 +212,10 @@ func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 		group.Go(func() error { return s.node.LeaderLoop(ctx, run) })
 	}
 	group.Go(func() error { return loop.Run(ctx) })
+	group.Go(func() error { return s.files.Run(ctx) })
 	whileLeading(s.zoneKeys.Keep)
 	whileLeading(bake.Loop{Config: s.bakeConfig()}.Run)
+	whileLeading(s.lockResolver().Run)
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.router, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
 		Commit: s.member.Commit, Notify: s.warner.TellOfRun, Logs: s.logs, Seal: s.ca.SealSecret,
@@ -220,7 +228,7 @@ func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 	s.startNotices(ctx, group)
 	whileLeading(s.warner.Run)
 	if s.backups != nil {
-		source := backup.Source{Cluster: s.cluster(), Server: s.config.Name, Files: s.backupFiles}
+		source := backup.Source{Cluster: s.cluster(), Server: s.config.Name, Files: s.backupFiles, LockFiles: s.files}
 		group.Go(func() error { return s.backups.Run(ctx, source) })
 	}
 	return nil

@@ -25,6 +25,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/backup"
 	"github.com/provisionr/provisionr/server/cluster/ca"
 	"github.com/provisionr/provisionr/server/cluster/consensus"
+	"github.com/provisionr/provisionr/server/cluster/filestore"
 	"github.com/provisionr/provisionr/server/cluster/hosting"
 	"github.com/provisionr/provisionr/server/machine/boot"
 	"github.com/provisionr/provisionr/server/machine/session"
@@ -56,6 +57,8 @@ type Server struct {
 	logs      *runlog.Logs
 	providers *hosting.Providers
 	agents    *boot.Agents
+	// files keeps the files of package locks.
+	files *filestore.Store
 	// actor makes changes on behalf of workflow runs.
 	actor *api.Actor
 	trail *audit.Trail

@@ -111,6 +111,11 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 				return nil, err
 			}
 		}
+		if s.Files != nil {
+			if err := s.Files.Evacuate(ctx, req.Name); err != nil {
+				return nil, err
+			}
+		}
 		if err := s.evict(ctx, req.Name); err != nil {
 			return nil, err
 		}

@@ -103,6 +103,8 @@ func ofMembers(members []*provisionrv1.MemberStatus) (concerns []Concern) {
 			add("failing", "cannot write", m.GetFault())
 		case m.GetAuditError() != "":
 			add("failing", "cannot write its audit trail", m.GetAuditError())
+		case m.GetFilesError() != "":
+			add("failing", "lacks files of package locks", m.GetFilesError())
 		case m.GetBackupError() != "":
 			add("failing", "cannot take backups", m.GetBackupError())
 		case m.GetBehind() != "":

@@ -26,6 +26,10 @@ var words = map[string]string{
 	"UndoRollout":   "undo {rollout}[, back to generation {to}]",
 	"AdoptImage":    "adopt a new image for pool {pool}",
 
+	"UpdateLock": "update the package lock of pool {pool}[ to {lock}]",
+	"ExportLock": "export a package lock[ of pool {pool}]",
+	"ImportLock": "import a package lock",
+
 	"Exec":                       "run `{command}` on {machines}",
 	"AdoptMachine":               "ask for the command that adopts {machines}",
 	"EnforceMachine":             "end the audit mode of {machines}",
@@ -70,6 +74,8 @@ var words = map[string]string{
 	"RotateAuthority":    "rotate the [{purpose} ]authority",
 	"SaveSnapshot":       "save a snapshot",
 	"RestoreSnapshot":    "restore a snapshot",
+	"SaveLockFiles":      "save the files of package locks",
+	"RestoreLockFiles":   "restore the files of package locks",
 	"SetLogLevel":        "set the log level to {level}",
 	"SendTestNotice":     "send a test notice",
 	"ListAuditRecords":   "read the audit trail",

@@ -26,6 +26,8 @@ type Archive struct {
 	Taken time.Time
 	// Files maps relative paths to contents.
 	Files map[string][]byte
+	// keys are those that the archive was decrypted with.
+	keys []age.Identity
 }
 
 func parseRecipients(keys []string) ([]age.Recipient, error) {
@@ -74,6 +76,7 @@ func Decrypt(backup, keyFile io.Reader) (Archive, error) {
 	if err != nil {
 		return Archive{}, errs.New(errs.Invalid, "the backup is damaged: %w", err).WithHint("download it again, or use an older one")
 	}
+	archive.keys = keys
 	return archive, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/filestream"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -28,23 +29,56 @@ func Files(snapshot []byte, identity map[string][]byte) map[string][]byte {
 	return files
 }
 
-// Unpack decrypts a backup with an age key file and checks that its snapshot loads. Unless dir is empty, it writes the
-// files to that directory, which must not exist.
-func Unpack(encrypted, keyFile io.Reader, dir string) (cluster *provisionrv1.Cluster, taken time.Time, err error) {
+// Unpacked describes a backup whose snapshot loads.
+type Unpacked struct {
+	Cluster *provisionrv1.Cluster
+	Taken   time.Time
+	// Incomplete says which files of package locks could not be unpacked, or is nil. The state can be restored without them.
+	Incomplete error
+}
+
+// Unpack decrypts a backup with an age key file, and checks its snapshot and the files of package locks beside it. Unless dir is empty,
+// it writes everything to that directory, which must not exist.
+func Unpack(encrypted *os.File, keyFile io.Reader, dir string) (u Unpacked, err error) {
 	archive, err := Decrypt(encrypted, keyFile)
 	if err != nil {
-		return nil, taken, err
+		return u, err
 	}
-	if _, cluster, err = state.Verify(bytes.NewReader(archive.Files[SnapshotFile])); err != nil {
-		return nil, taken, errs.New(errs.Invalid, "cannot load the snapshot in the backup: %w", err).
+	if _, u.Cluster, err = state.Verify(bytes.NewReader(archive.Files[SnapshotFile])); err != nil {
+		return u, errs.New(errs.Invalid, "cannot load the snapshot in the backup: %w", err).
 			WithHint("use the version of provisionr that wrote the backup, or a newer one")
 	}
 	if dir != "" {
 		if err := extract(archive, dir); err != nil {
-			return nil, taken, errs.New(errs.Invalid, "cannot unpack the backup: %w", err).WithHint("give --out a directory that does not exist yet")
+			return u, errs.New(errs.Invalid, "cannot unpack the backup: %w", err).WithHint("give --out a directory that does not exist yet")
 		}
 	}
-	return cluster, archive.Taken, nil
+	u.Taken = archive.Taken
+	if archive.Files[catalogFile] != nil {
+		u.Incomplete = extractLockFiles(archive, filepath.Join(filepath.Dir(encrypted.Name()), filesDir), dir)
+	}
+	return u, nil
+}
+
+// extractLockFiles puts the files of package locks beside the snapshot in dir. If dir is empty, it only checks them.
+func extractLockFiles(archive Archive, objectsDir, dir string) error {
+	path, missing := os.DevNull, 0
+	if dir != "" {
+		path = filepath.Join(dir, SnapshotFile+filestream.SnapshotSuffix)
+	}
+	out, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err == nil {
+		missing, err = unpackLockFiles(archive, objectsDir, out)
+		err = errors.Join(err, out.Close())
+	}
+	if err != nil {
+		return errs.New(errs.Invalid, "cannot unpack the files of package locks: %w", err)
+	}
+	if missing > 0 {
+		return errs.New(errs.NotFound, "%s has no intact copy of %d of the files of package locks", objectsDir, missing).
+			WithHint("copy the folder `files` from the backups' destination to there, and try again; the state can be restored without it")
+	}
+	return nil
 }
 
 func extract(archive Archive, dir string) error {

@@ -4,9 +4,12 @@
 // identity of the server that wrote it, which is needed to decrypt the secrets in the snapshot. A backup and one age private
 // key are therefore enough to rebuild the cluster. Servers only know the public keys.
 //
+// The files of package locks are too large for every archive. Each is encrypted and stored once, in a folder beside the archives.
+//
 // Invariants:
 //   - A backup counts only after it has been read back from the store and its SHA-256 matches.
-//   - Old backups are deleted only after a new one has passed that check.
+//   - Old backups are deleted only after a new one has passed that check, and so have its files.
+//   - A file is deleted only when no remaining backup of the server needs it.
 //   - A server deletes only backups that carry its own cluster id and name, so servers and clusters can share a store.
 //   - The schedule is derived from the names in the store, so a restart neither skips nor repeats a backup.
 package backup

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -52,6 +53,8 @@ type Source struct {
 	Cluster, Server string
 	// Files returns the content of a backup. It must fail rather than return stale state.
 	Files func() (map[string][]byte, error)
+	// LockFiles are saved beside the backups. Default: there are none.
+	LockFiles LockFiles
 }
 
 func (s Source) prefix() string { return s.Cluster + "_" + s.Server + "_" }
@@ -144,15 +147,22 @@ func (s *Scheduler) backUpIfDue(ctx context.Context, source Source) (last time.T
 		}
 		backups, last = append(backups, written), written.taken
 	}
+	// The files come after the archive, so that no trouble with them keeps the state from being backed up.
+	if err := s.saveLockFiles(ctx, source); err != nil {
+		return last, fmt.Errorf("cannot back up the files of package locks: %w", err)
+	}
 	for _, old := range backups[:max(0, len(backups)-s.config.Keep)] {
 		if err := s.store.remove(ctx, old.name); err != nil {
 			return last, fmt.Errorf("cannot delete the old backup %s: %w", old.name, err)
 		}
 	}
+	if err := s.pruneLockFiles(ctx, source); err != nil {
+		return last, fmt.Errorf("cannot delete the files of old backups: %w", err)
+	}
 	return last, nil
 }
 
-// stored is a backup in the store.
+// stored is a backup in the store, or an object beside it.
 type stored struct {
 	name, checksum string
 	taken          time.Time
@@ -181,12 +191,22 @@ func (s *Scheduler) write(ctx context.Context, source Source) (stored, error) {
 	if err != nil {
 		return b, fmt.Errorf("cannot take a snapshot: %w", err)
 	}
+	catalog := s.catalog(source)
+	if len(catalog) > 0 {
+		if files[catalogFile], err = json.Marshal(catalog); err != nil {
+			return b, err
+		}
+	}
 	data, err := Archive{Taken: b.taken, Files: files}.encrypt(s.recipients)
 	if err != nil {
 		return b, fmt.Errorf("cannot encrypt the backup: %w", err)
 	}
-	sum := sha256.Sum256(data)
-	b.checksum = fmt.Sprintf("%x", sum[:checksumBytes])
+	b.checksum = checksumOf(data)
+	if len(catalog) > 0 {
+		if err := s.putObject(ctx, source, listPrefix+b.checksum, []byte(strings.Join(partsOf(catalog), "\n"))); err != nil {
+			return b, fmt.Errorf("cannot store the backup: %w", err)
+		}
+	}
 	b.name = source.prefix() + b.taken.Format(timeLayout) + "_" + b.checksum + ".tar.gz.age"
 	if err := s.store.put(ctx, b.name, data); err != nil {
 		return b, fmt.Errorf("cannot store the backup: %w", err)
@@ -201,13 +221,21 @@ func (s *Scheduler) write(ctx context.Context, source Source) (stored, error) {
 	return b, err
 }
 
+func checksumOf(data []byte) string {
+	sum := sha256.Sum256(data)
+	return fmt.Sprintf("%x", sum[:checksumBytes])
+}
+
 // verify reads a backup from the store and compares it with the checksum in its name.
-func (s *Scheduler) verify(ctx context.Context, b stored) error {
+func (s *Scheduler) verify(ctx context.Context, b stored) error { return s.read(ctx, b, io.Discard) }
+
+// read is verify that also copies the content to w.
+func (s *Scheduler) read(ctx context.Context, b stored, w io.Writer) error {
 	hash := sha256.New()
 	content, err := s.store.open(ctx, b.name)
 	if err == nil {
 		defer content.Close()
-		_, err = io.Copy(hash, content)
+		_, err = io.Copy(io.MultiWriter(hash, w), content)
 	}
 	if err == nil && fmt.Sprintf("%x", hash.Sum(nil)[:checksumBytes]) != b.checksum {
 		err = errChecksum

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// store is a flat collection of named files.
+// store is a collection of named files. A name may begin with a folder.
 type store interface {
 	// put is atomic: a partly written file never appears under its name.
 	put(ctx context.Context, name string, data []byte) error
@@ -39,7 +39,7 @@ func parseDestination(destination string) (store, error) {
 type directory string
 
 func (d directory) put(_ context.Context, name string, data []byte) error {
-	if err := os.MkdirAll(string(d), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(string(d), filepath.Dir(name)), 0o700); err != nil {
 		return err
 	}
 	return pki.WriteFile(filepath.Join(string(d), name), data)
@@ -50,13 +50,14 @@ func (d directory) open(_ context.Context, name string) (io.ReadCloser, error) {
 }
 
 func (d directory) list(_ context.Context, prefix string) (names []string, err error) {
-	entries, err := os.ReadDir(string(d))
+	folder, prefix := filepath.Split(prefix)
+	entries, err := os.ReadDir(filepath.Join(string(d), folder))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), prefix) {
-			names = append(names, e.Name())
+			names = append(names, folder+e.Name())
 		}
 	}
 	return names, err

@@ -240,6 +240,7 @@ func start(t testing.TB, edit func(*Config)) *member {
 	m.address = listener.Addr().String()
 	server := grpc.NewServer(ServerOptions(config, m.HandshakeWaited)...)
 	m.Register(server)
+	m.RegisterFiles(server, localFiles(t))
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup
 	group.Go(func() { _ = server.Serve(listener) })
@@ -275,6 +276,11 @@ func (m *member) certificate(t testing.TB, id pki.ID, key *ecdsa.PrivateKey, ttl
 // dial connects from an address of loopback, with a certificate or none.
 func (m *member) dial(t testing.TB, cert *tls.Certificate, from string) agentv1.AgentServiceClient {
 	t.Helper()
+	return agentv1.NewAgentServiceClient(m.connection(t, cert, from))
+}
+
+func (m *member) connection(t testing.TB, cert *tls.Certificate, from string) *grpc.ClientConn {
+	t.Helper()
 	client := pki.ClientConfig{Roots: m.ca.roots, Cluster: clusterID, Protocols: []string{"h2"}}
 	if cert != nil {
 		client.Certificate = func() (*tls.Certificate, error) { return cert, nil }
@@ -293,7 +299,7 @@ func (m *member) dial(t testing.TB, cert *tls.Certificate, from string) agentv1.
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	return agentv1.NewAgentServiceClient(conn)
+	return conn
 }
 
 // agent is a machine's side of a session.

@@ -28,11 +28,16 @@ const (
 
 // authenticate authenticates and rate-limits a call, and returns the calling machine.
 func (h *Hub) authenticate(ctx context.Context, call string) (*provisionrv1.Machine, error) {
+	return h.authenticateWithin(ctx, call, h.callLimit)
+}
+
+// authenticateWithin is authenticate for calls that have another rate limit.
+func (h *Hub) authenticateWithin(ctx context.Context, call string, limit *rateLimit) (*provisionrv1.Machine, error) {
 	id, cert, err := h.identify(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !h.callLimit.allow(id) {
+	if !limit.allow(id) {
 		return nil, errs.New(errs.Exhausted, "too many calls: ask again later")
 	}
 	m, err := h.admit(ctx, id, cert)

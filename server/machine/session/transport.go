@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/filestream"
 )
 
 const (
@@ -36,7 +37,7 @@ func ServerOptions(config *tls.Config, waited func(time.Duration)) []grpc.Server
 		grpc.ConnectionTimeout(2 * handshakeTimeout),
 		// A connection has a write buffer only while it writes.
 		grpc.ReadBufferSize(0), grpc.WriteBufferSize(32 << 10),
-		grpc.InitialWindowSize(window), grpc.InitialConnWindowSize(window), grpc.MaxConcurrentStreams(8),
+		grpc.InitialWindowSize(window), grpc.InitialConnWindowSize(filestream.ConnectionWindow), grpc.MaxConcurrentStreams(8),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxHeaderListSize(16 << 10),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 10 * time.Second, PermitWithoutStream: true}),

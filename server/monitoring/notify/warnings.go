@@ -120,6 +120,9 @@ func memberWarnings(members []*provisionrv1.MemberStatus, now time.Time) (all []
 		if m.GetBackupError() != "" {
 			all = append(all, warning{"BackupFailing", "backups of server " + name + " fail; `provisionr cluster members` shows the cause"})
 		}
+		if m.GetFilesError() != "" {
+			all = append(all, warning{"LockFilesMissing", "server " + name + " lacks files of package locks; `provisionr status` shows the remedy"})
+		}
 		if m.GetAuditError() != "" {
 			all = append(all, warning{"AuditFailing", "server " + name + " cannot write its audit trail; `provisionr cluster members` shows the cause"})
 		}

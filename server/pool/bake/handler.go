@@ -18,11 +18,13 @@ import (
 // maxResult bounds a machine's report in bytes.
 const maxResult = 256 << 10
 
-// Handler serves [cloudinit.BakePath]: a baking machine gets its recipe, and posts its result. It repeats a request until it succeeds.
+// Handler serves [cloudinit.BakePath]: a baking machine gets its recipe and the files of its lock, and posts its result.
+// It repeats a request until it succeeds.
 type Handler struct{ Config }
 
 func (h Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	b := h.Store.Read().Bake(strings.TrimPrefix(r.URL.Path, cloudinit.BakePath))
+	id, file, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, cloudinit.BakePath), "/")
+	b := h.Store.Read().Bake(id)
 	switch {
 	case b.GetLaunch() == nil || h.Tokens.CheckMachineToken(b.GetId(), b.GetLaunch().GetAttempt(), r.Header.Get(cloudinit.TokenHeader)) != nil:
 		http.Error(w, "unknown machine or token", http.StatusForbidden)
@@ -30,6 +32,8 @@ func (h Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveResult(w, r, b)
 	case b.GetPhase() != raftlogv1.Bake_PHASE_INSTALLING:
 		http.Error(w, "the bake has ended", http.StatusConflict)
+	case file != "":
+		h.serveFile(w, r, b, file)
 	default:
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Cache-Control", "no-store")

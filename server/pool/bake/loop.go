@@ -3,6 +3,7 @@ package bake
 import (
 	"context"
 	"log/slog"
+	"os"
 	"sync"
 	"time"
 
@@ -47,7 +48,9 @@ type Config struct {
 	// Seed returns what the user-data of machines in a network needs.
 	Seed   func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
 	Tokens Tokens
-	Logger *slog.Logger
+	// OpenFile returns a file of a package lock by its SHA-256.
+	OpenFile func(ctx context.Context, sha256 []byte) (*os.File, error)
+	Logger   *slog.Logger
 }
 
 func (c Config) record(ctx context.Context, r *raftlogv1.RecordBake) error {

@@ -99,7 +99,7 @@ func TestRestoreRunningCluster(t *testing.T) {
 	s.run(someone, "apply", "--yes", "-f", "-")
 	s.expect(`saved`, s.doc("how-to/servers/back-up.md: cluster snapshot save"))
 	s.run("", "delete", "user", "ann", "--yes")
-	s.confirm(`restored`, s.doc("how-to/servers/recover.md: cluster snapshot restore"))
+	s.confirm(`restored`, s.doc("how-to/servers/recover.md: cluster snapshot restore state.snapshot"))
 	s.shows("get users", `\nann `)
 }
 

@@ -16,7 +16,9 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/filestream"
 	"github.com/provisionr/provisionr/server/cluster"
+	"github.com/provisionr/provisionr/server/cluster/filestore"
 )
 
 // repair holds the flags of the commands that work on a server's data directory.
@@ -110,6 +112,7 @@ func newRestore(s render.Streams) *cobra.Command {
 Only a server that was a member when the snapshot was saved can decrypt its secrets and signing keys.
 Pass the "identity" directory of such a server, from its data directory or a backup of any age. The
 new server takes that server's name. Agents look for it at that server's address.
+The files of package locks are read from FILE.files.
 
 Changes made after the snapshot are lost, and machines created after it are deleted an hour after the
 start. The old servers must stay off, or two clusters would manage the same machines.`,
@@ -135,11 +138,33 @@ start. The old servers must stay off, or two clusters would manage the same mach
 				return err
 			}
 			r.printf("restored the cluster into %s: start it with `provisionr server --data %s --name %s --advertise HOST`", r.data, r.data, name)
+			if err := r.restoreLockFiles(args[0]+filestream.SnapshotSuffix, name); err != nil {
+				return errs.New(errs.KindOf(err), "the state is restored, but not all files of package locks: %w", err).
+					WithHint("start the server, and add them with `provisionr cluster snapshot restore --only-files FILE`")
+			}
 			return nil
 		},
 	})
 	cmd.Flags().StringVar(&identity, "identity", "", "identity directory of a server that is in the snapshot (default: DATA/identity)")
 	return cmd
+}
+
+// restoreLockFiles adds the files of an archive, if it exists, to the data directory.
+func (r *repair) restoreLockFiles(path, server string) error {
+	archive, err := os.Open(path)
+	if os.IsNotExist(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer archive.Close()
+	disk, err := filestore.OpenDisk(r.data, server, r.log())
+	if err != nil {
+		return err
+	}
+	_, err = disk.Load(archive)
+	return err
 }
 
 func newMoved(s render.Streams) *cobra.Command {

@@ -24,6 +24,9 @@ A backup is named "CLUSTER_SERVER_TIME_CHECKSUM.tar.gz.age", with the first 16 d
 SHA-256. The key of any one recipient decrypts it. A server reads each backup back before it deletes
 an old one, and retries a failed one every minute.
 
+The files of package locks are read from the folder "files" beside the backup. If some are missing,
+the command unpacks the rest and then fails.
+
 With --out, the snapshot and the identity of the server are written to a new directory. Together they give full control of
 the cluster, so delete the directory after the restore.`,
 		Args: cobra.ExactArgs(1),
@@ -38,17 +41,22 @@ the cluster, so delete the directory after the restore.`,
 				return errs.New(errs.NotFound, "cannot read the backup: %w", err).WithHint("give a local file; download a backup from S3 first")
 			}
 			defer file.Close()
-			cluster, taken, err := backup.Unpack(file, key, out)
+			unpacked, err := backup.Unpack(file, key, out)
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(s.Out, "intact backup of cluster %s (%s), taken %s\n", cluster.GetName(), cluster.GetId(), taken.Local().Format(time.DateTime))
+			condition := "intact"
+			if unpacked.Incomplete != nil {
+				condition = "incomplete"
+			}
+			fmt.Fprintf(s.Out, "%s backup of cluster %s (%s), taken %s\n",
+				condition, unpacked.Cluster.GetName(), unpacked.Cluster.GetId(), unpacked.Taken.Local().Format(time.DateTime))
 			if out != "" {
 				snapshot := filepath.Join(out, backup.SnapshotFile)
 				fmt.Fprintf(s.Out, "to roll back a running cluster: provisionr cluster snapshot restore %s\n", snapshot)
 				fmt.Fprintf(s.Out, "to rebuild a lost cluster:      provisionr server restore %s --identity %s\n", snapshot, filepath.Join(out, backup.IdentityDir))
 			}
-			return nil
+			return unpacked.Incomplete
 		},
 	}
 	cmd.Flags().StringVar(&keyFile, "key", "", "file with the age private key (required)")

@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/api/auditchain"
+	"github.com/provisionr/provisionr/internal/api/chunks"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -93,29 +94,6 @@ func eachTrail(ctx context.Context, c *session.Client, servers []string, since *
 		if err != nil {
 			return err
 		}
-		return read(name, chunks(stream.Recv))
+		return read(name, chunks.Reader(stream.Recv))
 	})
-}
-
-type chunk interface{ GetData() []byte }
-
-// chunks reads a stream's messages as one sequence of bytes.
-func chunks[C chunk](receive func() (C, error)) io.Reader { return &chunkReader[C]{receive: receive} }
-
-type chunkReader[C chunk] struct {
-	receive func() (C, error)
-	unread  []byte
-}
-
-func (r *chunkReader[C]) Read(p []byte) (int, error) {
-	if len(r.unread) == 0 {
-		next, err := r.receive()
-		if err != nil {
-			return 0, err
-		}
-		r.unread = next.GetData()
-	}
-	n := copy(p, r.unread)
-	r.unread = r.unread[n:]
-	return n, nil
 }

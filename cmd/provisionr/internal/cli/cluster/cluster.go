@@ -64,7 +64,7 @@ func newClusterMembers(o *session.Options) *cobra.Command {
 			}
 			err = render.List(o.Streams, f, memberView(), r.Members)
 			for _, m := range r.Members {
-				for _, problem := range []string{m.GetFault(), m.GetBackupError(), m.GetAuditError(), m.GetBehind()} {
+				for _, problem := range []string{m.GetFault(), m.GetBackupError(), m.GetAuditError(), m.GetFilesError(), m.GetBehind()} {
 					if problem != "" && err == nil {
 						fmt.Fprintf(o.Streams.Err, "%s: %s\n", m.GetMember().GetMetadata().GetName(), problem)
 					}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/api/chunks"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -28,7 +29,7 @@ func newProfile(o *session.Options) *cobra.Command {
 			err := eachServer(ctx, c, args[1:2], func(_ string, server provisionrv1.ClusterServiceClient) error {
 				stream, err := server.CaptureProfile(ctx, request)
 				if err == nil {
-					profile, err = io.ReadAll(chunks(stream.Recv))
+					profile, err = io.ReadAll(chunks.Reader(stream.Recv))
 				}
 				return err
 			})

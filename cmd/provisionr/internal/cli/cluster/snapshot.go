@@ -1,48 +1,67 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/api/chunks"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/filestream"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
-
-// chunkSize is the size of each message of a restore, in bytes.
-const chunkSize = 256 << 10
 
 func newSnapshot(o *session.Options) *cobra.Command {
 	save := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Save the whole state of the cluster to a file",
-		Long:  "Save the whole state of the cluster to a file. Secrets in it are encrypted; the file is private to its user.",
-		Args:  cobra.ExactArgs(1),
+		Long: `Save the whole state of the cluster to a file. Secrets in it are encrypted; the file is private to its user.
+
+If the cluster has package locks, their files are saved as FILE.files. Keep the two together.`,
+		Args: cobra.ExactArgs(1),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			n, err := saveSnapshot(ctx, c, args[0])
 			if err != nil {
 				return err
 			}
 			fmt.Fprintf(o.Streams.Out, "saved %d bytes to %s\n", n, args[0])
+			files := args[0] + filestream.SnapshotSuffix
+			if n, err = saveLockFiles(ctx, c, files); n > 0 {
+				fmt.Fprintf(o.Streams.Out, "saved %d bytes to %s\n", n, files)
+			}
+			if err != nil {
+				return errs.New(errs.KindOf(err), "the state is saved, but not all files of package locks: %w", err)
+			}
 			return nil
 		}),
 	}
-	var yes bool
+	var yes, onlyFiles bool
 	restore := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Replace the cluster's state with a snapshot",
 		Long: `Replace the state of a running cluster with a snapshot, except for its servers and revoked certificates.
 
 Changes made after the snapshot are lost, and machines created after it are deleted after an hour.
+The files of package locks are read from FILE.files.
 If no server is left, use "provisionr server restore".`,
 		Args: cobra.ExactArgs(1),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			if onlyFiles {
+				files := strings.TrimSuffix(args[0], filestream.SnapshotSuffix) + filestream.SnapshotSuffix
+				if err := upload(ctx, "the files", files, c.Cluster.RestoreLockFiles); err != nil {
+					return err
+				}
+				fmt.Fprintf(o.Streams.Out, "restored %s\n", files)
+				return nil
+			}
 			const question = "changes after the snapshot will be lost, and machines created since then are deleted after an hour; " +
 				"replace the whole state of the cluster?"
 			if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
@@ -55,66 +74,74 @@ If no server is left, use "provisionr server restore".`,
 			return nil
 		}),
 	}
+	restore.Flags().BoolVar(&onlyFiles, "only-files", false, "bring back the files of package locks, and leave the state as it is")
 	session.RegisterYes(restore, &yes)
 	return session.Group("snapshot", "Save or restore the whole state", save, restore)
 }
 
-// saveSnapshot writes a temporary file and renames it, so that path never holds a partial snapshot.
-func saveSnapshot(ctx context.Context, c *session.Client, path string) (n int64, err error) {
+func saveSnapshot(ctx context.Context, c *session.Client, path string) (int64, error) {
 	stream, err := c.Cluster.SaveSnapshot(ctx, &provisionrv1.SaveSnapshotRequest{})
 	if err != nil {
 		return 0, err
 	}
-	temp, err := os.CreateTemp(filepath.Dir(path), ".snapshot-*")
-	if err != nil {
-		return 0, errs.New(errs.Invalid, "cannot save the snapshot: %w", err)
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, os.Remove(temp.Name()))
-		}
-	}()
-	defer temp.Close()
-	n, err = io.Copy(temp, chunks(stream.Recv))
-	if _, local := errors.AsType[*os.PathError](err); err != nil && !local {
-		return 0, err
-	}
-	if err := errors.Join(err, temp.Sync(), temp.Close()); err != nil {
-		return 0, errs.New(errs.Invalid, "cannot save the snapshot: %w", err)
-	}
-	if n == 0 {
-		return 0, errs.New(errs.Internal, "cannot save the snapshot: the server sent nothing")
-	}
-	if err := os.Rename(temp.Name(), path); err != nil {
-		return 0, errs.New(errs.Invalid, "cannot save the snapshot: %w", err)
-	}
-	return n, nil
+	return chunks.Save("the snapshot", path, stream.Recv)
 }
 
+// saveLockFiles writes the archive of the files of package locks, if the cluster has any. If the servers have lost some, it fails, but
+// still saves the rest unless that would replace an earlier archive, which may hold the last copies.
+func saveLockFiles(ctx context.Context, c *session.Client, path string) (int64, error) {
+	stream, err := c.Cluster.SaveLockFiles(ctx, &provisionrv1.SaveSnapshotRequest{})
+	if err != nil {
+		return 0, err
+	}
+	next, nextErr := stream.Recv()
+	if errors.Is(nextErr, io.EOF) || errs.Is(errs.FromRPC(nextErr), errs.Unsupported) {
+		return 0, nil
+	}
+	var lost error
+	n, err := chunks.Save("the files of package locks", path, func() (*provisionrv1.SnapshotChunk, error) {
+		chunk, err := next, nextErr
+		if err == nil {
+			next, nextErr = stream.Recv()
+		} else if errs.Is(errs.FromRPC(err), errs.NotFound) && !exists(path) {
+			lost, err = err, io.EOF
+		}
+		return chunk, err
+	})
+	return n, errs.FromRPC(cmp.Or(err, lost))
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return !os.IsNotExist(err)
+}
+
+// restoreSnapshot uploads the files first, so that machines find them as soon as the state names them.
 func restoreSnapshot(ctx context.Context, c *session.Client, path string) error {
+	if files := path + filestream.SnapshotSuffix; exists(files) {
+		if err := errs.FromRPC(upload(ctx, "the files", files, c.Cluster.RestoreLockFiles)); err != nil {
+			return errs.New(errs.KindOf(err), "cannot restore the files of package locks: %w", err).
+				WithHint("the state is unchanged; to restore it without the files, move %s away", files)
+		}
+	}
+	return upload(ctx, "the snapshot", path, c.Cluster.RestoreSnapshot)
+}
+
+// restoreCall begins one of the two calls that restore a cluster.
+type restoreCall func(context.Context, ...grpc.CallOption) (provisionrv1.ClusterService_RestoreSnapshotClient, error)
+
+func upload(ctx context.Context, what, path string, call restoreCall) error {
 	f, err := os.Open(path)
 	if err != nil {
-		return errs.New(errs.NotFound, "cannot read the snapshot: %w", err)
+		return errs.New(errs.NotFound, "cannot read %s: %w", what, err)
 	}
 	defer f.Close()
-	stream, err := c.Cluster.RestoreSnapshot(ctx)
+	stream, err := call(ctx)
 	if err != nil {
 		return err
 	}
-	buffer := make([]byte, chunkSize)
-	for {
-		n, err := f.Read(buffer)
-		if n > 0 {
-			if err := stream.Send(&provisionrv1.SnapshotChunk{Data: buffer[:n]}); err != nil {
-				break // CloseAndRecv has the reason
-			}
-		}
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return errs.New(errs.Invalid, "cannot read the snapshot: %w", err)
-		}
+	if err := chunks.Upload(f, func(data []byte) error { return stream.Send(&provisionrv1.SnapshotChunk{Data: data}) }); err != nil {
+		return errs.New(errs.Invalid, "cannot read %s: %w", what, err)
 	}
 	_, err = stream.CloseAndRecv()
 	return err

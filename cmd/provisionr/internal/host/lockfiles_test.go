@@ -1,0 +1,71 @@
+package host
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/e2e/support/need"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/filestore"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// addLock puts a lock with one file into a saved snapshot, and returns the archive of its files.
+func addLock(t *testing.T, snapshot, content string) []byte {
+	saved, err := os.ReadFile(snapshot)
+	store := state.New()
+	if err := errors.Join(err, store.Restore(bytes.NewReader(saved))); err != nil {
+		t.Fatal(err)
+	}
+	digest, size := sha256.Sum256([]byte(content)), int64(len(content))
+	tx := store.Begin()
+	tx.Put(&provisionrv1.PackageLock{Id: "1234", Index: &provisionrv1.LockedFile{Sha256: digest[:], Size: size}, Stored: timestamppb.Now()})
+	err = tx.Commit()
+	store.Publish()
+	var locked, files bytes.Buffer
+	archive := tar.NewWriter(&files)
+	err = errors.Join(err, store.Read().Save(&locked), archive.WriteHeader(filestore.ArchiveHeader(digest[:], size)))
+	_, written := io.WriteString(archive, content)
+	if err := errors.Join(err, written, archive.Close(), os.WriteFile(snapshot, locked.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return files.Bytes()
+}
+
+func TestLockFilesComeBackFromBackups(t *testing.T) {
+	need.Program(t, "age-keygen")
+	s, dir := newSite(t), t.TempDir()
+	snapshot := filepath.Join(dir, "state.snapshot")
+	s.add("s1")
+	s.run("", "cluster", "snapshot", "save", snapshot)
+	s.write("earlier.files", addLock(t, snapshot, "a locked package"))
+	s.run("", "cluster", "snapshot", "restore", "--yes", snapshot)
+	s.shows("status", `(?s)lacks files of package locks.*--only-files`)
+	s.shows("cluster snapshot save incomplete", `the state is saved, but not all files`)
+	s.expect(`restored`, s.doc("how-to/servers/recover.md: cluster snapshot restore --only-files", "unpacked/state.snapshot", "earlier"))
+	s.expect(`to complete.files`, "provisionr cluster snapshot save complete")
+	s.expect(`a locked package`, "tar -xOf complete.files")
+
+	s.kill("s1")
+	key := s.expect(`age1\w+`, "age-keygen -o backup.key")
+	s.launch("provisionr server --name s1 --advertise 127.0.0.1", "s1", "127.0.0.1", "--backup-to", dir, "--backup-recipient", key)
+	open := "provisionr server open-backup " + dir + "/*.age --key backup.key"
+	s.eventually(`intact backup`, open)
+	s.killAll()
+	s.expect(`intact backup`, open+" --out unpacked")
+	s.expect(`restored`, "provisionr server restore unpacked/state.snapshot --identity unpacked/identity --yes --data "+s.data("new"))
+	s.expect(`a locked package`, "cat "+s.data("new")+"/files/*")
+
+	if err := os.RemoveAll(filepath.Join(dir, "files")); err != nil {
+		t.Fatal(err)
+	}
+	s.eventually(`(?s)incomplete backup.*no intact copy of 1 `, open)
+}

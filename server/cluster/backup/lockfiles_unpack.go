@@ -1,0 +1,90 @@
+package backup
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"filippo.io/age"
+
+	"github.com/provisionr/provisionr/server/cluster/filestore"
+)
+
+// unpackLockFiles decrypts the files in an archive's catalog from the objects in a directory, and writes them in the form that
+// [filestore.Disk.Load] reads. It returns how many are missing or damaged, and leaves those out.
+func unpackLockFiles(archive Archive, objectsDir string, w io.Writer) (missing int, err error) {
+	var files []lockedFile
+	if err := json.Unmarshal(archive.Files[catalogFile], &files); err != nil {
+		return 0, err
+	}
+	entries, err := os.ReadDir(objectsDir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+	parts := storedParts{keys: archive.keys, paths: map[string][]string{}}
+	for _, entry := range entries {
+		if match := idAndChecksum.FindStringSubmatch(entry.Name()); match != nil {
+			parts.paths[match[1]] = append(parts.paths[match[1]], filepath.Join(objectsDir, entry.Name()))
+		}
+	}
+	out := tar.NewWriter(w)
+	for _, file := range files {
+		// The file is checked first, because an entry of a tar archive cannot be taken back.
+		sum := sha256.New()
+		if parts.join(sum, file.Parts) != nil || !bytes.Equal(sum.Sum(nil), file.SHA256) {
+			missing++
+			continue
+		}
+		if err := out.WriteHeader(filestore.ArchiveHeader(file.SHA256, file.Size)); err != nil {
+			return 0, err
+		}
+		if err := parts.join(out, file.Parts); err != nil {
+			return 0, err
+		}
+	}
+	return missing, out.Close()
+}
+
+type storedParts struct {
+	keys []age.Identity
+	// paths has the copies of each part by its ID. Servers that share a destination have one each, and any of them will do.
+	paths map[string][]string
+}
+
+// join writes the content of parts.
+func (p storedParts) join(w io.Writer, ids []string) error {
+	for _, id := range ids {
+		data, err := []byte(nil), fs.ErrNotExist
+		for _, path := range p.paths[id] {
+			if data, err = p.decrypt(path); err == nil {
+				break
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if _, err := w.Write(data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p storedParts) decrypt(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	plain, err := age.Decrypt(file, p.keys...)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(io.LimitReader(plain, partSize))
+}

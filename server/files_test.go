@@ -1,0 +1,90 @@
+package server
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/transport"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestLockFilesOutliveServers(t *testing.T) {
+	c := newTrio(t)
+	a, b, ctx := c.join("a"), c.join("b"), t.Context()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	content := bytes.Repeat([]byte("package "), 200_000)
+	digest, size, err := b.files.Put(ctx, bytes.NewReader(content))
+	check(err)
+	path := func(m *running) string { return filepath.Join(m.config.DataDir, "files", hex.EncodeToString(digest)) }
+	has := func(m *running) error {
+		if got, err := os.ReadFile(path(m)); !bytes.Equal(got, content) {
+			return fmt.Errorf("server %s has %d bytes: %v", m.config.Name, len(got), err)
+		}
+		return nil
+	}
+	check(errors.Join(a.files.Replicate(ctx, [][]byte{digest}), has(a)))
+	lock := &provisionrv1.PackageLock{Index: &provisionrv1.LockedFile{Sha256: digest, Size: size}}
+	lock.Id = state.LockID(lock)
+	check(a.member.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_StoreLock{StoreLock: &raftlogv1.StoreLock{Lock: lock}}}))
+
+	late := c.join("c")
+	c.eventually("a new server catches up", func() error { return has(late) })
+
+	// A damaged copy is fetched again when it is read.
+	check(os.Truncate(path(a), 10))
+	api := provisionrv1.NewClusterServiceClient(a.api)
+	saving, err := api.SaveLockFiles(ctx, &provisionrv1.SaveSnapshotRequest{})
+	check(err)
+	saved, err := io.ReadAll(transport.NewChunkReader(saving))
+	check(errors.Join(err, has(a)))
+
+	// A server that is removed hands over what only it has.
+	check(errors.Join(os.Remove(path(a)), os.Remove(path(b))))
+	_, err = api.RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: "c"})
+	check(errors.Join(err, has(a), has(b)))
+	late.stop()
+
+	// A file that no server has shows in the status until it is restored.
+	check(errors.Join(os.Remove(path(a)), os.Remove(path(b))))
+	if _, err := a.files.Open(ctx, digest); !errs.Is(err, errs.NotFound) {
+		t.Fatalf("a lost file: %v", err)
+	}
+	awaitStatus := func(lost bool) {
+		c.eventually("the status follows", func() error {
+			if problem := (membership{a.node, a.Server}).Status().GetFilesError(); strings.Contains(problem, "--only-files") != lost {
+				return fmt.Errorf("it says %q", problem)
+			}
+			return nil
+		})
+	}
+	awaitStatus(true)
+	restoring, err := api.RestoreLockFiles(ctx)
+	check(err)
+	for chunk := range slices.Chunk(saved, 256<<10) {
+		check(restoring.Send(&provisionrv1.SnapshotChunk{Data: chunk}))
+	}
+	_, err = restoring.CloseAndRecv()
+	check(errors.Join(err, has(a), has(b)))
+	awaitStatus(false)
+
+	b.stop()
+	if err := a.files.Replicate(ctx, [][]byte{digest}); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("one of two servers is taken for a majority: %v", err)
+	}
+}

@@ -1,0 +1,78 @@
+package session
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"log/slog"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/filestream"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/filestore"
+)
+
+// localFiles is the store of a server without peers.
+func localFiles(t testing.TB) Files {
+	disk, err := filestore.OpenDisk(t.TempDir(), "s1", slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return filestore.New(filestore.Config{Disk: disk})
+}
+
+// Safeguard: A machine reads only the files of its own pool's locks, and uploads only if its pool is locked.
+func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
+	m := start(t, nil)
+	conn := m.connection(t, m.join(t, m.log.launch(t, "zk", 1)).cert, "127.0.0.1")
+	content := bytes.Repeat([]byte("package "), 200_000)
+	digest := sha256.Sum256(content)
+	put := func() error {
+		return filestream.Put(t.Context(), conn, digest[:], int64(len(content)), bytes.NewReader(content))
+	}
+	get := func(offset int) error {
+		return filestream.Get(t.Context(), conn, digest[:], int64(offset), func(in *filestream.Incoming) error {
+			if got, err := io.ReadAll(in); err != nil || !bytes.Equal(got, content[offset:]) {
+				t.Errorf("from %d: %d bytes, error %v", offset, len(got), err)
+			}
+			return nil
+		})
+	}
+	lockWith := func(id string) {
+		m.log.mu.Lock()
+		defer m.log.mu.Unlock()
+		revision := &provisionrv1.Revision{Pool: "zk", Generation: 1, Spec: &provisionrv1.PoolSpec{PackageLock: "auto"}, PackageLock: id}
+		tx := m.log.store.Begin()
+		tx.Put(&provisionrv1.PackageLock{Id: "1234", Index: &provisionrv1.LockedFile{Sha256: digest[:]}})
+		tx.Put(revision)
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		m.log.store.Publish()
+	}
+	if err := put(); !errs.Is(err, errs.Denied) {
+		t.Errorf("an upload without a lock: %v", err)
+	}
+	lockWith("")
+	if err := errors.Join(put(), put()); err != nil {
+		t.Fatal(err)
+	}
+	if missing, err := filestream.Missing(t.Context(), conn, [][]byte{digest[:], nil}); err != nil || len(missing) != 1 {
+		t.Errorf("missing %x, error %v", missing, err)
+	}
+	if err := get(0); !errs.Is(err, errs.Denied) {
+		t.Errorf("a file of another lock: %v", err)
+	}
+	lockWith("1234")
+	err := get(0)
+	// The rate limit of other calls does not apply.
+	for i := range 2 * callBurst {
+		err = cmp.Or(err, get(len(content)-i))
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
