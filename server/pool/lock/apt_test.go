@@ -5,6 +5,7 @@ package lock
 import (
 	"bytes"
 	"context"
+	"crypto/sha512"
 	"fmt"
 	"io"
 	"net/http"
@@ -23,6 +24,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/pkg/resolve"
 	"github.com/provisionr/provisionr/agent/resource/repo"
+	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/need"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -54,6 +56,9 @@ type aptWorld struct {
 }
 
 func newAptWorld(t *testing.T, installed ...string) *aptWorld {
+	if !depth.Full() {
+		t.Skip("apt takes seconds, so this runs only with TEST_DEPTH=full")
+	}
 	need.Program(t, "apt-get")
 	t.Parallel()
 	w := &aptWorld{world: newWorld(t), t: t, root: t.TempDir()}
@@ -158,6 +163,18 @@ func TestAptSecurityUpdateSparesHeldPackagesAndTheRestOfAnAdoptedMachine(t *test
 	w.publish("stable-security", "app 2 lib, ssl", "ssl 2", "theirs 2")
 	w.expect(noUpgrades, "app 1, lib 1, ssl 1")
 	w.expect(securityUpgrades, "app 1, lib 1, ssl 2 security")
+}
+
+func TestAptKeepsADownloadWhoseURLIsGone(t *testing.T) {
+	w := newAptWorld(t)
+	w.publish("stable", "app 1")
+	w.served.Store("/tool", "tool")
+	urls, sum := []string{w.pool.Spec.Repositories[0].Uris[0] + "/tool"}, sha512.Sum512([]byte("tool"))
+	w.pool.Spec.Downloads = []*provisionrv1.Download{{Path: "/opt/tool", Urls: urls, Sha512: fmt.Sprintf("%x", sum)}}
+	w.expect(noUpgrades, "app 1")
+	w.served.Clear()
+	w.publish("stable", "app 2")
+	w.expect(allUpgrades, "app 2")
 }
 
 func TestAptFollowsANewKey(t *testing.T) {

@@ -120,7 +120,8 @@ func (e *examiner) addIndex(ctx context.Context, index *agentv1.SignedIndex) err
 		}
 	}
 	suite := cmp.Or(r.field("Codename"), r.field("Suite"))
-	if len(signers) == 0 && !(r.isOfSystem(e.distribution, e.release) && signedBy(e.systemKeys, r.text, r.signature)) {
+	ofSystem := r.isOfSystem(e.distribution, e.release) && signedBy(e.systemKeys, r.text, r.signature)
+	if len(signers) == 0 && !ofSystem {
 		e.doubts = append(e.doubts, fmt.Sprintf("suite %.64q is not one of the pool's, or is signed with another key", suite))
 		return nil
 	}

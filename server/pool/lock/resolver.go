@@ -168,7 +168,9 @@ func (r *Resolver) resolveOn(
 func fillDraft(draft *provisionrv1.PackageLock, resolution *agentv1.Resolution, previous *provisionrv1.PackageLock) {
 	before := byName(previous)
 	for _, p := range resolution.GetPackages() {
-		locked := &provisionrv1.LockedPackage{Name: p.Name, Architecture: p.Architecture, Version: p.Version, Required: p.Required, Security: p.Security}
+		locked := &provisionrv1.LockedPackage{
+			Name: p.Name, Architecture: p.Architecture, Version: p.Version, Required: p.Required, Security: p.Security,
+		}
 		if len(p.Sha256) > 0 {
 			locked.File = &provisionrv1.LockedFile{Sha256: p.Sha256}
 		}

@@ -85,7 +85,8 @@ func newVendor() vendor {
 }
 
 func releaseFile(suite, path, list string) string {
-	return fmt.Sprintf("Codename: %s\nDate: Sat, 01 Jan 2000 00:00:00 UTC\nSHA256:\n %x %d %s\n", suite, sha256.Sum256([]byte(list)), len(list), path)
+	return fmt.Sprintf("Codename: %s\nDate: Sat, 01 Jan 2000 00:00:00 UTC\nSHA256:\n %x %d %s\n",
+		suite, sha256.Sum256([]byte(list)), len(list), path)
 }
 
 func (v vendor) sign(text string) []byte {
