@@ -100,6 +100,17 @@ func TestConfirmIsAFreshConnection(t *testing.T) {
 	}
 }
 
+func TestConfirmShowsTheSessionToANewFirewall(t *testing.T) {
+	s, called := agenttest.New(t, nil), make(chan bool, 1)
+	s.OnSecrets = func() { called <- true }
+	r, _ := start(t, newMachine(t, s))
+	settled(t, r, session(t, s))
+	if _, err := r.link.Confirm(t.Context(), nil); err != nil {
+		t.Fatal(err)
+	}
+	receive(t, called)
+}
+
 func TestAsks(t *testing.T) {
 	s := agenttest.New(t, nil)
 	r, _ := start(t, newMachine(t, s))

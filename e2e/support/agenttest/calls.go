@@ -46,6 +46,9 @@ func (s *Server) Secrets(ctx context.Context, r *agentv1.SecretsRequest) (*agent
 	}
 	s.Lock()
 	defer s.Unlock()
+	if s.OnSecrets != nil {
+		s.OnSecrets()
+	}
 	reply := &agentv1.SecretsResponse{}
 	for _, ref := range r.Secrets {
 		value, ok := s.Values[ref.Name]

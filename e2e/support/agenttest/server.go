@@ -60,6 +60,8 @@ type Server struct {
 	Reach func(port uint32) *agentv1.Reach
 	// Values holds secrets by name. Requests for others are denied.
 	Values map[string][]byte
+	// OnSecrets is called for each request for secrets, if it is set.
+	OnSecrets func()
 	// Programs that Fetch streams, by SHA-256.
 	Programs map[[sha256.Size]byte][]byte
 	// Confirms counts the calls of Confirm.
