@@ -57,6 +57,7 @@ type Client struct {
 	Cluster   provisionrv1.ClusterServiceClient
 	Events    provisionrv1.EventServiceClient
 	Infra     provisionrv1.InfraServiceClient
+	Locks     provisionrv1.LockServiceClient
 	Machines  provisionrv1.MachineServiceClient
 	Manifests provisionrv1.ManifestServiceClient
 	Pools     provisionrv1.PoolServiceClient
@@ -91,6 +92,7 @@ func New(config Config) (*Client, error) {
 		Cluster:   provisionrv1.NewClusterServiceClient(conn),
 		Events:    provisionrv1.NewEventServiceClient(conn),
 		Infra:     provisionrv1.NewInfraServiceClient(conn),
+		Locks:     provisionrv1.NewLockServiceClient(conn),
 		Machines:  provisionrv1.NewMachineServiceClient(conn),
 		Manifests: provisionrv1.NewManifestServiceClient(conn),
 		Pools:     provisionrv1.NewPoolServiceClient(conn),

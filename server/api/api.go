@@ -22,6 +22,7 @@ import (
 	"github.com/provisionr/provisionr/server/api/rest"
 	"github.com/provisionr/provisionr/server/api/watch"
 	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/cluster/filestore"
 	"github.com/provisionr/provisionr/server/plan/providercheck"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow/runlog"
@@ -127,6 +128,7 @@ type Config struct {
 	Archive   Archive
 	Agents    Agents
 	Consoles  Consoles
+	Locks     Locks
 	Providers providercheck.Providers
 	Logs      *runlog.Logs
 	// Seed returns the server addresses and pins for the user-data of a network's machines.
@@ -159,6 +161,8 @@ type Config struct {
 	LogLevel *slog.LevelVar
 	// TestNotice sends a test notice to this server's targets, in the name of a user. Default: there are none.
 	TestNotice func(ctx context.Context, by string) *provisionrv1.SendTestNoticeResponse
+	// Files keeps the files of package locks. Default: there are none.
+	Files *filestore.Store
 	// Boot serves /boot/. Default: not found.
 	Boot http.Handler
 	// Console returns the handler of all other paths. Its argument calls the API as the session in a call's context. Default: not found.
@@ -246,6 +250,7 @@ func register(to grpc.ServiceRegistrar, b *base) {
 	provisionrv1.RegisterManifestServiceServer(to, &manifestService{base: b})
 	provisionrv1.RegisterPoolServiceServer(to, &poolService{base: b})
 	provisionrv1.RegisterRolloutServiceServer(to, &rolloutService{base: b})
+	provisionrv1.RegisterLockServiceServer(to, &lockService{base: b})
 	provisionrv1.RegisterMachineServiceServer(to, &machineService{base: b})
 	provisionrv1.RegisterInfraServiceServer(to, &infraService{base: b})
 	provisionrv1.RegisterEventServiceServer(to, &eventService{base: b})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
@@ -22,7 +23,7 @@ func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.Ap
 		return nil, err
 	}
 	defer leave()
-	resp, err := s.apply(ctx, req, nil)
+	resp, err := s.apply(ctx, req, plan.Request{Apply: req.Objects, Origins: req.Origins})
 	if err != nil {
 		return nil, err
 	}

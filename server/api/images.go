@@ -16,7 +16,7 @@ import (
 
 // AdoptImage pins the newest image of a pool's selector at each of its providers, or the requested one.
 func (s *rolloutService) AdoptImage(ctx context.Context, req *provisionrv1.AdoptImageRequest) (*provisionrv1.SteerRolloutResponse, error) {
-	snapshot, pool, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
+	snapshot, pool, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -78,22 +78,22 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	if req.Wait.AsDuration() != 0 {
 		return s.applyAndWait(ctx, req)
 	}
-	return s.apply(ctx, req, nil)
+	return s.apply(ctx, req, plan.Request{Apply: req.Objects, Origins: req.Origins})
 }
 
-// apply commits a request. undo is set if it rolls a pool back.
-func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequest, undo *provisionrv1.Undo) (*provisionrv1.ApplyResponse, error) {
+// apply commits the objects of r.
+func (s *manifestService) apply(ctx context.Context, req approval, r plan.Request) (*provisionrv1.ApplyResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
 	}
-	if err := withinGrants(ctx, snapshot, req.Objects); err != nil {
+	if err := withinGrants(ctx, snapshot, r.Apply); err != nil {
 		return nil, err
 	}
-	if err := mayApply(auth.CallerOf(ctx), req.Objects); err != nil {
+	if err := mayApply(auth.CallerOf(ctx), r.Apply); err != nil {
 		return nil, err
 	}
-	r := plan.Request{Apply: req.Objects, Undo: undo, Origins: req.Origins, Ask: s.askProvidersAndMachines}
+	r.Ask = s.askProvidersAndMachines
 	p, err := plan.Make(ctx, s.request(ctx, snapshot, r))
 	if err != nil {
 		return nil, err
@@ -103,11 +103,11 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	}
 	var version *provisionrv1.Version
 	switch {
-	case req.Fingerprint == "" && p.Rejected != nil:
+	case req.GetFingerprint() == "" && p.Rejected != nil:
 		return nil, p.Rejected
-	case req.Fingerprint == "":
+	case req.GetFingerprint() == "":
 		// Propose even what is refused or changes nothing, so that a repeated request gets its original result.
-		version, err = s.write(ctx, req.RequestId, p.Command)
+		version, err = s.write(ctx, req.GetRequestId(), p.Command)
 	default:
 		version, err = s.writeAsApproved(ctx, req, r, p)
 	}

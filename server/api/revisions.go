@@ -16,7 +16,7 @@ import (
 )
 
 func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.ListRevisionsRequest) (*provisionrv1.ListRevisionsResponse, error) {
-	snapshot, p, err := s.pool(ctx, req.Consistency, req.Pool, 0)
+	snapshot, p, err := s.livePool(ctx, req.Consistency, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.Li
 }
 
 func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.DiffRevisionsRequest) (*provisionrv1.DiffRevisionsResponse, error) {
-	snapshot, p, err := s.pool(ctx, req.Consistency, req.Pool, 0)
+	snapshot, p, err := s.livePool(ctx, req.Consistency, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func revisionAt(all []*provisionrv1.Revision, generation uint64) (int, error) {
 
 // UndoRollout plans or applies an earlier spec like a manifest.
 func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.UndoRolloutRequest) (*provisionrv1.UndoRolloutResponse, error) {
-	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
+	snapshot, p, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
 	if err != nil {
 		// A repeated request has itself ended the generation that it names.
 		if first, _ := call.FirstResult(ctx, s.State.Read(), req.RequestId); first != nil && req.Fingerprint != "" && req.Generation != 0 {
@@ -75,18 +75,12 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	if err != nil {
 		return nil, err
 	}
-	wanted := state.Reverted(p.GetSpec(), to.GetSpec())
-	wanted.Size, wanted.KeepSize = 0, true
-	m := p.GetMetadata()
-	objects := []*provisionrv1.Object{state.ObjectOf(&provisionrv1.Pool{
-		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Spec: wanted,
-		Metadata: &provisionrv1.Metadata{Name: m.GetName(), Labels: m.GetLabels(), Annotations: m.GetAnnotations()},
-	})}
+	objects := poolWithSpec(p, state.Reverted(p.GetSpec(), to.GetSpec()))
 	if err := call.PrepareObjects(ctx, objects); err != nil {
 		return nil, errs.New(errs.Invalid, "cannot go back to generation %d of pool %s: %w", to.GetGeneration(), req.Pool, err)
 	}
 	manifests := &manifestService{base: s.base}
-	resp := &provisionrv1.UndoRolloutResponse{To: to.GetGeneration(), Generation: m.GetGeneration()}
+	resp := &provisionrv1.UndoRolloutResponse{To: to.GetGeneration(), Generation: p.GetMetadata().GetGeneration()}
 	undo := &provisionrv1.Undo{To: to.GetGeneration(), Reason: recordedReason(ctx, "")}
 	if req.DryRun {
 		planned, err := manifests.describe(ctx, snapshot, plan.Request{Apply: objects, Undo: undo})
@@ -95,8 +89,7 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 		}
 		resp.Change, resp.Version, resp.Fingerprint = planned.Changes[0], planned.Version, planned.Fingerprint
 	} else {
-		apply := &provisionrv1.ApplyRequest{Objects: objects, RequestId: req.RequestId, Fingerprint: req.Fingerprint}
-		applied, err := manifests.apply(ctx, apply, undo)
+		applied, err := manifests.apply(ctx, req, plan.Request{Apply: objects, Undo: undo})
 		if err != nil {
 			return nil, err
 		}
@@ -105,6 +98,16 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	}
 	resp.Change.Warnings = append(plan.NotUndone(snapshot, p, to), resp.Change.Warnings...)
 	return resp, nil
+}
+
+// poolWithSpec returns the objects that give a pool a spec and keep its size. It takes ownership of wanted.
+func poolWithSpec(p *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) []*provisionrv1.Object {
+	wanted.Size, wanted.KeepSize = 0, true
+	m := p.GetMetadata()
+	return []*provisionrv1.Object{state.ObjectOf(&provisionrv1.Pool{
+		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Spec: wanted,
+		Metadata: &provisionrv1.Metadata{Name: m.GetName(), Labels: m.GetLabels(), Annotations: m.GetAnnotations()},
+	})}
 }
 
 // undoTarget returns the revision to go back to: the named one, or else [state.Snapshot.UndoTarget].

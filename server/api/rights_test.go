@@ -30,7 +30,7 @@ import (
 var (
 	methodsForAnyPool = strings.Fields(`GetCluster GetSession EndSession CreateSignInLink ListPools ListRollouts GetUpdates`)
 	methodsForOwnPool = strings.Fields(`Plan PlanMachines Apply GetPool ScalePool DeletePool ListProofs VerifyPool MeasureClocks Wait
-		GetRollout PauseRollout ResumeRollout AbortRollout UndoRollout ListRevisions DiffRevisions
+		GetRollout PauseRollout ResumeRollout AbortRollout UndoRollout ListRevisions DiffRevisions GetLock UpdateLock
 		ListMachines GetMachine ExplainMachine ListResources GetConsole DeleteMachine RebootMachine ReplaceMachine RemoveMachine HoldMachine ListSnapshots
 		GetMachineUsage Exec UpgradeAgents ListEvents WatchEvents Watch`)
 )

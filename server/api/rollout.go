@@ -35,7 +35,7 @@ func Rollouts(snapshot *state.Snapshot) []*provisionrv1.RolloutStatus {
 }
 
 func (s *rolloutService) GetRollout(ctx context.Context, req *provisionrv1.GetRolloutRequest) (*provisionrv1.RolloutStatus, error) {
-	snapshot, p, err := s.pool(ctx, req.Consistency, req.Pool, 0)
+	snapshot, p, err := s.livePool(ctx, req.Consistency, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -49,9 +49,9 @@ func (s *rolloutService) GetRollout(ctx context.Context, req *provisionrv1.GetRo
 	return status, nil
 }
 
-// pool returns a pool that is not being deleted. A nonzero generation must match the current one.
-func (s *rolloutService) pool(ctx context.Context, c provisionrv1.Consistency, name string, generation uint64) (*state.Snapshot, *provisionrv1.Pool, error) {
-	snapshot, err := s.read(ctx, c)
+// livePool returns a pool that is not being deleted. A nonzero generation must match the current one.
+func (b *base) livePool(ctx context.Context, c provisionrv1.Consistency, name string, generation uint64) (*state.Snapshot, *provisionrv1.Pool, error) {
+	snapshot, err := b.read(ctx, c)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -113,7 +113,7 @@ func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.Pau
 		return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &reason},
 			"all pools are paused: no machine gets a new turn; %s%s", findings.DuringPause, pausedPoolsClause(snapshot))
 	}
-	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
+	snapshot, p, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	if req.Pool == "" {
 		return s.resumeAll(ctx, req)
 	}
-	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
+	snapshot, p, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
 	if err != nil {
 		return nil, err
 	}
@@ -213,7 +213,7 @@ func pausedPoolsClause(snapshot *state.Snapshot) string {
 }
 
 func (s *rolloutService) AbortRollout(ctx context.Context, req *provisionrv1.AbortRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
-	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
+	snapshot, p, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}

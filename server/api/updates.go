@@ -57,6 +57,7 @@ func (s *machineService) GetUpdates(ctx context.Context, req *provisionrv1.GetUp
 			row = updates.Judge(q, list, m.GetStatus().GetFacts().GetRebootRequired() != "")
 		}
 		row.Machine, row.Pool = t.NameOf(m), m.GetSpec().GetPool()
+		row.PackageLock = snapshot.Pool(row.Pool).GetSpec().GetPackageLock()
 		table.add(row, list.GetPackages())
 	})
 	return table.response(), nil

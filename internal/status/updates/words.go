@@ -104,5 +104,5 @@ func Summary(resp *provisionrv1.GetUpdatesResponse) []string {
 	if resp.Truncated {
 		lines = append(lines, "The list of packages is incomplete. Ask for fewer machines or for one package.")
 	}
-	return lines
+	return append(lines, lockAdvice(resp.Machines)...)
 }

@@ -27,7 +27,7 @@ const maxTarget = 80 << 10
 // cannot leak a secret.
 var targetFields = []protoreflect.Name{
 	"kind", "zone", "name", "pool", "selector", "user", "role", "serial", "origin", "size", "to", "purpose", "action", "approve",
-	"level", "abandon", "at_once", "cancel", "release", "dry_run",
+	"level", "abandon", "at_once", "cancel", "release", "dry_run", "lock",
 }
 
 // Audited reports whether a method is recorded even when it is allowed. Reads that viewers may make are not.

@@ -57,6 +57,7 @@ func NewGateway(c Config) (http.Handler, error) {
 		provisionrv1.RegisterManifestServiceHandlerClient(ctx, mux, provisionrv1.NewManifestServiceClient(local)),
 		provisionrv1.RegisterPoolServiceHandlerClient(ctx, mux, provisionrv1.NewPoolServiceClient(local)),
 		provisionrv1.RegisterRolloutServiceHandlerClient(ctx, mux, provisionrv1.NewRolloutServiceClient(local)),
+		provisionrv1.RegisterLockServiceHandlerClient(ctx, mux, provisionrv1.NewLockServiceClient(local)),
 		provisionrv1.RegisterMachineServiceHandlerClient(ctx, mux, provisionrv1.NewMachineServiceClient(local)),
 		provisionrv1.RegisterInfraServiceHandlerClient(ctx, mux, provisionrv1.NewInfraServiceClient(local)),
 		provisionrv1.RegisterEventServiceHandlerClient(ctx, mux, provisionrv1.NewEventServiceClient(local)),

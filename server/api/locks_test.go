@@ -1,0 +1,96 @@
+package api
+
+import (
+	"context"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const lockedApp = "packages: [app], packageLock: auto"
+
+// lockedCluster has the pool web, locked at app 1.0, and a client with only a grant on it. It resolves to the version on offer.
+type lockedCluster struct {
+	*cluster
+	Locks
+	api            provisionrv1.LockServiceClient
+	offered        string
+	whileResolving func()
+}
+
+func newLockedCluster(t *testing.T) *lockedCluster {
+	c := &lockedCluster{offered: "1.0", whileResolving: func() {}}
+	c.cluster = newCluster(t, func(config *Config) { config.Locks = c })
+	c.api = provisionrv1.NewLockServiceClient(c.dial(c.userWith("team", "grants: [{pool: web, role: operator}]")))
+	c.commit(c.poolWith("web", lockedApp))
+	lock, err := c.Update(t.Context(), c.store.Read().Pool("web"), false, nil)
+	c.ok(err)
+	_, err = c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_SetLock{SetLock: &raftlogv1.SetLock{Pool: "web", Id: lock.Id}}})
+	c.ok(err)
+	c.offered = "2.0"
+	return c
+}
+
+func (c *lockedCluster) Update(ctx context.Context, p *provisionrv1.Pool, _ bool, _ []string) (*provisionrv1.PackageLock, error) {
+	c.whileResolving()
+	lock := &provisionrv1.PackageLock{Inputs: state.LockInputs(p.Spec), Packages: []*provisionrv1.LockedPackage{{Name: "app", Version: c.offered}}}
+	lock.Id = state.LockID(lock)
+	_, err := c.Do(ctx, nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_StoreLock{StoreLock: &raftlogv1.StoreLock{Lock: lock}}})
+	return lock, err
+}
+
+func (c *lockedCluster) expectLocked(version string) *provisionrv1.PackageLock {
+	c.t.Helper()
+	lock, err := c.api.GetLock(c.t.Context(), &provisionrv1.GetLockRequest{Pool: "web"})
+	c.ok(err)
+	if got := lock.Packages[0].Version; got != version {
+		c.t.Errorf("the pool is locked at %s, want %s", got, version)
+	}
+	return lock
+}
+
+func TestLockUpdateInstallsWhatWasApproved(t *testing.T) {
+	c := newLockedCluster(t)
+	plan, err := c.api.UpdateLock(t.Context(), &provisionrv1.UpdateLockRequest{Pool: "web", DryRun: true})
+	c.ok(err)
+	c.offered = "3.0"
+	approved := &provisionrv1.UpdateLockRequest{Pool: "web", Generation: plan.Generation, Fingerprint: plan.Fingerprint, RequestId: newID()}
+	if _, err := c.api.UpdateLock(t.Context(), approved); err == nil {
+		t.Error("the approval of 2.0 was accepted for 3.0")
+	}
+	c.expectLocked("1.0")
+	approved.Lock = plan.Lock
+	for range 2 { // A client may repeat its request.
+		_, err = c.api.UpdateLock(t.Context(), approved)
+		c.ok(err)
+		c.expectLocked("2.0")
+	}
+}
+
+func TestLockUpdateKeepsAChangeMadeMeanwhile(t *testing.T) {
+	c := newLockedCluster(t)
+	c.whileResolving = func() { c.commit(c.poolWith("web", lockedApp+", services: [app]")) }
+	if _, err := c.api.UpdateLock(t.Context(), &provisionrv1.UpdateLockRequest{Pool: "web"}); !errs.Is(errs.FromRPC(err), errs.Conflict) {
+		t.Errorf("got %v, want a conflict", err)
+	}
+	c.expectLocked("1.0")
+}
+
+func TestLockUpdateRefusesAnUnknownPackage(t *testing.T) {
+	_, err := newLockedCluster(t).api.UpdateLock(t.Context(), &provisionrv1.UpdateLockRequest{Pool: "web", Packages: []string{"ap"}})
+	if !errs.Is(errs.FromRPC(err), errs.NotFound) {
+		t.Errorf("got %v, want not found", err)
+	}
+}
+
+func TestGrantReadsNoLockByID(t *testing.T) {
+	c := newLockedCluster(t)
+	for _, pool := range []string{"", "web"} {
+		if _, err := c.api.GetLock(t.Context(), &provisionrv1.GetLockRequest{Pool: pool, Id: c.expectLocked("1.0").Id}); err == nil {
+			t.Errorf("the lock was returned with the pool %q", pool)
+		}
+	}
+}
