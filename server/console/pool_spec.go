@@ -13,6 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/status/lockfile"
 	"github.com/provisionr/provisionr/internal/status/origin"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -59,6 +60,9 @@ func (r *request) summarise(pool *provisionrv1.Pool) []aspect {
 	add("System", "unknown", unlinked(strings.TrimSpace(systemName(pool)),
 		cmp.Or(image.GetId(), image.GetName(), image.GetFamily()),
 		countIfAny(len(s.GetPackages()), "package"), countIfAny(len(s.GetFiles()), "file")))
+	if lock := lockfile.Status(pool.GetStatus().GetPackageLock()); lock != "" {
+		add("Package lock", "", unlinked(lock))
+	}
 	add("Hardware", "the provider's default", unlinked(hardwareOf(s)...))
 	add("Provider", "", unlinked(placesOf(s)...))
 	add("Services", "none", services)

@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/status/lockfile"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -144,6 +145,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	}
 	d.Field("created", render.Age(p.GetMetadata().GetCreated())+" ago")
 	d.Field("system", s.GetOs().GetDistribution()+" "+s.GetOs().GetRelease())
+	d.Field("package lock", lockfile.Status(p.GetStatus().GetPackageLock()))
 	d.Field("provider", s.GetProvider())
 	if all := s.GetProviders(); len(all) > 0 {
 		d.Field("providers", strings.Join(all, ", ")+" ("+cmp.Or(s.GetProviderPolicy(), "spread")+")")

@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -31,17 +32,24 @@ func newRolloutHistory(o *session.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return render.List(o.Streams, f, revisionView(), r.GetRevisions())
+			return render.List(o.Streams, f, revisionView(r.GetRevisions()), r.GetRevisions())
 		}),
 	}
 	f.Register(cmd, "table", "json", "yaml")
 	return target.Verb{Kind: target.Pool}.Bind(o, cmd)
 }
 
-func revisionView() render.View {
-	return render.View{Kind: "revision", Wide: 6,
+// revisionView has a column for the package lock only if one of the revisions has a lock.
+func revisionView(all []*provisionrv1.RevisionInfo) render.View {
+	header := []string{"GENERATION", "AGE", "BY", "PROVEN", "MACHINES"}
+	locked := slices.ContainsFunc(all, func(r *provisionrv1.RevisionInfo) bool { return r.GetPackageLock() != "" })
+	if locked {
+		header = append(header, "LOCK")
+	}
+	header = append(header, "CHANGED")
+	return render.View{Kind: "revision", Wide: len(header),
 		Name:   func(m proto.Message) string { return render.Decimal(m.(*provisionrv1.RevisionInfo).GetGeneration()) },
-		Header: []string{"GENERATION", "AGE", "BY", "PROVEN", "MACHINES", "CHANGED"},
+		Header: header,
 		Row: render.RowOf(func(r *provisionrv1.RevisionInfo) []any {
 			proven := render.Cell{Text: "no", Style: render.Yellow}
 			if r.GetProven() {
@@ -54,7 +62,13 @@ func revisionView() render.View {
 			if undo := r.GetUndo(); undo != nil {
 				changed += fmt.Sprintf("; rolls back generation %d: %s", r.GetGeneration()-1, findings.UndoCause(undo))
 			}
-			return []any{render.Decimal(r.GetGeneration()), render.Age(r.GetAt()), render.OrDash(r.GetCaller().GetName()), proven, render.Decimal(r.GetMachines()), render.OrDash(changed)}
+			row := []any{
+				render.Decimal(r.GetGeneration()), render.Age(r.GetAt()), render.OrDash(r.GetCaller().GetName()), proven, render.Decimal(r.GetMachines()),
+			}
+			if locked {
+				row = append(row, render.OrDash(r.GetPackageLock()))
+			}
+			return append(row, render.OrDash(changed))
 		})}
 }
 

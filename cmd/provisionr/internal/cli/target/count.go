@@ -15,16 +15,27 @@ import (
 // leading counts the targets that other words follow. After the first, a word is a target only if it cannot be anything else:
 // it is pool/NAME or machine/NAME, or names machines that exist.
 func (r *Resolver) leading(ctx context.Context, args []string) int {
-	n := 1
-	if Selects(r.cmd) {
-		n = 0
-	} else if r.kindWord(ctx, args) != "" {
-		n = 2
-	}
+	n := r.first(ctx, args)
 	for n < len(args) && n != r.cmd.ArgsLenAtDash() && r.isTarget(ctx, args[n]) {
 		n++
 	}
 	return n
+}
+
+// First is a [Verb.Count] for one target that is followed by words which may also be the names of pools, such as packages.
+func First(ctx context.Context, r *Resolver, args []string) (int, error) {
+	return r.first(ctx, args), nil
+}
+
+// first returns the number of arguments that name the first target.
+func (r *Resolver) first(ctx context.Context, args []string) int {
+	switch {
+	case Selects(r.cmd):
+		return 0
+	case r.kindWord(ctx, args) != "":
+		return 2
+	}
+	return 1
 }
 
 // BeforeWords is a [Verb.Count] for targets that any words may follow.
