@@ -38,6 +38,7 @@ nav:
           - how-to/pools/several-pools.md
           - how-to/pools/certificates.md
           - how-to/pools/dns.md
+          - how-to/pools/lock.md
           - how-to/pools/updates.md
           - how-to/pools/images.md
           - how-to/pools/spot.md

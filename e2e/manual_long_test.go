@@ -38,7 +38,7 @@ func TestGuideToABadChange(t *testing.T) {
 		"provisionr init web --out original.yaml",
 		"provisionr apply -f original.yaml",
 		doctest.Line(t, "how-to/pools/change.md: sed"),
-		doctest.Line(t, "how-to/pools/change.md: apply -f broken.yaml") + ` # exits with 1 and prints "is halted"`,
+		doctest.Line(t, "how-to/pools/change.md: apply -f broken.yaml") + ` # exits with 1 and prints "cannot be resolved"`,
 		doctest.Line(t, "how-to/pools/change.md: rollout status web") + ` # prints "no-such-package"`,
 		"provisionr rollout undo web",
 		"provisionr verify web",

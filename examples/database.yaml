@@ -15,6 +15,7 @@ spec:
   skipInContainers: true # the local provider ignores the disk
   locale: en_US.UTF-8
   packages: [postgresql-15]
+  packageLock: auto
   variables: {workMemory: 8MB}
   certificates: [{path: /etc/postgresql/tls, owner: postgres}]
 

@@ -12,6 +12,8 @@ spec:
   # hardware: {cpus: 2, memoryMib: 2048, diskGib: 20}
 
   packages: [nginx-light]
+  # Every machine gets the same versions, until you run `provisionr lock update`. Only for Debian and Ubuntu.
+  packageLock: auto
 
   # Templates read these as .Vars. A change reaches the machines in waves, and stops if a machine fails.
   variables:

@@ -10,6 +10,7 @@ spec:
   size: 2
   os: {distribution: debian, release: "12"}
   packages: [nginx-light]
+  packageLock: auto
   files:
     - path: /var/www/html/index.html
       template: |

@@ -16,6 +16,10 @@ spec:
           message: "The first machine of {{ .Params.pool }} is updated and healthy. Update the others?"
         steps:
           - script: |
+              if [ -n "${PACKAGE_LOCK:-}" ]; then
+                echo "the packages of this pool are locked; update them with: provisionr lock update $PARAM_pool" >&2
+                exit 1
+              fi
               export DEBIAN_FRONTEND=noninteractive
               apt-get -q -o DPkg::Lock::Timeout=300 -o APT::Update::Error-Mode=any update
               apt-get -q -y -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold --with-new-pkgs upgrade

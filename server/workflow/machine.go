@@ -385,6 +385,9 @@ func (p *machinePlanner) keepResult(out outcome) {
 func (p *machinePlanner) command() (command, error) {
 	s, r := p.current(), p.revealing(p.record)
 	env := map[string]string{"MACHINE": p.record.GetSpec().GetSlot()}
+	if lock := p.snapshot.Pool(p.record.GetSpec().GetPool()).GetSpec().GetPackageLock(); lock != "" {
+		env["PACKAGE_LOCK"] = lock
+	}
 	task := &agentv1.Task{Command: r.list(s.GetRun()), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}
 	if script := s.GetScript(); script != "" {
 		var err error
