@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -92,5 +93,24 @@ func TestGrantReadsNoLockByID(t *testing.T) {
 		if _, err := c.api.GetLock(t.Context(), &provisionrv1.GetLockRequest{Pool: pool, Id: c.expectLocked("1.0").Id}); err == nil {
 			t.Errorf("the lock was returned with the pool %q", pool)
 		}
+	}
+}
+
+func TestLockFailureIsExplainedAndLeavesNothingBehind(t *testing.T) {
+	c := newLockedCluster(t)
+	c.commit(c.poolWith("web", "packages: [app, typo], packageLock: auto"))
+	failure := &raftlogv1.RecordLockFailure{Pool: "web", Generation: 2, Reason: "typo is in no repository"}
+	_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordLockFailure{RecordLockFailure: failure}})
+	c.ok(err)
+	rollouts := provisionrv1.NewRolloutServiceClient(c.as(operator))
+	status, err := rollouts.GetRollout(t.Context(), &provisionrv1.GetRolloutRequest{Pool: "web"})
+	c.ok(err)
+	if !strings.Contains(status.Reason, failure.Reason) || len(status.Remedies) == 0 {
+		t.Errorf("the rollout gives no cause or no remedy: %v", status)
+	}
+	undo, err := rollouts.UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "web", To: 1, DryRun: true})
+	c.ok(err)
+	if warnings := containing(undo.Change.Warnings, "typo"); len(warnings) > 0 {
+		t.Errorf("the undo warns of a package that was never installed: %q", warnings)
 	}
 }

@@ -19,7 +19,9 @@ func NotUndone(snapshot *state.Snapshot, p *provisionrv1.Pool, to *provisionrv1.
 	var left listing
 	for _, r := range snapshot.RevisionsOf(p) {
 		if r.GetGeneration() > to.GetGeneration() {
-			left.packagesLeft(r.GetSpec(), to.GetSpec())
+			if unresolved := state.Locked(r.GetSpec()) && r.GetPackageLock() == ""; !unresolved {
+				left.packagesLeft(r.GetSpec(), to.GetSpec())
+			}
 			left.workLeft(r, to)
 			left.systemLeft(r.GetSpec(), to.GetSpec())
 		}

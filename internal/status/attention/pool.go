@@ -46,6 +46,13 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 			URL:    "/pools/" + name, Command: "provisionr edit pool " + name,
 		})
 	}
+	lock := status.GetPackageLock()
+	if lock.GetFailure() != "" && !lock.GetPending() {
+		concerns = append(concerns, Concern{
+			State: Warning, Title: "The automatic upgrades of pool " + name + " fail", Detail: lock.GetFailure(),
+			URL: "/pools/" + name, Command: "provisionr lock update " + name + " --dry-run",
+		})
+	}
 	switch {
 	case Stopped(rollout):
 		stopped := Concern{
@@ -56,6 +63,11 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 			stopped.Command = remedies[0].GetCommand()
 		}
 		return slices.Insert(slices.DeleteFunc(concerns, func(c Concern) bool { return c.Shows(stopped.Failure) }), 0, stopped)
+	case lock.GetFailure() != "" && lock.GetPending():
+		return slices.Insert(concerns, 0, Concern{
+			State: "degraded", Title: "The packages of pool " + name + " cannot be resolved", Detail: lock.GetFailure(),
+			URL: "/pools/" + name + "/rollout", Command: "provisionr rollout status " + name,
+		})
 	case status.GetState() == "degraded" && len(troubles) == 0:
 		return slices.Insert(concerns, 0, Concern{
 			State: "degraded", Title: "Pool " + name + " is degraded", Detail: status.GetMessage(),

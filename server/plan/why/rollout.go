@@ -255,6 +255,7 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 	settled, stalled := findings.Condition(conditions, poolview.Settled), findings.Condition(conditions, poolview.Stalled)
 	// The rollout of a settled pool goes on for the machines that minSize excuses.
 	whole := settled.GetStatus() && e.Done == e.Size
+	lockFailure := e.snapshot.CurrentRevision(e.pool).GetLockFailure()
 	switch {
 	case r.GetHalted() != "":
 		e.halted()
@@ -272,6 +273,13 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 		e.is(RolloutWaiting, stalled.GetMessage(), wait.GetSince())
 		e.Next = "nothing is deleted until you act"
 		e.remedy("allows the deletion", "%s", stalled.GetCommand())
+	case e.snapshot.LockPending(e.pool) && lockFailure != "":
+		e.is(RolloutWaiting, "the packages cannot be resolved: "+lockFailure, wait.GetSince())
+		e.Next = "the servers keep trying, and no machine's packages change until they succeed"
+		e.remedy("rolls out a corrected manifest", "provisionr apply -f FILE")
+		if e.Proven != 0 {
+			e.remedy("withdraws the change", "provisionr rollout undo %s", e.Pool)
+		}
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_WATCH && broken == nil:
 		state := RolloutWaiting
 		if wait.GetSlot() != "" {

@@ -100,7 +100,7 @@ func changesBetween(from, to *provisionrv1.Revision) (changes []string) {
 			changes = append(changes, f.JSONName())
 		}
 	}
-	if from.GetPackageLock() != to.GetPackageLock() && !slices.Contains(changes, "packageLock") {
+	if lock := to.GetPackageLock(); lock != "" && lock != from.GetPackageLock() && !slices.Contains(changes, "packageLock") {
 		changes = append(changes, "packageLock")
 	}
 	for _, name := range state.ChangedSecrets(from, to) {
