@@ -12,10 +12,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/internal/api/chunks"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -51,7 +51,7 @@ func TestLockFilesOutliveServers(t *testing.T) {
 	api := provisionrv1.NewClusterServiceClient(a.api)
 	saving, err := api.SaveLockFiles(ctx, &provisionrv1.SaveSnapshotRequest{})
 	check(err)
-	saved, err := io.ReadAll(transport.NewChunkReader(saving))
+	saved, err := io.ReadAll(chunks.Reader(saving.Recv))
 	check(errors.Join(err, has(a)))
 
 	// A server that is removed hands over what only it has.

@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/api/chunks"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
-	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
 )
@@ -202,7 +202,7 @@ func (s *clusterService) SaveSnapshot(_ *provisionrv1.SaveSnapshotRequest, strea
 }
 
 func (s *clusterService) RestoreSnapshot(stream grpc.ClientStreamingServer[provisionrv1.SnapshotChunk, provisionrv1.WriteResponse]) error {
-	if err := s.Archive.RestoreSnapshot(stream.Context(), transport.NewChunkReader(stream)); err != nil {
+	if err := s.Archive.RestoreSnapshot(stream.Context(), chunks.Reader(stream.Recv)); err != nil {
 		return err
 	}
 	return stream.SendAndClose(&provisionrv1.WriteResponse{Version: s.State.Read().Version()})

@@ -3,9 +3,9 @@ package api
 import (
 	"google.golang.org/grpc"
 
+	"github.com/provisionr/provisionr/internal/api/chunks"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
 func (s *clusterService) SaveLockFiles(_ *provisionrv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[provisionrv1.SnapshotChunk]) error {
@@ -22,7 +22,7 @@ func (s *clusterService) RestoreLockFiles(stream grpc.ClientStreamingServer[prov
 	if s.Files == nil {
 		return errs.New(errs.Unsupported, "this server keeps no files")
 	}
-	digests, err := s.Files.Load(transport.NewChunkReader(stream))
+	digests, err := s.Files.Load(chunks.Reader(stream.Recv))
 	if err != nil {
 		return err
 	}

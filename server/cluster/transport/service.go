@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/internal/api/chunks"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -97,37 +98,11 @@ func (s *Service) TransferLeadership(ctx context.Context, req *memberv1.Transfer
 
 // Restore implements MemberService.
 func (s *Service) Restore(stream grpc.ClientStreamingServer[provisionrv1.SnapshotChunk, provisionrv1.WriteResponse]) error {
-	version, err := s.consensus.RestoreLocal(stream.Context(), NewChunkReader(stream))
+	version, err := s.consensus.RestoreLocal(stream.Context(), chunks.Reader(stream.Recv))
 	if err != nil {
 		return err
 	}
 	return stream.SendAndClose(&provisionrv1.WriteResponse{Version: version})
-}
-
-// ChunkStream is the receiving side of a stream of chunks.
-type ChunkStream interface {
-	Recv() (*provisionrv1.SnapshotChunk, error)
-}
-
-// NewChunkReader reads the bytes of a stream of chunks.
-func NewChunkReader(stream ChunkStream) io.Reader { return &chunkReader{stream: stream} }
-
-type chunkReader struct {
-	stream ChunkStream
-	rest   []byte
-}
-
-func (r *chunkReader) Read(p []byte) (int, error) {
-	for len(r.rest) == 0 {
-		chunk, err := r.stream.Recv()
-		if err != nil {
-			return 0, err
-		}
-		r.rest = chunk.GetData()
-	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
-	return n, nil
 }
 
 // Status implements MemberService.
