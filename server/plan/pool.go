@@ -28,7 +28,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		then = after
 	}
 	respecified := before != nil && reconfigured(snapshot, future, name)
-	var replaced, deleted int
+	var replaced, deleted, converged int
 	said := bySlots{slots: map[sentence][]string{}}
 	lines, lost := (*listing)(&c.Machines), (*listing)(&c.Losses)
 	r.consentsOf(name) // Even if it names no loss, the plan takes the place of earlier ones.
@@ -61,6 +61,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 			}
 		case respecified:
 			lines.add("converge %s", o.slot)
+			converged++
 		}
 	}
 	undone := r.automaticUndo(then)
@@ -119,6 +120,9 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 	if replaced > 0 {
 		c.Warnings = append(c.Warnings, detail(c, "the change cannot be made in place: it replaces "+text.Count(replaced, "machine")+
 			", with all data that is not on kept disks"))
+	}
+	if converged > 0 && r.Undo == nil { // An undo has its own list of what stays.
+		c.Warnings = append(c.Warnings, droppedPackages(before.GetSpec(), after.GetSpec())...)
 	}
 	r.warnOfSpec(before, after, c)
 	return turnover

@@ -1,0 +1,16 @@
+package plan
+
+import "testing"
+
+func TestDroppedPackagesStayInstalled(t *testing.T) {
+	const patch, absent = `packages {name: "patch"}`, `packages {name: "patch" absent: true}`
+	for _, c := range []struct{ before, after, want string }{
+		{patch, "", "package patch is no longer listed, but stays installed"},
+		{patch + `packages {name: "jq"}`, "", "packages patch, jq are no longer listed"},
+		{patch, patch, ""},
+		{patch, absent, ""},
+		{absent, "", ""},
+	} {
+		wantLine(t, c.before+" to "+c.after, droppedPackages(specOf(t, c.before), specOf(t, c.after)), c.want)
+	}
+}
