@@ -40,7 +40,7 @@ func observe(p *prove.Round) prove.Verdict {
 	for _, r := range p.State.Pool.GetRepositories() {
 		kept := releaseFiles(p, r)
 		for _, suite := range r.Suites {
-			place := suite
+			place := strings.TrimPrefix(suite, "/")
 			if !strings.HasSuffix(suite, "/") {
 				place = "dists/" + suite + "/"
 			}

@@ -28,7 +28,7 @@ func checkRepositories(d *document, spec *provisionrv1.PoolSpec) {
 		case distro.UsesDnf(distribution) && len(r.Components) > 0:
 			d.complain(join(p, "components"), "remove it", "repositories of %s have no components", distribution)
 		case (distribution == "debian" || distribution == "ubuntu") && len(r.Suites) == 0:
-			d.complain(join(p, "suites"), "for example suites: [bookworm], or [stable/] for a repository without suites", "is missing")
+			d.complain(join(p, "suites"), "for example suites: [bookworm], or [./] for a flat repository", "is missing")
 		}
 		for j, suite := range r.Suites {
 			if strings.HasSuffix(suite, "/") && len(r.Components) > 0 {

@@ -143,12 +143,12 @@ func (h *Providers) capabilities(p *provisionrv1.Provider) provider.Capabilities
 	return provider.Capabilities{}
 }
 
-// repositoryHost reports whether a pool has a repository on the host.
+// repositoryHost reports whether a pool has a repository on the host. If the host has a port, the repository must name that port.
 func (h *Providers) repositoryHost(host string) bool {
 	for pool := range h.config.Store.Read().Pools() {
 		for _, r := range pool.GetSpec().GetRepositories() {
 			for _, uri := range r.GetUris() {
-				if u, err := url.Parse(uri); err == nil && u.Hostname() == host {
+				if u, err := url.Parse(uri); err == nil && (u.Host == host || u.Hostname() == host) {
 					return true
 				}
 			}

@@ -43,6 +43,7 @@ var failures = []struct {
 	{"GPG signature verification error", errs.Denied, "an archive is signed with another key than its repository names", "correct signedBy of the repository"},
 	{"GPG check FAILED", errs.Denied, "a package is signed with another key than its repository names", "correct signedBy of the repository"},
 	{"Error: GPG check", errs.Denied, "a package is not signed with the key that its repository names", "correct signedBy of the repository"},
+	{"403  Forbidden", errs.Denied, "an archive or the proxy refuses the request", "check the repository's address, and that the proxy allows it"},
 	{"is not signed", errs.Denied, "an archive is not signed", "use a signed archive"},
 	{"Unable to find a match", errs.NotFound, "a package is in no repository", "correct its name or version, or add the repository that has it"},
 	{"No match for argument", errs.NotFound, "a package is in no repository", "correct its name or version, or add the repository that has it"},
