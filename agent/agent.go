@@ -88,6 +88,8 @@ type Parts struct {
 	Updates *pkg.Updates
 	// Resolve chooses the versions for a package lock. Optional.
 	Resolve func(context.Context, *agentv1.MachineComponent, *agentv1.ResolvePackages) (*agentv1.Resolution, error)
+	// Versions holds the versions of the pool's packages, for the facts. Optional.
+	Versions *pkg.Versions
 	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// Published proves the ports in the pool's endpoints. Optional.
@@ -433,6 +435,7 @@ func (a *Agent) handleRun(r converge.Report) {
 	a.status.recordRun(r)
 	a.resources.recordRun(r.Run)
 	a.recordBoot(r.Run)
+	a.refreshVersions(s)
 	a.reporter.done(r)
 	if r.Run.Err() == nil {
 		a.copying.matches(s)

@@ -50,6 +50,12 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		if kind.Measure.GetUpdates() {
 			answer.GetMeasurement().Updates = a.countUpdates(ctx)
 		}
+	case *agentv1.Ask_ListVersions:
+		list := &agentv1.VersionList{}
+		if versions := a.config.Parts.Versions; versions != nil {
+			list.Versions, _ = versions.Get()
+		}
+		answer.Kind = &agentv1.Answer_Versions{Versions: list}
 	case *agentv1.Ask_ListUpdates:
 		var list *agentv1.UpdateList
 		if list, err = a.listUpdates(ctx, kind.ListUpdates); err == nil {
@@ -166,6 +172,7 @@ func (a *Agent) listUpdates(ctx context.Context, q *agentv1.ListUpdates) (*agent
 	if s == nil {
 		return nil, errs.New(errs.Unavailable, "its agent has no desired state yet")
 	}
+	updates.SetLocked(s.Pool.GetPackageLock() != nil)
 	return updates.List(ctx, s.Machine.GetOs().GetDistribution(), q)
 }
 
@@ -174,7 +181,9 @@ func (a *Agent) countUpdates(ctx context.Context) *agentv1.UpdateList {
 	if a.config.Parts.Updates == nil || a.lastRun.Load() == nil {
 		return nil
 	}
-	return a.config.Parts.Updates.Count(ctx, a.state.Load().Machine.GetOs().GetDistribution())
+	s, updates := a.state.Load(), a.config.Parts.Updates
+	updates.SetLocked(s.Pool.GetPackageLock() != nil)
+	return updates.Count(ctx, s.Machine.GetOs().GetDistribution())
 }
 
 // probe connects to a peer's ports and, unless told not to, reads their greetings.

@@ -43,9 +43,10 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
 			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last, SilentUpstreams: names.SilentUpstreams})
 		},
-		Stub:    names,
-		Updates: pkg.NewUpdates(h),
-		Resolve: (&resolve.Resolver{Host: h, WriteSources: repo.WriteAptSources}).Resolve,
+		Stub:     names,
+		Updates:  pkg.NewUpdates(h),
+		Resolve:  (&resolve.Resolver{Host: h, WriteSources: repo.WriteAptSources}).Resolve,
+		Versions: &pkg.Versions{},
 		Watcher: func(touch func(...converge.Trigger), lost func()) (Watcher, error) {
 			return watch.New(watch.Config{Root: h.Root, Touch: touch, Lost: lost, Logger: logger})
 		},

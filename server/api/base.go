@@ -17,6 +17,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api/call"
+	"github.com/provisionr/provisionr/server/api/differences"
 	"github.com/provisionr/provisionr/server/plan/providercheck"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -29,6 +30,7 @@ type base struct {
 	pools    *tracker
 	machines *tracker
 	statuses poolview.Statuses
+	versions *differences.Finder
 	// watches are counted for each user, and commands for each user and machine.
 	watches, commands share.Limit
 }
@@ -40,6 +42,7 @@ func newBase(c Config) *base {
 		// A pool's status is derived from its machines.
 		pools:    &tracker{state: c.State, tables: []state.Table{state.TablePools, state.TableMachines, state.TableSlots}},
 		machines: &tracker{state: c.State, tables: []state.Table{state.TableMachines}},
+		versions: differences.NewFinder(c.Agents),
 		watches:  share.Limit{Of: "watches", Total: MaxWatches, Each: MaxWatches / 2, Hint: "try another server, or poll"},
 		commands: share.Limit{Of: "commands", Each: maxOwnCommands, Hint: fewerCommands},
 	}

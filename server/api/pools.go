@@ -32,6 +32,10 @@ func (s *poolService) ListPools(ctx context.Context, req *provisionrv1.ListPools
 	for p := range snapshot.Pools() {
 		resp.Pools = append(resp.Pools, s.withStatus(snapshot, p))
 	}
+	fanout.Each(resp.Pools, func(p *provisionrv1.Pool) {
+		p.Status = state.ShallowCopy(p.Status) // The status is cached.
+		p.Status.Differences = s.versions.In(ctx, snapshot, p)
+	})
 	return resp, nil
 }
 
@@ -47,6 +51,7 @@ func (s *poolService) GetPool(ctx context.Context, req *provisionrv1.GetPoolRequ
 	p = s.withStatus(snapshot, p)
 	p.Status = state.ShallowCopy(p.Status) // The status is cached.
 	p.Status.Baking = recipe.Describe(snapshot, p, time.Now())
+	p.Status.Differences = s.versions.In(ctx, snapshot, p)
 	return p, nil
 }
 
@@ -96,7 +101,7 @@ func (s *poolService) ListProofs(ctx context.Context, req *provisionrv1.ListProo
 	if req.Machine != "" {
 		return machineProofs(snapshot, req.Pool, req.Machine, absent)
 	}
-	return proofs(snapshot, req.Pool, absent)
+	return s.proofs(ctx, snapshot, req.Pool, absent)
 }
 
 // machineProofs returns the proofs about one machine of a pool, with the machines of that pool that they name.
@@ -119,11 +124,14 @@ func machineProofs(snapshot *state.Snapshot, pool, id string, absent func(*provi
 }
 
 // proofs returns the proofs about a pool's machines. For absent, see [poolview.Proofs].
-func proofs(snapshot *state.Snapshot, pool string, absent func(*provisionrv1.Machine) string) (*provisionrv1.ListProofsResponse, error) {
+func (s *poolService) proofs(
+	ctx context.Context, snapshot *state.Snapshot, pool string, absent func(*provisionrv1.Machine) string,
+) (*provisionrv1.ListProofsResponse, error) {
 	if snapshot.Pool(pool) == nil {
 		return nil, notFound("pool", pool)
 	}
 	resp := &provisionrv1.ListProofsResponse{Version: snapshot.Version()}
+	resp.Differences = s.versions.In(ctx, snapshot, s.withStatus(snapshot, snapshot.Pool(pool)))
 	for m := range snapshot.MachinesOf(pool) {
 		if phase := m.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE {
 			continue // Nothing is assumed of it any more.
@@ -169,7 +177,7 @@ func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPo
 	if snapshot, err = s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return nil, err
 	}
-	return proofs(snapshot, req.Pool, func(observer *provisionrv1.Machine) string {
+	return s.proofs(ctx, snapshot, req.Pool, func(observer *provisionrv1.Machine) string {
 		slot := observer.GetSpec().GetSlot()
 		switch err, asked := answers[observer.GetMetadata().GetName()]; {
 		case !asked:

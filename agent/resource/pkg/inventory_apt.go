@@ -17,6 +17,9 @@ import (
 // dpkgFormat is explained in dpkg-query(1).
 const dpkgFormat = `${Package}\t${Architecture}\t${Version}\t${source:Package}\t${source:Version}\t${db:Status-Want}\t${db:Status-Status}\n`
 
+// remoteReleases matches the Release files that apt has fetched. Those of local sources begin with an underscore.
+const remoteReleases = packager.ListsDir + "/[^_]*Release"
+
 // aptInputs match the files that an inventory depends on.
 var aptInputs = []string{statusPath, updatesPath, packager.ListsDir + "/*_*", "/etc/apt/*", "/etc/apt/*.d/*"}
 
@@ -103,7 +106,7 @@ func parseAptPolicy(output string) (newer map[string]*newerVersions, hasSecurity
 // does so too, and a mirror may be stuck, so the security suite's mtime counts as well: that is the archive's, and changes every few days.
 func aptRefreshed(h *host.Host) time.Time {
 	var times []time.Time
-	for _, st := range statAll(h, packager.ListsDir+"/[^_]*Release") { // The lists of local sources begin with an underscore.
+	for _, st := range statAll(h, remoteReleases) {
 		times = append(times, linux.Ctime(st))
 	}
 	if published := lastModified(h, packager.ListsDir+"/*-security_InRelease", packager.ListsDir+"/*-security_Release"); !published.IsZero() {

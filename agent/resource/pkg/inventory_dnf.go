@@ -14,13 +14,17 @@ const dnfCaches = "/var/cache/*dnf*/"
 
 // dnfInputs match the files that an inventory depends on.
 func dnfInputs() []string {
-	inputs := []string{"/etc/dnf/*", "/etc/dnf/*/*", "/etc/yum.repos.d/*", dnfCaches + "*/repodata/*"}
+	return append(rpmDatabase(), "/etc/dnf/*", "/etc/dnf/*/*", "/etc/yum.repos.d/*", dnfCaches+"*/repodata/*")
+}
+
+// rpmDatabase returns the files that may hold rpm's database.
+func rpmDatabase() (files []string) {
 	for _, dir := range rpmDirs {
 		for _, file := range rpmFiles {
-			inputs = append(inputs, dir+"/"+file)
+			files = append(files, dir+"/"+file)
 		}
 	}
-	return inputs
+	return files
 }
 
 // dnfInventory works in a throwaway copy of the machine's files, because even queries write logs, locks and caches.

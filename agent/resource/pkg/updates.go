@@ -3,6 +3,7 @@ package pkg
 import (
 	"cmp"
 	"context"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,12 +21,16 @@ const (
 )
 
 // Updates answers which updates are pending. It does nothing unless asked, and runs the package manager only if its files have
-// changed. It writes no file and fetches no lists. It is safe for concurrent use.
+// changed. It writes no file and fetches no lists, except on a locked machine. It is safe for concurrent use.
 type Updates struct {
 	host *host.Host
 	// busy is held during a survey.
-	busy chan struct{}
-	last atomic.Pointer[survey]
+	busy   chan struct{}
+	last   atomic.Pointer[survey]
+	locked atomic.Bool
+	// fetched is when a survey last fetched the lists, and fetchErr why that failed. busy guards both.
+	fetched  time.Time
+	fetchErr error
 }
 
 // A survey is one look at the packages and the processes. It is immutable.
@@ -36,6 +41,8 @@ type survey struct {
 	inventory *inventory
 	restarts  []*agentv1.ReplacedCode
 	err       error
+	// unread says why a repository could not be read.
+	unread string
 }
 
 // NewUpdates returns the Updates of a real machine.
@@ -92,11 +99,14 @@ func (u *Updates) start(ctx context.Context, distribution string) <-chan *survey
 }
 
 func (u *Updates) survey(ctx context.Context, distribution string) *survey {
+	s := &survey{at: time.Now()}
 	inputs, read := aptInputs, aptInventory
 	if distro.UsesDnf(distribution) {
 		inputs, read = dnfInputs(), dnfInventory
+	} else {
+		s.unread = u.checkAptLists(ctx)
 	}
-	s := &survey{at: time.Now(), key: fingerprint(u.host, inputs)}
+	s.key = fingerprint(u.host, inputs)
 	if last := u.last.Load(); last != nil && last.key == s.key && last.err == nil && last.inventory.failure == nil {
 		s.inventory = last.inventory
 	} else {
@@ -120,5 +130,6 @@ func (s *survey) answer(q *agentv1.ListUpdates) (*agentv1.UpdateList, error) {
 		return nil, err
 	}
 	list.Restarts = s.restarts
+	list.Error = cmp.Or(strings.ToValidUTF8(s.unread, "?"), list.Error)
 	return list, nil
 }

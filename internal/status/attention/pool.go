@@ -32,7 +32,7 @@ func Calm(pool *provisionrv1.Pool) bool {
 func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []Concern {
 	name, status := pool.GetMetadata().GetName(), pool.GetStatus()
 	troubles, warnings := ofMachines(machines, now)
-	concerns := slices.Concat(troubles, warnings)
+	concerns := slices.Concat(ofDifferences(pool), troubles, warnings)
 	if run := status.GetBackups().GetFailedDrill(); run != "" {
 		concerns = append(concerns, Concern{
 			State: Warning, Title: "A drill of pool " + name + " has failed", Detail: "Its backups may be useless.",
@@ -75,6 +75,25 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 		})
 	}
 	return concerns
+}
+
+// ofDifferences returns a warning for each difference between a pool's machines that a person can remove.
+func ofDifferences(pool *provisionrv1.Pool) (warnings []Concern) {
+	const shownDetails = 3
+	for _, d := range pool.GetStatus().GetDifferences() {
+		if d.Expected {
+			continue
+		}
+		detail := strings.Join(d.Details[:min(len(d.Details), shownDetails)], "; ")
+		if len(d.Details) > shownDetails {
+			detail += "; and more"
+		}
+		warnings = append(warnings, Concern{
+			State: Warning, Title: d.Summary, Detail: detail, Command: d.Command,
+			URL: "/pools/" + pool.GetMetadata().GetName() + "/proofs#different-" + d.Subject,
+		})
+	}
+	return warnings
 }
 
 func ofMachines(machines []*provisionrv1.Machine, now time.Time) (troubles, warnings []Concern) {

@@ -262,6 +262,8 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	known, allowance := snapshot.Machine(s.machine).GetStatus().GetFacts(), s.machine
 	if !proto.Equal(c.Facts.GetBackup(), known.GetBackup()) {
 		allowance += "/backup" // A disk that fills up must not hold this back: no later report may come.
+	} else if c.Facts.GetPackagesDigest() != known.GetPackagesDigest() {
+		allowance += "/packages"
 	}
 	if c.Facts != nil && (proto.Equal(c.Facts, known) || !h.factsLimit.allow(allowance)) {
 		c.Facts = nil
@@ -354,6 +356,7 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), maxFact),
 		VpnPublicKey: text.Head(f.GetVpnPublicKey(), maxFact), RebootRequired: text.Head(f.GetRebootRequired(), maxFact),
 		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Filesystems: disksOf(f.GetFilesystems()), SshPort: f.GetSshPort(),
+		PackagesDigest: text.Head(f.GetPackagesDigest(), maxFact),
 	}
 	if b := f.GetBackup(); b != nil {
 		facts.Backup = &provisionrv1.BackupReport{

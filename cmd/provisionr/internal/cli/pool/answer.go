@@ -110,6 +110,11 @@ func (m matrix) answer() string {
 	if n := m.Totals(m.Machines...)[findings.Unprovable]; n > 0 {
 		answer += " " + text.Count(n, "proof") + " could not be run, which is allowed."
 	}
+	for _, d := range m.Pool.GetStatus().GetDifferences() {
+		if !d.Expected {
+			answer += " They differ in their " + d.Subject + "."
+		}
+	}
 	if m.Pool.GetStatus().GetBehind() > 0 {
 		answer += " Its latest change has not finished, so some results may be for the previous configuration."
 	}

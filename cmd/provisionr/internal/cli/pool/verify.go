@@ -166,6 +166,7 @@ func (m matrix) write(w io.Writer) error {
 	m.writeObjections(w)
 	m.writeResults(w)
 	m.writeWarnings(w)
+	m.writeDifferences(w)
 	m.writeTotals(w)
 	return nil
 }
@@ -264,6 +265,7 @@ func writeProofsJSON(w io.Writer, matrices []matrix) error {
 	response := &provisionrv1.ListProofsResponse{}
 	for _, m := range matrices {
 		response.Machines = append(response.Machines, m.Machines...)
+		response.Differences = append(response.Differences, m.Pool.GetStatus().GetDifferences()...)
 		for _, machine := range m.Machines {
 			for _, a := range m.Assumptions {
 				response.Proofs = append(response.Proofs, m.Proofs(machine, a)...)

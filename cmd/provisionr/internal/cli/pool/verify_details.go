@@ -178,6 +178,20 @@ func (m matrix) writeWarnings(w io.Writer) {
 	}
 }
 
+func (m matrix) writeDifferences(w io.Writer) {
+	for _, d := range m.Pool.GetStatus().GetDifferences() {
+		if d.Expected {
+			fmt.Fprintln(w, "note: "+render.Clean(d.Summary))
+		} else {
+			fmt.Fprintln(w, render.Yellow.Paint("warning: "+render.Clean(d.Summary), render.Colours(w)))
+		}
+		for _, line := range d.Details {
+			render.WriteDetail(w, "found", line)
+		}
+		render.WriteDetail(w, "run", d.Command)
+	}
+}
+
 func (m matrix) writeTotals(w io.Writer) {
 	totals := m.Totals(m.Machines...)
 	fmt.Fprintf(w, "pool %s: %s\n", m.Pool.GetMetadata().GetName(), totals)
