@@ -55,7 +55,7 @@ spec:
               done
               # apt forgets the hold of a package that it upgrades.
               held=$(apt-mark showhold)
-              trap '[ -z "$held" ] || apt-mark hold $held' EXIT
+              trap '[ -z "$held" ] || apt-mark hold $held >/dev/null' EXIT
               apt-get -q -y -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold \
                 --only-upgrade --no-remove --no-install-recommends --allow-change-held-packages install "$@"
             timeout: 30m

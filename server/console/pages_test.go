@@ -70,6 +70,18 @@ func TestAPoolSaysWhatItIs(t *testing.T) {
 	expect(t, f.send("GET", "/pools/web/manifest.yaml", "Cookie", ""), http.StatusUnauthorized, "sign in")
 }
 
+func TestDifferencesLeadToTheirCommand(t *testing.T) {
+	f := newFixture(t)
+	f.answer = func(_, resp any) error {
+		if pool, ok := resp.(*provisionrv1.Pool); ok {
+			pool.Status.Differences = []*provisionrv1.VersionDifference{{Subject: "packages", Command: "level them"}}
+		}
+		return nil
+	}
+	expect(t, f.send("GET", "/pools/web"), http.StatusOK, "/proofs#different-packages")
+	expect(t, f.send("GET", "/pools/web/proofs"), http.StatusOK, "<code>level them</code>")
+}
+
 func TestASilentAgentDoesNotHoldUpItsPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

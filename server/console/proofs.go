@@ -17,9 +17,10 @@ type matrixView struct {
 	Assumptions []string
 	Totals      findings.Totals
 	// Objection is what speaks against the pool as a whole.
-	Objection string
-	Gaps      []findings.Gap
-	Machines  lists.Paged[matrixRow]
+	Objection   string
+	Gaps        []findings.Gap
+	Machines    lists.Paged[matrixRow]
+	Differences []*provisionrv1.VersionDifference
 }
 
 type matrixRow struct {
@@ -66,7 +67,7 @@ func newMatrix(u *url.URL, sheet findings.Sheet) matrixView {
 	}
 	return matrixView{
 		Assumptions: sheet.Assumptions, Totals: sheet.Totals(sheet.Machines...), Objection: sheet.PoolObjection(),
-		Gaps: lists.Head(sheet.Gaps(), lists.PageSize), Machines: shown,
+		Gaps: lists.Head(sheet.Gaps(), lists.PageSize), Machines: shown, Differences: sheet.Pool.GetStatus().GetDifferences(),
 	}
 }
 

@@ -58,6 +58,11 @@ func TestDnfUpdates(t *testing.T) {
 		return list
 	}
 	runDnf("install", "one-1.9", "one-libs-1.9")
+	var versions Versions
+	err := versions.Refresh(t.Context(), fedora(&agentv1.Package{Name: "one"}), h)
+	if got, _ := versions.Get(); err != nil || len(got) != 1 || got["one"] != "1:1.9-1" {
+		t.Errorf("the versions to compare are %v: %v", got, err)
+	}
 	write(h.Root+dnfConf, withHolds("", []string{"one"}))
 	expectUpdates(t, ask(nil), pendingUpdate{"one", "1:1.11-1", false, true}, pendingUpdate{"one-libs", "1:1.11-1", true, false})
 

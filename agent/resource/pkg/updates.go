@@ -28,9 +28,6 @@ type Updates struct {
 	busy   chan struct{}
 	last   atomic.Pointer[survey]
 	locked atomic.Bool
-	// fetched is when a survey last fetched the lists, and fetchErr why that failed. busy guards both.
-	fetched  time.Time
-	fetchErr error
 }
 
 // A survey is one look at the packages and the processes. It is immutable.

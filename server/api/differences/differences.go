@@ -31,8 +31,7 @@ func (f *Finder) In(ctx context.Context, snapshot *state.Snapshot, pool *provisi
 	var ready []*provisionrv1.Machine
 	for m := range snapshot.MachinesOf(pool.GetMetadata().GetName()) {
 		switch s := m.GetStatus(); {
-		case !state.Living(m):
-		case s.GetTurn() != nil, s.GetReboot() != nil:
+		case state.Living(m) && (s.GetTurn() != nil || s.GetReboot() != nil):
 			return nil
 		case s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetHold() == nil:
 			ready = append(ready, m)

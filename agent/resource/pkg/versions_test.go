@@ -1,0 +1,51 @@
+package pkg
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func writeBelowRoot(t *testing.T, h *host.Host, name, content string) {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Dir(h.Root+name), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(h.Root+name, []byte(content), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDigestCoversOnlyListedPackagesAndDependencies(t *testing.T) {
+	const status = "Package: app\nVersion: 1\nDepends: lib\n\nPackage: lib\nVersion: %s\n\nPackage: other\nVersion: %s\n"
+	h, v := &host.Host{Root: t.TempDir()}, &Versions{}
+	s := &desired.State{Pool: &agentv1.PoolComponent{Packages: []*agentv1.Package{{Name: "app"}}}}
+	digestWith := func(lib, other string) string {
+		writeBelowRoot(t, h, statusPath, fmt.Sprintf(status, lib, other))
+		if err := v.Refresh(t.Context(), s, h); err != nil {
+			t.Fatal(err)
+		}
+		_, digest := v.Get()
+		return digest
+	}
+	first := digestWith("1", "1")
+	if digestWith("1", "1.1") != first {
+		t.Error("an unrelated package changed the digest")
+	}
+	if digestWith("1.1", "1.1") == first {
+		t.Error("a dependency did not change the digest")
+	}
+}
+
+func TestRPMDependencies(t *testing.T) {
+	all := parseRPMDependencies("app\t1-1\tlibz.so.1()(64bit) /usr/bin/python3 (none or perl(B)) \t\t\n" +
+		"zlib\t1-1\t\tlibz.so.1()(64bit) \t\npython3\t1-1\t\t\t/usr/bin/python3 \nperl-B\t1-1\t\tperl(B) \t\nother\t1-1\tapp \t\t\n")
+	if got := fmt.Sprint(all.Closure("app")); got != "[app perl-B python3 zlib]" {
+		t.Errorf("got %s", got)
+	}
+}
