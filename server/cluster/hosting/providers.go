@@ -3,7 +3,9 @@ package hosting
 import (
 	"context"
 	"iter"
+	"net"
 	"net/url"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -148,13 +150,19 @@ func (h *Providers) repositoryHost(host string) bool {
 	for pool := range h.config.Store.Read().Pools() {
 		for _, r := range pool.GetSpec().GetRepositories() {
 			for _, uri := range r.GetUris() {
-				if u, err := url.Parse(uri); err == nil && (u.Host == host || u.Hostname() == host) {
+				if u, err := url.Parse(uri); err == nil && (u.Hostname() == host || u.Host == host && !onlyOnThisHost(u.Hostname())) {
 					return true
 				}
 			}
 		}
 	}
 	return false
+}
+
+// onlyOnThisHost reports whether a name leads to an address that machines cannot reach, and that the proxy must not open to them.
+func onlyOnThisHost(name string) bool {
+	addresses, _ := net.LookupIP(name) // An upstream proxy may know a name that this host does not.
+	return slices.ContainsFunc(addresses, func(ip net.IP) bool { return !ip.IsGlobalUnicast() })
 }
 
 // reportBroken records an event about a provider that cannot be created. Only its owner does so, or the leader if it has none.
