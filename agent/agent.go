@@ -92,6 +92,8 @@ type Parts struct {
 	Versions *pkg.Versions
 	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
+	// InstallObstacle returns why a new machine could not install packages. Optional.
+	InstallObstacle func(context.Context, *desired.State, *host.Host, []*agentv1.Package) (string, error)
 	// Published proves the ports in the pool's endpoints. Optional.
 	Published func(context.Context, *desired.State) []*agentv1.Proof
 	// Commands runs operators' commands. If nil, all are refused.

@@ -71,6 +71,11 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		if result, err = a.preview(ctx, kind.Preview); err == nil {
 			answer.Kind = &agentv1.Answer_Preview{Preview: result}
 		}
+	case *agentv1.Ask_CheckInstall:
+		var obstacle string
+		if obstacle, err = a.checkInstall(ctx, kind.CheckInstall); err == nil {
+			answer.Kind = &agentv1.Answer_InstallObstacle{InstallObstacle: clip(obstacle)}
+		}
 	case *agentv1.Ask_Enforce:
 		var result *agentv1.PreviewResult
 		if result, err = a.endAudit(ctx, kind.Enforce); err == nil {
@@ -186,6 +191,15 @@ func (a *Agent) countUpdates(ctx context.Context) *agentv1.UpdateList {
 	return updates.Count(ctx, s.Machine.GetOs().GetDistribution())
 }
 
+// checkInstall returns why a new machine could not install packages, or "".
+func (a *Agent) checkInstall(ctx context.Context, q *agentv1.CheckInstall) (string, error) {
+	s, check := a.state.Load(), a.config.Parts.InstallObstacle
+	if check == nil || s == nil || s.Pool.GetAudit() {
+		return "", errs.New(errs.Unsupported, "cannot check packages: the agent does not manage those of this machine")
+	}
+	return check(ctx, s, a.config.Host, q.GetPackages())
+}
+
 // probe connects to a peer's ports and, unless told not to, reads their greetings.
 func (a *Agent) probe(ctx context.Context, p *agentv1.Probe) []*agentv1.Reach {
 	name := a.identity.MachineID()
@@ -265,7 +279,7 @@ func (a *Agent) preview(ctx context.Context, p *agentv1.Preview) (*agentv1.Previ
 	}
 	// A preview stores no secrets and downloads no programs.
 	s.Secrets, s.Programs, s.HostCertifier = a.secrets.Look(s), programs.New(a.config.Host, nil).For(s), a.link
-	s.Vitals = a.vitals
+	s.Vitals, s.Consequences = a.vitals, p.Consequences
 	run, err := a.check(ctx, s)
 	if err != nil {
 		return nil, err

@@ -60,6 +60,6 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		},
 		Copy:     transfer.Rsync{Filesystems: filesystem.Mounts{Host: h}, Port: port.Copy, Root: h.Root, Dir: RunDir}.Run,
 		Reclaim:  reclaim.Service{URL: "http://" + metadata.Address, Logger: logger}.Await,
-		Commands: host.Processes{}, Settled: debug.FreeOSMemory,
+		Commands: host.Processes{}, Settled: debug.FreeOSMemory, InstallObstacle: pkg.InstallObstacle,
 	}, nil
 }

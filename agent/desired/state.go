@@ -54,6 +54,8 @@ type State struct {
 	Initializations Initializations
 	// Vitals follows the machine's units across states. It may be nil.
 	Vitals *vitals.Monitor
+	// Consequences is set in a preview that lists all that the package manager would do.
+	Consequences bool
 
 	// settings lists the components other than those of Members, which are in rosters.
 	settings []*agentv1.ComponentRef

@@ -57,7 +57,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	} else if conffile.Exists(h, apparmorGrub) {
 		list = append(list, &apparmor{host: h, unlisted: true})
 	}
-	return list
+	return append(newPins(s, h), list...)
 }
 
 // upgrades configures automatic upgrades.

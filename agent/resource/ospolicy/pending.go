@@ -67,14 +67,14 @@ func newPending(h *host.Host, mode, distribution string) *pending {
 		return p
 	}
 	return &pending{host: h, conf: aptPath, ask: []string{"/usr/bin/unattended-upgrade", "--dry-run", "--verbose"}, install: []string{"/usr/bin/unattended-upgrade", "--verbose"}, names: aptNames,
-		inputs: []string{packager.ListsDir + "/*", "/var/lib/dpkg/status"}}
+		inputs: []string{packager.ListsDir + "/*", "/var/lib/dpkg/status", packager.PinnedPath}}
 }
 
 // Name implements converge.Resource. No proof covers this kind, so a pending upgrade does not make a machine unready.
 func (p *pending) Name() string { return "upgrade/packages" }
 
 // After implements converge.Ordered.
-func (p *pending) After() []string { return []string{"ospolicy/upgrades", "package"} }
+func (p *pending) After() []string { return []string{"ospolicy/upgrades", "upgrade/pins", "package"} }
 
 // Regardless implements converge.Protecting: an unavailable package must not block security updates.
 func (p *pending) Regardless() []string { return []string{"package"} }

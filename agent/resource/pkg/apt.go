@@ -134,8 +134,12 @@ func (a *apt) install(ctx context.Context, c *change, options []string) error {
 			return err
 		}
 	}
+	c, err := a.withDependencies(ctx, c)
+	if err != nil {
+		return err
+	}
 	all := *c
-	all.install = slices.Concat(c.install, c.keep)
+	all.install = slices.Concat(c.install, c.untouched(c.keep))
 	return a.get(ctx, &all, options...)
 }
 
@@ -148,6 +152,10 @@ func (a *apt) get(ctx context.Context, c *change, options ...string) error {
 }
 
 func (a *apt) installArgs(c *change, options ...string) []string {
+	return slices.Concat(a.installOptions(c, options...), []string{"install"}, c.aptTargets())
+}
+
+func (a *apt) installOptions(c *change, options ...string) []string {
 	args := packager.Options(ownLock...)
 	args = append(args, "--no-install-recommends", "--allow-downgrades", "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold")
 	// Only what is named changes: a name is no regular expression, and unused packages stay.
@@ -157,8 +165,12 @@ func (a *apt) installArgs(c *change, options ...string) []string {
 		// Packages that are not named keep their holds.
 		args = append(args, "--allow-change-held-packages")
 	}
-	args = append(args, "install")
-	for _, t := range c.install {
+	return args
+}
+
+// aptTargets returns the arguments of apt-get install. They name the pinned packages too, which apt would otherwise upgrade for a new one.
+func (c *change) aptTargets() (args []string) {
+	for _, t := range slices.Concat(c.install, c.untouched(c.pinned)) {
 		argument := t.argument("=")
 		if strings.HasSuffix(argument, "-") {
 			argument += "+" // apt-get would read the last character as an order to remove.

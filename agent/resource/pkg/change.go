@@ -65,6 +65,8 @@ type change struct {
 	keep []target
 	// hold and release are holds to add and remove; blocked are held packages that must change anyway.
 	hold, release, blocked []string
+	// pinned are the installed packages that have the version that the pool asks for, and held are all that have a hold.
+	pinned, held []target
 	// from are the packages whose required repository must be recorded.
 	from map[string]string
 	// repair says that a transaction was interrupted.
@@ -80,6 +82,7 @@ type change struct {
 // diff compares what is wanted with what is installed.
 func (p *packages) diff(in *installed, notes *packageNotes) *change {
 	c := &change{repair: len(in.broken)+len(in.troubles) > 0, from: make(map[string]string)}
+	c.pinned, c.held = p.immovable(in)
 	c.lines = append(c.lines, in.troubles...)
 	c.lines = append(c.lines, in.broken[:min(len(in.broken), maxBroken)]...)
 	for _, w := range p.want {
@@ -93,14 +96,14 @@ func (p *packages) diff(in *installed, notes *packageNotes) *change {
 			continue
 		}
 		p.diffPresent(c, in, notes, w)
-		if w.Hold && !in.held[w.Name] {
+		if p.wantsHold(w) && !in.held[w.Name] {
 			c.hold = append(c.hold, w.Name)
 			c.lines = append(c.lines, "+"+w.Name+" held")
 		}
 	}
 	p.diffLock(c, in, notes)
 	for _, name := range notes.Holds {
-		wanted := slices.ContainsFunc(p.want, func(w *agentv1.Package) bool { return w.Name == name && w.Hold && !w.Absent })
+		wanted := slices.ContainsFunc(p.want, func(w *agentv1.Package) bool { return w.Name == name && p.wantsHold(w) && !w.Absent })
 		if !wanted && in.held[name] {
 			c.lines = append(c.lines, "-"+name+" held")
 			c.release = append(c.release, name)

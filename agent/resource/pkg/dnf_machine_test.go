@@ -138,7 +138,7 @@ func TestDnf(t *testing.T) {
 	apply(t, h, fedora(&agentv1.Package{Name: "one", Version: "2.0-1", Hold: true}, &agentv1.Package{Name: "two", Version: "1.0-1", Repository: "own"}))
 	expect("versions up and down", "2.0", "1.0")
 	conf, err := os.ReadFile(h.Root + dnfConf)
-	if err != nil || !strings.Contains(string(conf), "excludepkgs=never-this one\n") {
+	if err != nil || !strings.Contains(string(conf), "excludepkgs=never-this one two\n") {
 		t.Errorf("%s %v", conf, err)
 	}
 

@@ -13,6 +13,8 @@ const (
 	dnfConf    = "/etc/dnf/dnf.conf"
 	maxDnfConf = 1 << 20
 	holdMark   = "# Held by provisionr-agent:"
+	// ignoreHolds is the option that lets a query see held packages.
+	ignoreHolds = "--setopt=disable_excludes=main"
 	// changeConf is dnfConf without the holds of packages that a transaction changes.
 	changeConf = conffile.StateDir + "/dnf.conf"
 )

@@ -85,6 +85,7 @@ func (c *change) replaced() []string {
 // additions returns the part of a change that only adds packages.
 func (c *change) additions() *change {
 	a := &change{repair: c.repair, keep: c.keep, from: make(map[string]string), onlyAdditions: true}
+	a.pinned, a.held = c.pinned, c.held
 	for _, t := range c.install {
 		if t.have == "" && !t.dependency {
 			a.install = append(a.install, t)
@@ -103,7 +104,20 @@ func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
 	}
 	simulate := host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update}
 	said, err := packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
+	if errs.Is(err, errs.Conflict) {
+		said, err = a.simulateWithDependencies(ctx, c)
+	}
 	return parseSimulation(said), err
+}
+
+// simulateWithDependencies returns what apt-get says that it would do once the pins have their dependencies.
+func (a *apt) simulateWithDependencies(ctx context.Context, c *change) (string, error) {
+	c, err := a.withDependencies(ctx, c)
+	if err != nil {
+		return "", err
+	}
+	simulate := host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update}
+	return packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
 }
 
 // parseSimulation describes the replacements and removals in apt-get's output. Lines have the form "Remv NAME [OLD]" or "Inst NAME [OLD]

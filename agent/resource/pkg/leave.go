@@ -2,20 +2,22 @@ package pkg
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
 )
 
 // leaveLimits are short where giving up does no harm, because a person waits.
 var leaveLimits = limits{update: time.Minute, lock: time.Minute, transaction: defaultLimits.transaction, configure: defaultLimits.configure}
 
-// leave gives the machine its time daemon back. It also cleans up after a transaction that the end of the agent has cut short, but does
-// not complete it, which may need the network.
+// leave gives the machine its time daemon back, and lets unattended-upgrades move pinned packages again. It also cleans up after a
+// transaction that the end of the agent has cut short, but does not complete it, which may need the network.
 func leave(ctx context.Context, blank *desired.State, h *host.Host) (string, error) {
-	if err := allowServices(h); err != nil {
+	if err := errors.Join(allowServices(h), conffile.Remove(h, packager.PinnedPath)); err != nil {
 		return "", err
 	}
 	p := newPackages(blank, h, leaveLimits)

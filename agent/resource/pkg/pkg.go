@@ -37,6 +37,10 @@ type manager interface {
 	// sideEffects describes the installed packages that c's additions would change, without changing any. An errs.NotFound or errs.Conflict
 	// error means that the additions are impossible.
 	sideEffects(ctx context.Context, c *change) ([]string, error)
+	// foresee returns all that a transaction would do, without changing anything.
+	foresee(ctx context.Context, c *change) ([]operation, error)
+	// installObstacle returns why a new machine could not install packages, or "". An error means that this is unknown.
+	installObstacle(ctx context.Context, in *installed, want []*agentv1.Package) (string, error)
 	// transact installs and removes.
 	transact(ctx context.Context, c *change) error
 	// setHolds adds and releases holds on installed packages.
@@ -60,11 +64,13 @@ func newPackages(s *desired.State, h *host.Host, l limits) *packages {
 		repositories: make(map[string]*agentv1.Repository), ledger: ledger{host: h},
 		listsChrony: slices.ContainsFunc(s.Pool.GetPackages(), func(p *agentv1.Package) bool { return p.Name == chrony }),
 	}
+	p.showsConsequences = s.Consequences && s.Pool.GetPackageLock() == nil // The difference from a lock includes dependencies.
 	for _, r := range s.Pool.GetRepositories() {
 		p.repositories[r.Name] = r
 	}
 	if distro.UsesDnf(s.Machine.GetOs().GetDistribution()) {
 		p.manager = &dnf{host: h, limits: l}
+		p.holdsPins = !s.Pool.GetAudit()
 	} else {
 		p.manager = &apt{host: h, limits: l, status: status{host: h}}
 	}
@@ -87,6 +93,10 @@ type packages struct {
 	host    *host.Host
 	manager manager
 	want    []*agentv1.Package
+	// holdsPins is set with dnf, where only a hold keeps every kind of automatic upgrade away from a package.
+	holdsPins bool
+	// showsConsequences makes Check list all that the package manager would do.
+	showsConsequences bool
 	// implied names the packages that other resources need.
 	implied      []string
 	pool         *starts.Pool
@@ -116,9 +126,12 @@ func (p *packages) Triggers() []converge.Trigger { return p.manager.triggers() }
 
 // Check implements converge.Resource.
 func (p *packages) Check(ctx context.Context) (converge.Diff, error) {
-	c, err := p.compare(ctx)
+	c, err := p.compareAtRest(ctx)
 	if err != nil {
 		return converge.Diff{}, err
+	}
+	if p.showsConsequences {
+		c.lines = append(c.lines, p.consequences(ctx, c)...)
 	}
 	return converge.Diff{Text: textdiff.Bound(strings.Join(c.lines, "\n"))}, nil
 }

@@ -15,6 +15,8 @@ import (
 )
 
 const (
+	// PinnedPath tells unattended-upgrades which packages to skip.
+	PinnedPath = "/etc/apt/apt.conf.d/99provisionr-pinned-packages"
 	// ListsDir holds apt's package lists.
 	ListsDir = "/var/lib/apt/lists"
 	// stampPath is written after a successful update. answerPath is written after every update, and holds apt's complaint about the

@@ -1,0 +1,55 @@
+package ospolicy
+
+import (
+	"context"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/internal/machine/distro"
+)
+
+// pins keeps unattended-upgrades away from packages that have a version, whether the agent or the image's own timer runs it. With dnf, the
+// resource for packages holds them instead.
+type pins struct {
+	host *host.Host
+	file conffile.File
+}
+
+func newPins(s *desired.State, h *host.Host) []converge.Resource {
+	if s.Pool.GetAudit() || distro.UsesDnf(s.Machine.GetOs().GetDistribution()) {
+		return nil
+	}
+	// The entries are regular expressions that must match the beginning of a name.
+	literal := strings.NewReplacer("+", "[+]", ".", "[.]")
+	var entries string
+	for _, p := range s.Pool.GetPackages() {
+		if p.Version != "" && !p.Absent {
+			entries += "\t\"" + literal.Replace(p.Name) + "$\";\n"
+		}
+	}
+	if entries == "" && !conffile.Exists(h, packager.PinnedPath) {
+		return nil
+	}
+	content := header + "Unattended-Upgrade::Package-Blacklist {\n" + entries + "};\n"
+	return []converge.Resource{&pins{h, conffile.File{Path: packager.PinnedPath, Content: []byte(content), Absent: entries == ""}}}
+}
+
+// Name implements converge.Resource.
+func (p *pins) Name() string { return "upgrade/pins" }
+
+// Triggers implements converge.Triggered.
+func (p *pins) Triggers() []converge.Trigger { return resource.OnFiles(packager.PinnedPath) }
+
+// Check implements converge.Resource.
+func (p *pins) Check(context.Context) (converge.Diff, error) {
+	diff, err := conffile.Check(p.host, &p.file)
+	return converge.Diff{Text: diff}, err
+}
+
+// Apply implements converge.Resource.
+func (p *pins) Apply(context.Context) error { return conffile.Apply(p.host, &p.file) }

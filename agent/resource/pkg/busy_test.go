@@ -1,0 +1,33 @@
+package pkg
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+)
+
+func TestRunningDpkgIsNotInterrupted(t *testing.T) {
+	m := newMachine(t)
+	m.write(packager.FrontendLock, "")
+	m.write(updatesPath+"/0001", "")
+	_, free := hold(t, m.path(packager.FrontendLock))
+	defer free()
+	synctest.Test(t, func(t *testing.T) {
+		if d, err := m.resource("nano").Check(t.Context()); err != nil || !strings.HasPrefix(d.Text, "another program") {
+			t.Errorf("during a long transaction: %q, %v", d.Text, err)
+		}
+		time.AfterFunc(time.Second, func() {
+			if err := errors.Join(os.Remove(m.path(updatesPath+"/0001")), os.Remove(m.path(packager.FrontendLock))); err != nil {
+				t.Error(err)
+			}
+		})
+		if d, err := m.resource("nano").Check(t.Context()); err != nil || !d.Empty() {
+			t.Errorf("during a short transaction: %q, %v", d.Text, err)
+		}
+	})
+}

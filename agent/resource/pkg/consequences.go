@@ -1,0 +1,117 @@
+package pkg
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+)
+
+// operation is what a transaction does to one package. The version is empty for a removal.
+type operation struct{ name, version string }
+
+// consequences returns diff lines for the packages that a change installs, replaces or removes without naming them.
+func (p *packages) consequences(ctx context.Context, c *change) (lines []string) {
+	if len(c.install)+len(c.remove) == 0 {
+		return nil
+	}
+	var operations []operation
+	in, _, err := p.state(ctx)
+	if err == nil {
+		err = p.chooseVersions(ctx, c)
+	}
+	if err == nil {
+		operations, err = p.manager.foresee(ctx, c)
+	}
+	if err != nil {
+		return []string{"the machine's present package lists do not show what else would change: " + err.Error()}
+	}
+	slices.SortStableFunc(operations, func(a, b operation) int { return cmp.Compare(a.name, b.name) })
+	for _, o := range slices.Compact(operations) {
+		if c.names(o.name) {
+			continue
+		}
+		if have := in.versions[o.name]; have != "" || o.version == "" {
+			lines = append(lines, "-"+describePackage(o.name, have, ""))
+		}
+		if o.version != "" {
+			lines = append(lines, "+"+o.name+" "+o.version)
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	return slices.Insert(lines, 0, "because of dependencies and conflicts:")
+}
+
+// aptOperation matches the lines that [parseSimulation] describes.
+var aptOperation = regexp.MustCompile(`(?m)^(?:Inst|Remv) (\S+)(?: \[\S+\])?(?: \((\S+))?`)
+
+func (a *apt) foresee(ctx context.Context, c *change) (all []operation, err error) {
+	said, err := a.simulateWithDependencies(ctx, c)
+	for _, m := range aptOperation.FindAllStringSubmatch(said, -1) {
+		all = append(all, operation{name: m[1], version: m[2]})
+	}
+	return all, err
+}
+
+// foresee has dnf show its transactions, and declines them.
+func (d *dnf) foresee(ctx context.Context, c *change) (all []operation, err error) {
+	const verb = "ask dnf what it would change"
+	options := slices.DeleteFunc(d.args(), func(arg string) bool { return arg == "-y" || arg == "-q" })
+	options = append(options, "--assumeno", "--setopt=clean_requirements_on_remove=False")
+	if len(c.blocked) > 0 {
+		options = append(options, ignoreHolds)
+	}
+	install := []string{"install"}
+	for _, t := range c.install {
+		install = append(install, t.argument("-"))
+	}
+	for _, request := range [][]string{install, append([]string{"remove"}, c.remove...)} {
+		if len(request) == 1 {
+			continue
+		}
+		r, err := d.host.Commands.Run(ctx, host.Command{Path: "dnf", Args: slices.Concat(options, request), Timeout: d.limits.update})
+		if err != nil {
+			return nil, fmt.Errorf("cannot %s: %w", verb, err)
+		}
+		table, _, shown := strings.Cut(string(r.Stdout), "Transaction Summary")
+		if !shown && r.Exit != 0 {
+			return nil, packager.Classify(verb, r)
+		}
+		all = append(all, parseDnfTable(table)...)
+	}
+	return all, nil
+}
+
+// parseDnfTable reads rows of NAME ARCHITECTURE VERSION REPOSITORY SIZE below headings such as "Installing dependencies:".
+func parseDnfTable(table string) (all []operation) {
+	var heading string
+	for line := range strings.Lines(table) {
+		switch f := strings.Fields(line); {
+		case len(f) == 0:
+		case line[0] != ' ':
+			heading = strings.TrimSuffix(f[0], ":")
+		case f[0] == "replacing" && len(f) > 2 && len(all) > 0:
+			name := f[1]
+			if len(f) == 3 { // dnf 4 prints NAME.ARCHITECTURE VERSION.
+				name = strings.TrimSuffix(name, filepath.Ext(name))
+			}
+			if name != all[len(all)-1].name { // dnf 5 also lists the old version of an upgrade in this way.
+				all = append(all, operation{name: name})
+			}
+		case len(f) < 5:
+		case heading == "Removing":
+			all = append(all, operation{name: f[0]})
+		case heading == "Installing", heading == "Upgrading", heading == "Downgrading":
+			all = append(all, operation{name: f[0], version: strings.TrimPrefix(f[2], "0:")})
+		}
+	}
+	return all
+}

@@ -1,0 +1,76 @@
+package pkg
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// wantsHold reports whether the agent holds a listed package.
+func (p *packages) wantsHold(w *agentv1.Package) bool {
+	return w.Hold || p.holdsPins && w.Version != ""
+}
+
+// immovable returns the installed packages that must not change for the sake of another.
+func (p *packages) immovable(in *installed) (pinned, held []target) {
+	for _, w := range p.want {
+		if have := in.versions[w.Name]; !w.Absent && w.Version != "" && p.manager.matches(w.Version, have) {
+			pinned = append(pinned, target{name: w.Name, version: have})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(in.held)) {
+		if have := in.versions[name]; have != "" {
+			held = append(held, target{name: name, version: have})
+		}
+	}
+	return pinned, held
+}
+
+// names reports whether a change installs or removes a package by name.
+func (c *change) names(name string) bool {
+	return slices.Contains(c.remove, name) || slices.ContainsFunc(c.install, func(t target) bool { return t.name == name })
+}
+
+// untouched returns the targets that a change neither installs nor removes.
+func (c *change) untouched(targets []target) []target {
+	return slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return c.names(t.name) })
+}
+
+// withDependencies returns a change that also installs the versions of other packages that its pins need.
+func (a *apt) withDependencies(ctx context.Context, c *change) (*change, error) {
+	if len(c.pinned) == 0 && !slices.ContainsFunc(c.install, func(t target) bool { return t.version != "" }) {
+		return c, nil
+	}
+	targets := c.aptTargets()
+	for _, t := range c.untouched(c.held) {
+		targets = append(targets, t.argument("="))
+	}
+	needed, err := packager.PinDependencies(ctx, a.simulator(c), targets)
+	if err != nil {
+		return nil, err
+	}
+	all := *c
+	all.install = slices.Clone(c.install)
+	for _, argument := range needed {
+		name, version, _ := strings.Cut(argument, "=")
+		all.install = slices.DeleteFunc(all.install, func(t target) bool { return t.name == name })
+		all.install = append(all.install, target{name: name, version: version})
+	}
+	return &all, nil
+}
+
+// simulator runs apt's programs with further settings, and apt-get with the options of the real transaction.
+func (a *apt) simulator(c *change, settings ...string) packager.Apt {
+	return func(ctx context.Context, program string, args ...string) (host.Result, error) {
+		options := settings
+		if program == "apt-get" {
+			options = a.installOptions(c, settings...)
+		}
+		return a.host.Commands.Run(ctx, host.Command{Path: program, Args: slices.Concat(options, args), Timeout: a.limits.update})
+	}
+}
