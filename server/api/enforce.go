@@ -95,7 +95,7 @@ func (s *manifestService) enforcingLosses(ctx context.Context, after *state.Snap
 		case predatesAdoption(after.Machine(p.Id)):
 			p.Losses = []string{unknown + "the agent is too old: run `" + feature.UpgradeCommand(pool) + "`"}
 		case p.Error == "": // Otherwise it is deleted or replaced.
-			if s.preview(ctx, after, p, &room); p.Error != "" {
+			if s.preview(ctx, after, p, &room, false); p.Error != "" {
 				p.Losses = []string{unknown + "the agent does not answer"}
 			}
 		}

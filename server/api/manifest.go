@@ -60,6 +60,7 @@ func (s *manifestService) describe(ctx context.Context, snapshot *state.Snapshot
 		return nil, err
 	}
 	s.interrupts(ctx, p)
+	s.warnOfUninstallable(ctx, p)
 	for _, c := range p.Changes {
 		if c.GetKind() == "Pool" {
 			c.Outlook = append(c.Outlook, recipe.Changes(snapshot, p.After, c.GetName())...)

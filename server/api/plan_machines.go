@@ -64,7 +64,7 @@ func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.Pl
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		s.preview(ctx, after, p, &room)
+		s.preview(ctx, after, p, &room, true)
 	})
 	return resp, ctx.Err()
 }
@@ -116,16 +116,18 @@ func (s *manifestService) interrupts(ctx context.Context, planned *plan.Plan) {
 		}
 		var room atomic.Int64
 		room.Store(maxPreviews)
-		fanout.Each(sample.Ask, func(p *provisionrv1.MachinePlan) { s.preview(ctx, planned.After, p, &room) })
+		fanout.Each(sample.Ask, func(p *provisionrv1.MachinePlan) { s.preview(ctx, planned.After, p, &room, false) })
 		sample.Describe(c, turns()[c.Name])
 	}
 }
 
-// preview asks one machine and completes its plan. room is the space left in the response, in bytes.
-func (s *manifestService) preview(ctx context.Context, after *state.Snapshot, p *provisionrv1.MachinePlan, room *atomic.Int64) {
+// preview asks one machine and completes its plan. room is the space left in the response, in bytes. With consequences, the
+// machine also asks its package manager, which takes longer.
+func (s *manifestService) preview(ctx context.Context, after *state.Snapshot, p *provisionrv1.MachinePlan, room *atomic.Int64, consequences bool) {
 	wanted, err := s.Preview(after, p.Id)
 	var answer *agentv1.Answer
 	if err == nil {
+		wanted.Consequences = consequences
 		answer, err = s.Agents.Ask(ctx, p.Id, &agentv1.Ask{Kind: &agentv1.Ask_Preview{Preview: wanted}})
 	}
 	if err != nil {

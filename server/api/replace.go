@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/plan/why"
+	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -29,6 +30,11 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 		return noChangeResponse(s.State.Read(), "%s is already scheduled for replacement: %s", slot, asked)
 	}
 	effect := why.Replacing(s.State.Read(), m)
+	if now := s.State.Read(); !req.Cancel {
+		if warning := installWarning(ctx, s.Agents, now, m, state.Wanted(now.Pool(m.GetSpec().GetPool()), m)); warning != "" {
+			effect += "; " + warning
+		}
+	}
 	version, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{
 		ReplaceMachine: &raftlogv1.ReplaceMachine{Id: m.GetMetadata().GetName(), Reason: reason},
 	}})

@@ -41,6 +41,9 @@ func (w *World) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.An
 	if e := ask.GetExamine(); e != nil {
 		return &agentv1.Answer{Kind: &agentv1.Answer_Examination{Examination: w.examine(id, e)}}, nil
 	}
+	if ask.GetCheckInstall() != nil {
+		return w.checkInstall()
+	}
 	if p := ask.GetProbe(); p != nil {
 		return w.probe(id, p), nil
 	}

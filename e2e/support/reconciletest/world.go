@@ -96,6 +96,9 @@ type World struct {
 	behind   bool
 	broken   func(slot string) bool
 	blocked  func(from *provisionrv1.Machine, address string, port uint32) bool
+	// installObstacle and installError are the answer of all agents to a CheckInstall.
+	installObstacle string
+	installError    error
 	// boots counts each machine's reboots, and back is when the latest one ends.
 	reboots  Reboots
 	boots    map[string]int

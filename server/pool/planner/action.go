@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -73,6 +74,9 @@ const (
 	Publish Op = "publish"
 	// Knock tries the ports of a machine whose agent is silent: Machine, Ports.
 	Knock Op = "knock"
+	// CheckInstall asks a machine whether its successor could install the pool's packages: Machine, Generation. A repeated check also has
+	// Pool, so that the machines of a pool repeat theirs one at a time.
+	CheckInstall Op = "check install"
 	// ProveRoutes proves the routes between a replacement and the machines in other places: Machine.
 	ProveRoutes Op = "prove routes"
 	// Undo reverts a pool to its last proven generation: Pool, Generation, Undo.
@@ -147,6 +151,8 @@ func (a Action) Key() string {
 		return fmt.Sprintf("proven/%s/%d/%d", a.Pool, a.Generation, a.Index)
 	case Notice, Identify, Knock, ProveRoutes, Grow, EndHold:
 		return string(a.Op) + "/" + a.Machine
+	case CheckInstall:
+		return string(a.Op) + "/" + cmp.Or(a.Pool, a.Machine)
 	case EnsureFirewall, DeleteFirewall:
 		return "firewall/" + a.Provider + "/" + a.Pool
 	case Ensure:

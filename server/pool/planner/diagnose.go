@@ -88,6 +88,9 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 	if w := p.unapproved(ps, m); w != nil {
 		add(state.ShallowCopy(w), timestamppb.New(p.now))
 	}
+	if s := ps.slots[m.GetSpec().GetIndex()]; m == s.holder && s.uninstallable != nil {
+		add(state.ShallowCopy(s.uninstallable), timestamppb.New(p.now))
+	}
 	if status.GetNotice() != nil {
 		add(p.noticeWarning(ps, m), timestamppb.New(p.now))
 	}

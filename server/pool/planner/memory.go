@@ -56,6 +56,8 @@ type MachineMemory struct {
 	// RoutesTried is when the routes of a replacement in another place were last tried. RouteFailure is what was wrong then, or nil.
 	RoutesTried  time.Time
 	RouteFailure *provisionrv1.Failure
+	// Install is what the machine last said about the packages of its successor.
+	Install InstallCheck
 	// MayInterrupt is set while a machine has its turn or is coming up, and afterwards until it has reported on the current desired
 	// state. A change that is committed just before that time ends still reaches the agent with permission to interrupt. A new leader
 	// assumes that this may have happened to any machine.

@@ -102,7 +102,7 @@ func (p *planner) beginRound(ps *poolState) {
 	slices.SortFunc(ps.stale, byIndex)
 	for _, s := range ps.stale {
 		s.Decision, s.outdated, s.prepared, s.restless, s.wake = replace.Decision{}, "", false, false, time.Time{}
-		s.reclaimed, s.returns, s.relocation, s.unapproved = p.reclaimed(s.holder), false, relocation{}, nil
+		s.reclaimed, s.returns, s.relocation, s.unapproved, s.uninstallable = p.reclaimed(s.holder), false, relocation{}, nil, nil
 		if !s.member {
 			ps.countLeavers(s)
 			continue

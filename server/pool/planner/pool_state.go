@@ -162,7 +162,7 @@ func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
 	if requested := m.GetStatus().GetReplace() != ""; poolview.Mismatched(m) && !(requested && stopped) {
 		return
 	}
-	if why := p.outdated(ps, m); why != "" && !ps.withholdsReplacement(m) && !p.spared(m) {
+	if why := p.outdated(ps, m); why != "" && !ps.withholdsReplacement(m) && !p.spared(m) && !p.awaitsInstallCheck(ps, m) {
 		ps.lost = append(ps.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
 	}
 }

@@ -38,6 +38,7 @@ func (p *planner) decideSlot(ps *poolState, s *slot) {
 	if s.Cause != replace.None && (s.replacement == nil || p.outdated(ps, s.replacement) == "") {
 		s.unapproved = loss.Of(ps.pool, m, s.Decision).Wait(p.Snapshot, p.now)
 	}
+	s.uninstallable = p.installWarning(ps, s)
 	// A replacement is kept even while its holder is unreachable.
 	phase := m.GetStatus().GetPhase()
 	waits := phase == ready || phase == degraded || phase == draining && s.Moves || s.replacement != nil

@@ -80,7 +80,9 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	}
 	switch s.Kind {
 	case rollout.Replace:
-		p.removeMachine(ps, m, "replaced: "+s.Reason, true)
+		if !p.awaitsInstallCheck(ps, m) {
+			p.removeMachine(ps, m, "replaced: "+s.Reason, true)
+		}
 	case rollout.Reboot:
 		a := Action{
 			Op: Reboot, Pool: ps.name, Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
@@ -178,7 +180,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	}
 	s, known, settled := ps.slots[view.Index], p.recall(id), p.settled(m)
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
-	out.Released, out.Unapproved = known.Released, s.unapproved
+	out.Released, out.Unapproved = known.Released, cmp.Or(s.unapproved, s.uninstallable)
 	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watched[id]
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
@@ -247,6 +249,9 @@ func (ps *poolState) watching(p *planner, m *provisionrv1.Machine) bool {
 func (ps *poolState) want(p *planner, s *slot) rollout.Want {
 	m := s.holder
 	status := m.GetStatus()
+	if s.uninstallable != nil && p.works[m.GetMetadata().GetName()].Action == "replace" {
+		return rollout.Want{}
+	}
 	if status.GetHold() != nil || ps.upgrading && ps.upgradesFirst(p, m) {
 		return rollout.Want{}
 	}

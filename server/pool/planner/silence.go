@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 const (
@@ -104,9 +105,11 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	if p.Snapshot.FeatureLevel() >= state.LevelLosses {
 		f.InstanceState = p.instanceState(m)
 	}
-	warnings := status.GetWarnings()
+	// A repair does not wait for the packages of the next machine.
+	aboutPackages := func(w *provisionrv1.Failure) bool { return w.GetSubject() == replace.InstallSubject }
+	warnings := slices.DeleteFunc(slices.Clone(status.GetWarnings()), aboutPackages)
 	if p.unapproved(ps, m) == nil {
-		warnings = slices.DeleteFunc(slices.Clone(warnings), loss.IsRefusal)
+		warnings = slices.DeleteFunc(warnings, loss.IsRefusal)
 	}
 	return diagnosis{f, warnings, s == serviceUp || s == serviceDoubtful && !ps.hasServer(p)}, r
 }

@@ -29,6 +29,8 @@ type slot struct {
 	// unapproved is set if the pool wants another machine in place of the holder, but nothing permits that loss.
 	unapproved *provisionrv1.Failure
 	outdated   string
+	// uninstallable is set if the holder stays because its successor could not install the pool's packages.
+	uninstallable *provisionrv1.Failure
 	// reclaimed is set if the holder is [replace.Reclaimed], and returns if it [planner.mayReturn].
 	reclaimed, returns bool
 	// prepared is set if the replacement has nothing left to prove but the name.
@@ -63,7 +65,7 @@ func byIndex(a, b *slot) int { return cmp.Compare(a.index, b.index) }
 func (s *slot) copying() bool { return s.replacement != nil && s.Copies }
 
 // mustStay reports whether the holder should be replaced, but cannot be yet.
-func (s *slot) mustStay() bool { return s.blocked() || s.unapproved != nil }
+func (s *slot) mustStay() bool { return s.blocked() || s.unapproved != nil || s.uninstallable != nil }
 
 // blocked reports whether the holder should be replaced, but its data could not follow.
 func (s *slot) blocked() bool {

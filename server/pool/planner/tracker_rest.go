@@ -32,6 +32,7 @@ func (p *planner) looksAround(ps *poolState, s *slot) bool {
 	case known && !seen.Connected && (!seen.BacksOff || status.GetPhase() != ready):
 		// It depends on the silence of others. For a ready machine whose agent backs off, they can only extend the time that it waits for.
 	case status.GetReboot() != nil, s.Announced != "", s.unapproved != nil, s.reclaimed, !ps.watched[id].IsZero(), ps.harmOfOldAgent(p, m) != "":
+	case s.uninstallable != nil:
 	case !pruned.IsZero() && !p.Listings[m.GetSpec().GetProvider()].Started.After(pruned):
 	case TakesJobs(ps.pool, m) && s.rollout.Want.Kind != rollout.Nothing: // It waits for a survey.
 	default:

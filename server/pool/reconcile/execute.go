@@ -73,6 +73,8 @@ func (c caller) execute(ctx context.Context, a planner.Action) result {
 		return result{err: c.undo(ctx, a)}
 	case planner.ProveRoutes:
 		return c.proveRoutes(ctx, a)
+	case planner.CheckInstall:
+		return c.checkInstall(ctx, a)
 	case planner.Knock:
 		return c.knock(ctx, a)
 	case planner.Leave:

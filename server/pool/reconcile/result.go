@@ -34,6 +34,8 @@ type result struct {
 	knocking *planner.Knocking
 	// routeFailure is the result of ProveRoutes: nil if the routes work.
 	routeFailure *provisionrv1.Failure
+	// installObstacle is the result of CheckInstall: nil if the machine gave no answer.
+	installObstacle *string
 	// survey and history are the results of Survey and Autoscale.
 	survey  *planner.JobSurvey
 	history scaling.History
@@ -123,6 +125,8 @@ func (t *term) recordSuccess(r result) {
 	case planner.ProveRoutes:
 		known := t.Machine(a.Machine)
 		known.RoutesTried, known.RouteFailure = r.at, r.routeFailure
+	case planner.CheckInstall:
+		t.recordInstallCheck(r)
 	case planner.Knock:
 		known := t.Machine(a.Machine)
 		known.Knocked = r.at

@@ -117,7 +117,8 @@ type Slot struct {
 	Busy bool
 	// IgnoresTurns is set if the agent predates turns and applies disruptive changes as soon as it gets them.
 	IgnoresTurns bool
-	// Unapproved is set if the machine is to be replaced, but nothing permits that. The rollout then waits without a deadline.
+	// Unapproved is set if the machine is to be replaced, but nothing permits that or its successor could not install its packages. The
+	// rollout then waits without a deadline.
 	Unapproved *provisionrv1.Failure
 	// Move is nil unless the machine waits for a replacement in another place.
 	Move *Move

@@ -1,0 +1,18 @@
+package reconciletest
+
+import (
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// SetInstallObstacle sets what agents answer when they are asked whether a new machine could install the pool's packages.
+func (w *World) SetInstallObstacle(obstacle string, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.installObstacle, w.installError = obstacle, err
+}
+
+func (w *World) checkInstall() (*agentv1.Answer, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return &agentv1.Answer{Kind: &agentv1.Answer_InstallObstacle{InstallObstacle: w.installObstacle}}, w.installError
+}

@@ -1,0 +1,42 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestWarningOfReplacementThatCannotInstall(t *testing.T) {
+	c := newCluster(t)
+	pinned := func() *provisionrv1.Object {
+		o := pool("web", 1)
+		o.GetPool().Spec.Packages = []*provisionrv1.Package{{Name: "app", Version: "1"}}
+		return o
+	}
+	c.commit(pinned())
+	id := c.running("web", 1)
+	c.proves(id, 1)
+	const obstacle = "app 1 is gone"
+	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
+		return &agentv1.Answer{Kind: &agentv1.Answer_InstallObstacle{InstallObstacle: obstacle}}, nil
+	}
+	larger, otherSystem := pinned(), pinned()
+	larger.GetPool().Spec.Hardware = &provisionrv1.Hardware{Cpus: 2}
+	otherSystem.GetPool().Spec.Os = &provisionrv1.OperatingSystem{Distribution: "ubuntu", Release: "24.04"}
+	for o, warns := range map[*provisionrv1.Object]bool{larger: true, otherSystem: false, pinned(): false} {
+		request := &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}}
+		planned, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Plan(t.Context(), request)
+		c.ok(err)
+		if got := fmt.Sprint(planned.Changes[0].Warnings); strings.Contains(got, obstacle) != warns {
+			t.Errorf("the plan of %v warns of %s", o, got)
+		}
+	}
+	answer, err := provisionrv1.NewMachineServiceClient(c.as(operator)).ReplaceMachine(t.Context(), &provisionrv1.ReplaceMachineRequest{Name: id})
+	if err != nil || !strings.Contains(answer.Message, obstacle) {
+		t.Errorf("got %v, %v", answer, err)
+	}
+}

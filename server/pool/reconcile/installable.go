@@ -1,0 +1,38 @@
+package reconcile
+
+import (
+	"context"
+	"time"
+
+	"github.com/provisionr/provisionr/server/pool/installable"
+	"github.com/provisionr/provisionr/server/pool/planner"
+)
+
+// installCheckTimeout leaves a machine the time to refresh its package lists.
+const installCheckTimeout = time.Minute
+
+// checkInstall asks a machine whether its successor could install the pool's packages.
+func (c caller) checkInstall(ctx context.Context, a planner.Action) result {
+	askCtx, cancel := context.WithTimeout(ctx, installCheckTimeout)
+	defer cancel()
+	s := c.Store.Read()
+	obstacle, err := installable.Obstacle(askCtx, c.Agents, s, s.Machine(a.Machine), a.Generation)
+	if err != nil {
+		c.Logger.Info("cannot check the packages of a replacement", "machine", a.Machine, "error", err)
+		return result{err: ctx.Err()}
+	}
+	return result{installObstacle: &obstacle}
+}
+
+// recordInstallCheck remembers a machine's answer. A missing answer raises no obstacle, but neither does it lift one that is known:
+// otherwise a moment's outage of a repository would cost the machine.
+func (t *term) recordInstallCheck(r result) {
+	known := t.Machine(r.action.Machine)
+	check := planner.InstallCheck{At: r.at, Generation: r.action.Generation}
+	if r.installObstacle != nil {
+		check.Obstacle = *r.installObstacle
+	} else if known.Install.Generation == check.Generation {
+		check.Obstacle = known.Install.Obstacle
+	}
+	known.Install = check
+}
