@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/once"
 	"github.com/provisionr/provisionr/agent/resource/internal/render"
+	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -218,7 +219,7 @@ func (c *command) Apply(ctx context.Context) error {
 	case inVain:
 		return c.failure(ctx, f.why, "correct the guard or the script, or remove "+note.Path+" to try again")
 	case run:
-		work := func() error { return c.run(ctx, f.job) }
+		work := func() error { return shipped.Accepting(c.host, func() error { return c.run(ctx, f.job) }) }
 		holds, err := note.Attempt(f.attempt, f.attempt, work, func() (bool, error) { return c.holds(ctx, f.job) })
 		if err != nil {
 			return err

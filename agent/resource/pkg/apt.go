@@ -161,6 +161,9 @@ func (a *apt) installOptions(c *change, options ...string) []string {
 	// Only what is named changes: a name is no regular expression, and unused packages stay.
 	args = append(args, "-o", "APT::Cmd::Pattern-Only=true", "-o", "APT::Get::AutomaticRemove=false")
 	args = append(args, options...)
+	if c.reinstall {
+		args = append(args, "--reinstall", "--no-remove")
+	}
 	if len(c.blocked) > 0 {
 		// Packages that are not named keep their holds.
 		args = append(args, "--allow-change-held-packages")

@@ -71,6 +71,8 @@ type change struct {
 	from map[string]string
 	// repair says that a transaction was interrupted.
 	repair bool
+	// reinstall unpacks the packages in install although they have that version.
+	reinstall bool
 	// onlyAdditions skips the transaction if it would change any installed package.
 	onlyAdditions bool
 	// obsolete lists the dependencies of earlier package locks, which may be removed.

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
 )
 
 // leaveLimits are short where giving up does no harm, because a person waits.
@@ -17,7 +18,7 @@ var leaveLimits = limits{update: time.Minute, lock: time.Minute, transaction: de
 // leave gives the machine its time daemon back, and lets unattended-upgrades move pinned packages again. It also cleans up after a
 // transaction that the end of the agent has cut short, but does not complete it, which may need the network.
 func leave(ctx context.Context, blank *desired.State, h *host.Host) (string, error) {
-	if err := errors.Join(allowServices(h), conffile.Remove(h, packager.PinnedPath)); err != nil {
+	if err := errors.Join(allowServices(h), shipped.Forget(h), conffile.Remove(h, packager.PinnedPath)); err != nil {
 		return "", err
 	}
 	p := newPackages(blank, h, leaveLimits)

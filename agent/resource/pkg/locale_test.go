@@ -18,7 +18,7 @@ func TestLocaleIsInstalledAheadOfThePoolsPackages(t *testing.T) {
 		t.Errorf("got %q, %v, want +locales", d.Text, err)
 	}
 	for _, pool.Locale = range []string{"", "C.UTF-8"} {
-		if got := len(New(&desired.State{Pool: pool}, &h)); got != 2 {
+		if got := len(New(&desired.State{Pool: pool}, &h)); got != 3 {
 			t.Errorf("locale %q: got %d resources, want no further one", pool.Locale, got)
 		}
 	}

@@ -55,7 +55,7 @@ type manager interface {
 // New returns the resource for all packages of the pool and those that other resources need, and one for the daemons in them.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	all := newPackages(s, localized(h, s.Pool.GetLocale()), defaultLimits)
-	return slices.Concat([]converge.Resource{all, newDaemons(s, h)}, newLocalePackages(s, all), newImageUnits(h))
+	return slices.Concat([]converge.Resource{all, newDaemons(s, h)}, newLocalePackages(s, all), newImageUnits(h), newReinstaller(s, all))
 }
 
 func newPackages(s *desired.State, h *host.Host, l limits) *packages {
@@ -170,7 +170,12 @@ func (p *packages) FetchFailed(ctx context.Context, failure error) bool {
 func whole(c *change) *change { return c }
 
 // apply applies the portion of the required change that part selects.
-func (p *packages) apply(ctx context.Context, part func(*change) *change) (err error) {
+func (p *packages) apply(ctx context.Context, part func(*change) *change) error {
+	return p.inTransaction(ctx, func() error { return p.applyPart(ctx, part) })
+}
+
+// inTransaction does some work while it has the package manager to itself. All holds survive it.
+func (p *packages) inTransaction(ctx context.Context, work func() error) (err error) {
 	end, err := p.manager.begin(ctx)
 	if err != nil {
 		return err
@@ -180,6 +185,10 @@ func (p *packages) apply(ctx context.Context, part func(*change) *change) (err e
 		return err
 	}
 	defer func() { err = errors.Join(err, p.restoreHolds(ctx)) }()
+	return work()
+}
+
+func (p *packages) applyPart(ctx context.Context, part func(*change) *change) error {
 	c, err := p.compare(ctx)
 	if err != nil {
 		return err

@@ -13,9 +13,9 @@ import (
 )
 
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_PACKAGES, Covers: []string{"package"}, Waits: true,
+	Name: agentv1.Proof_PACKAGES, Covers: []string{"package", "reinstall"}, Waits: true,
 	Judge: func(_ context.Context, p *prove.Round) prove.Verdict {
-		return p.UnlessFailing("proxy", prove.Both(p.Resources("packages", "package"), observe(p)))
+		return p.UnlessFailing("proxy", noteUnrepaired(p.Host, prove.Both(p.Resources("packages", "package", "reinstall"), observe(p))))
 	},
 }}
 

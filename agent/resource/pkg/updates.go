@@ -114,7 +114,7 @@ func (u *Updates) survey(ctx context.Context, distribution string) *survey {
 			s.inventory.caveat = "Amazon Linux lists only the updates of the version to which its repositories are locked"
 		}
 	}
-	s.restarts, s.err = starts.UnitsWithReplacedCode(u.host)
+	s.restarts, s.err = starts.UnitsWithReplacedCode(ctx, u.host)
 	return s
 }
 

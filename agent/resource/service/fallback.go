@@ -64,13 +64,13 @@ func (s *service) suspect() bool {
 
 // give records that the unit is about to get the files on trial. If it also gets another program, or what a command has done, there is
 // no way back: the earlier files may not fit that, or the data.
-func (s *service) give(u host.Unit) error {
+func (s *service) give(ctx context.Context, u host.Unit) error {
 	if !s.trial.Open() || !s.trial.Given.IsZero() {
 		return nil
 	}
 	now, hashErr := starts.Hash(s.host, s.watched)
 	changed, changedErr := s.changed(now)
-	program, err := starts.Replaced(s.host, u.MainPID)
+	program, err := s.code.Replaced(ctx, u)
 	if err := errors.Join(hashErr, changedErr, err); err != nil {
 		return err
 	}

@@ -93,7 +93,7 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 		return "", err
 	}
 	is, _, lookErr := s.look(ctx, u)
-	why, whyErr := s.outdatedAfter(u)
+	why, whyErr := s.outdatedAfter(ctx, u)
 	// A change that has begun is completed even if the machine has lost its turn.
 	is.turn, err = s.starts.Begun(s.want.Name, s.watched)
 	is.outdated = why != ""
@@ -104,9 +104,9 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 }
 
 // outdatedAfter is like outdated, but for the time when the unit's own files have been written.
-func (s *service) outdatedAfter(u host.Unit) (string, error) {
+func (s *service) outdatedAfter(ctx context.Context, u host.Unit) (string, error) {
 	if s.trial.RestartOwed {
-		return s.outdated(u)
+		return s.outdated(ctx, u)
 	}
 	now, err := s.hashAfter()
 	if err != nil {
@@ -116,7 +116,7 @@ func (s *service) outdatedAfter(u host.Unit) (string, error) {
 	if err != nil || len(changed) > 0 {
 		return "changed since its start: " + strings.Join(changed, ", "), err
 	}
-	gone, err := starts.Replaced(s.host, u.MainPID)
+	gone, err := s.code.Replaced(ctx, u)
 	if err != nil || gone == "" {
 		return "", err
 	}

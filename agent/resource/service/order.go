@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -32,7 +33,7 @@ func (s *service) followCommands(commands []*agentv1.Command) {
 }
 
 // Baseline implements converge.Baselined.
-func (s *service) Baseline() error { return s.starts.Baseline(s.want) }
+func (s *service) Baseline() error { return errors.Join(s.starts.Baseline(s.want), s.code.Baseline()) }
 
 // Follows implements converge.Following.
 func (s *service) Follows(ctx context.Context) ([]string, error) {
@@ -59,9 +60,13 @@ func (s *service) Follows(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
+// Regardless implements converge.Protecting. These kinds replace code, so the restart belongs in their turn, but their failure must not
+// keep a service down.
+func (s *service) Regardless() []string { return []string{"reinstall", "upgrade"} }
+
 // After implements converge.Ordered.
 func (s *service) After() []string {
-	after := s.appendStartup(slices.Clone(s.prerequisites))
+	after := s.appendStartup(slices.Concat(s.prerequisites, s.Regardless()))
 	// systemd starts no timer or path whose service is missing, and no socket whose service is already running.
 	switch base, ending := splitName(s.want.Name); ending {
 	case "timer", "path":

@@ -70,7 +70,7 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Res
 		one := &service{
 			host: h, want: want, starts: record, vitals: monitor, triggered: triggered[want.Name], peers: others, listed: files,
 			units: []*agentv1.Service{want}, prerequisites: prerequisites, machine: s.Machine, pool: pool, downloads: downloads,
-			broken: cmp.Or(broken[want.Name], broken[templateOf(want.Name)]),
+			broken: cmp.Or(broken[want.Name], broken[templateOf(want.Name)]), code: starts.CodeOf(h, want.Name),
 		}
 		if of := templates[templateOf(want.Name)]; of != nil {
 			one.units = append(one.units, of)
@@ -91,6 +91,7 @@ type service struct {
 	want    *agentv1.Service
 	starts  *starts.Record
 	pool    *starts.Pool
+	code    *starts.Code
 	machine *agentv1.MachineComponent
 	vitals  *vitals.Monitor
 	// watched lists the files whose change restarts the unit.
@@ -152,7 +153,7 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 	}
 	diffs := append([]string{text}, s.compare(u, up)...)
 	if s.want.Running && up {
-		why, err := s.outdated(u)
+		why, err := s.outdated(ctx, u)
 		if err != nil {
 			return converge.Diff{}, err
 		}
@@ -177,7 +178,7 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 }
 
 // outdated says why a unit that runs must be restarted, or "".
-func (s *service) outdated(u host.Unit) (string, error) {
+func (s *service) outdated(ctx context.Context, u host.Unit) (string, error) {
 	if s.trial.RestartOwed {
 		return "it has its last accepted files back", nil
 	}
@@ -192,7 +193,7 @@ func (s *service) outdated(u host.Unit) (string, error) {
 	if len(changed) > 0 {
 		return "changed since the unit started: " + strings.Join(changed, ", "), nil
 	}
-	gone, err := starts.Replaced(s.host, u.MainPID)
+	gone, err := s.code.Replaced(ctx, u)
 	if err != nil || gone == "" {
 		return "", err
 	}

@@ -42,7 +42,7 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, renewed bo
 		loading = nil // The reload stays due, and keeps failing.
 	}
 	// Record it even if a part has failed, so that retries do not restart the parts that work.
-	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading), s.took())
+	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading), s.code.Started(), s.took())
 }
 
 // refresh has systemd see the unit as it would at a boot. The parts of a wrapper may come from a generator, which derives them from

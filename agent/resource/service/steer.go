@@ -18,7 +18,7 @@ import (
 // look returns the unit's situation outside a turn, and the monitor's judgement with [service.failure] as its failure.
 func (s *service) look(ctx context.Context, u host.Unit) (situation, vitals.Status, error) {
 	up, upErr := s.up(u)
-	why, whyErr := s.outdated(u)
+	why, whyErr := s.outdated(ctx, u)
 	unread, unreadErr := s.pendingReload(ctx, u)
 	d, detailErr := s.host.Units.Inspect(ctx, s.want.Name)
 	// The monitor must see how the last run ended before a new one hides it.
@@ -57,7 +57,7 @@ func (s *service) steer(ctx context.Context, u host.Unit, turn bool) error {
 	case todo.has(reload) && !s.canReload(ctx):
 		return cmp.Or(s.revive(ctx), s.cannotReload())
 	case todo.has(reload | start | restart):
-		if err := s.give(u); err != nil {
+		if err := s.give(ctx, u); err != nil {
 			return err
 		}
 	}

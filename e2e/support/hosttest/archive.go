@@ -50,12 +50,17 @@ func (a *Archive) run(name string, args ...string) string {
 }
 
 // Add builds a package in a component. Fields are extra lines for its control file; scripts are maintainer scripts by name.
+// A name that begins with a slash is the path of another executable file.
 func (a *Archive) Add(component, name, version, fields string, scripts map[string]string) {
 	a.Helper()
 	tree := a.TempDir()
 	control := fmt.Sprintf("Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: test <test@example.org>\nDescription: of a test\n%s", name, version, fields)
 	files := map[string]string{"DEBIAN/control": control, "opt/" + name: version + "\n"}
 	for script, text := range scripts {
+		if filepath.IsAbs(script) {
+			files[script] = text
+			continue
+		}
 		files["DEBIAN/"+script] = "#!/bin/sh\n" + text + "\n"
 	}
 	for file, content := range files {

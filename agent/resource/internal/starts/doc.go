@@ -9,5 +9,5 @@
 //
 // While a change is on [Trial], the unit's previous files are kept, so that it can have them back.
 //
-// [Replaced] and [Writers] tell from /proc what running processes do with files.
+// [Replaced] and [Writers] tell from /proc what running processes do with files. For interpreted code, [Code] also asks dpkg's database.
 package starts

@@ -1,11 +1,14 @@
 package starts
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
@@ -16,13 +19,13 @@ import (
 // maxUnits and maxName bound the result of UnitsWithReplacedCode.
 const maxUnits, maxName = 256, 255
 
-// UnitsWithReplacedCode returns the services and scopes in which any process runs a replaced file, by name.
-func UnitsWithReplacedCode(h *host.Host) (units []*agentv1.ReplacedCode, err error) {
+// UnitsWithReplacedCode returns the services and scopes in which any process runs a replaced file or may have loaded one, by name.
+func UnitsWithReplacedCode(ctx context.Context, h *host.Host) (units []*agentv1.ReplacedCode, err error) {
 	pids, err := conffile.Dirs(h, "/proc", "[0-9]*")
 	if err != nil {
 		return nil, fmt.Errorf("cannot list the processes: %w", err)
 	}
-	files := map[string]string{}
+	files, asked := map[string]string{}, map[string]bool{}
 	for _, name := range pids {
 		groups, _ := h.ReadFile("/proc/" + name + "/cgroup") // The process may have exited.
 		unit := unitOf(string(groups))
@@ -31,6 +34,13 @@ func UnitsWithReplacedCode(h *host.Host) (units []*agentv1.ReplacedCode, err err
 			continue
 		}
 		file, err := Replaced(h, pid)
+		if err == nil && file == "" && !asked[unit] && strings.HasSuffix(unit, ".service") {
+			if endings, _ := loadable(h, pid); len(endings) > 0 {
+				var found upgrade
+				found, err = upgradeUnder(ctx, h, unit, time.Time{})
+				file, asked[unit] = cmp.Or(found.needed, found.possible), true
+			}
+		}
 		if err != nil {
 			return nil, fmt.Errorf("cannot tell what %s runs: %w", unit, err)
 		}

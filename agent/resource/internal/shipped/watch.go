@@ -1,0 +1,223 @@
+package shipped
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const (
+	// maxLooks bounds the intact files that one comparison looks at. If there are more, they take turns.
+	maxLooks = 1000
+	// maxRepairs ends a fight with something that edits a file again and again, as a unit may at each start.
+	maxRepairs = 3
+	// unrepairedPath holds the result of [Unrepaired], so that proofs need not read the whole record.
+	unrepairedPath = conffile.StateDir + "/package-files-unrepaired.json"
+)
+
+// Watch follows the programs and libraries of a pool's packages. It is safe for concurrent use.
+type Watch struct {
+	host *host.Host
+	pool *agentv1.PoolComponent
+
+	mu     sync.Mutex
+	record record
+	// stored identifies the file that record was loaded from, and database is the [Changed] that it follows.
+	stored     [2]int64
+	database   time.Time
+	saves      bool
+	round      int
+	unrepaired map[string]string
+}
+
+// NewWatch returns a Watch that writes nothing until [Watch.Save] is called.
+func NewWatch(h *host.Host, pool *agentv1.PoolComponent) *Watch { return &Watch{host: h, pool: pool} }
+
+// Save makes all later comparisons store what they learn.
+func (w *Watch) Save() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.saves, w.record, w.unrepaired = true, nil, nil
+}
+
+// Forget drops all records, so that edits stay which are made while nothing is watched.
+func Forget(h *host.Host) error {
+	return errors.Join(conffile.Remove(h, recordPath), conffile.Remove(h, unrepairedPath))
+}
+
+// Damage is a file that needs to be restored.
+type Damage struct {
+	Package, Version, Path string
+	Removed                bool
+}
+
+func (d Damage) String() string {
+	if d.Removed {
+		return d.Path + " of " + d.Package + " was removed"
+	}
+	return d.Path + " of " + d.Package + " was edited"
+}
+
+// Unrepaired describes the files that differ from their packages and stay, although the manifest does not ask for that.
+func Unrepaired(h *host.Host) ([]string, error) {
+	var all map[string]string
+	err := conffile.LoadJSON(h, unrepairedPath, maxList, &all)
+	return slices.Sorted(maps.Values(all)), err
+}
+
+// Compare returns the damage, sorted by package. Do not call it in the middle of a transaction.
+func (w *Watch) Compare() (damage []Damage, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.refresh(); err != nil {
+		w.record = nil
+		return nil, err
+	}
+	unrepaired, readIntent := make(map[string]string), sync.OnceValues(w.readIntent)
+	for _, name := range slices.Sorted(maps.Keys(w.record)) {
+		for _, f := range w.record[name].Files {
+			if !f.Differs || f.Stays == byCommand {
+				continue
+			}
+			d := Damage{name, w.record[name].Version, f.Path, f.Ctime == missing}
+			switch intent, err := readIntent(); {
+			case err != nil:
+				return nil, err
+			case intent.excluded(f.Path), intent.diverted(f.Path), intent.managed(f.Path):
+			case f.Stays == foundChanged:
+				unrepaired[f.Path] = d.String() + " before the agent watched it"
+			case f.Repairs >= maxRepairs && !d.Removed:
+				unrepaired[f.Path] = d.String() + " again after each repair"
+			default:
+				damage = append(damage, d)
+			}
+		}
+	}
+	if w.saves && (w.unrepaired == nil || !maps.Equal(unrepaired, w.unrepaired)) {
+		if err := conffile.SaveJSON(w.host, unrepairedPath, unrepaired); err != nil {
+			return nil, err
+		}
+		w.unrepaired = unrepaired
+	}
+	return damage, nil
+}
+
+// storedNow identifies the record's file, which is replaced at each write.
+func (w *Watch) storedNow() [2]int64 {
+	st, _ := conffile.Stat(w.host, recordPath) // A missing file reads as zero.
+	return [2]int64{st.Size, modified(w.host, recordPath).UnixNano()}
+}
+
+// refresh brings the record up to date with dpkg's database and with the files whose turn it is.
+func (w *Watch) refresh() error {
+	changed := false
+	if stored, database := w.storedNow(), Changed(w.host); w.record == nil || stored != w.stored || !database.Equal(w.database) {
+		earlier, loadErr := load(w.host)
+		db, err := Read(w.host)
+		if err := errors.Join(loadErr, err); err != nil {
+			return err
+		}
+		if w.record, err = earlier.follow(db, w.listed()); err != nil {
+			return err
+		}
+		w.stored, w.database, changed = stored, database, !maps.Equal(earlier, w.record)
+	}
+	touched, err := w.lookAtSome()
+	if err == nil && touched {
+		// One repair should cover all that has happened.
+		err = w.record.lookAtAll(w.host, "")
+	}
+	if err != nil || !w.saves || !changed && !touched {
+		return err
+	}
+	err = conffile.SaveJSON(w.host, recordPath, w.record)
+	w.stored = w.storedNow()
+	return err
+}
+
+func (w *Watch) listed() (names []string) {
+	for _, p := range w.pool.GetPackages() {
+		if !p.Absent {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
+// lookAtSome reports whether a file has been touched. The first round looks at all files, and every round at the commands.
+func (w *Watch) lookAtSome() (bool, error) {
+	total := 0
+	for _, in := range w.record {
+		total += len(in.Files)
+	}
+	w.round++
+	rounds := total/maxLooks + 1
+	for _, in := range w.record {
+		for i := range in.Files {
+			if f := &in.Files[i]; w.round == 1 || (i+w.round)%rounds == 0 || f.Differs || strings.Contains(f.Path, "bin/") {
+				if touched, err := f.look(w.host); touched || err != nil {
+					return touched, err
+				}
+			}
+		}
+	}
+	return false, nil
+}
+
+// Spared returns the other paths of the damaged packages that a reinstallation would overwrite or bring back. It hashes all their files.
+func (w *Watch) Spared(damage []Damage) (paths []string, err error) {
+	db, dbErr := Read(w.host)
+	intent, err := w.readIntent()
+	if err := errors.Join(dbErr, err); err != nil {
+		return nil, err
+	}
+	packages, damaged := make(map[string]bool), make(map[string]bool)
+	for _, d := range damage {
+		packages[d.Package], damaged[d.Path] = true, true
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	stays := make(map[string]bool)
+	for _, in := range w.record {
+		for _, f := range in.Files {
+			stays[f.Path] = f.Stays != ""
+		}
+	}
+	for name := range packages {
+		files, err := db.files(name)
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range files {
+			_, mode, statErr := f.stat(w.host)
+			_, err := f.look(w.host)
+			if err := errors.Join(statErr, err); err != nil {
+				return nil, err
+			}
+			spared := f.Differs
+			switch {
+			case damaged[f.Path], intent.diverted(f.Path):
+				continue
+			case f.Ctime == missing:
+				// Missing data comes back, because a program may have been removed together with it.
+				spared = !intent.excluded(f.Path) && (stays[f.Path] || intent.managed(f.Path))
+			case mode&syscall.S_IFMT != syscall.S_IFDIR:
+				// There is no digest to compare a link with.
+				touchedLink := f.MD5 == "" && f.Ctime > db.Unpacked(name).UnixNano()
+				spared = spared || touchedLink || intent.managed(f.Path)
+			}
+			if spared {
+				paths = append(paths, f.Path)
+			}
+		}
+	}
+	return paths, nil
+}

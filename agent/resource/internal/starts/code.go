@@ -1,0 +1,96 @@
+package starts
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
+)
+
+// transactionsPath stores for each unit the time of the last package transaction that is no reason to restart it.
+const transactionsPath = conffile.StateDir + "/started-after.json"
+
+// Code tells whether one of the pool's services runs outdated code. It is safe for concurrent use.
+type Code struct {
+	host *host.Host
+	unit string
+
+	mu sync.Mutex
+	// harmless is the time of a transaction that is known not to affect the unit, which makes most checks cheap.
+	harmless time.Time
+}
+
+// CodeOf returns the Code of a unit.
+func CodeOf(h *host.Host, unit string) *Code { return &Code{host: h, unit: unit} }
+
+func (c *Code) transactions() (map[string]time.Time, error) {
+	all := make(map[string]time.Time)
+	err := conffile.LoadJSON(c.host, transactionsPath, maxStarts, &all)
+	return all, err
+}
+
+// Baseline excuses what happened before the agent first watched the unit, so that an upgrade of the agent restarts nothing.
+func (c *Code) Baseline() error {
+	if all, err := c.transactions(); err != nil || !all[c.unit].IsZero() {
+		return err
+	}
+	return c.Started()
+}
+
+// Started records that the unit runs the installed packages. A clock that is set later then causes no restart.
+func (c *Code) Started() error {
+	all, err := c.transactions()
+	last := shipped.Changed(c.host)
+	if err != nil || all[c.unit].Equal(last) {
+		return err
+	}
+	all[c.unit] = last
+	return conffile.SaveJSON(c.host, transactionsPath, all)
+}
+
+// Replaced returns a file that the unit runs or depends on and that has been replaced since its start, or "". A restart counts
+// whoever made it, so none is added to that of a package's own script.
+func (c *Code) Replaced(ctx context.Context, u host.Unit) (string, error) {
+	if file, err := Replaced(c.host, u.MainPID); err != nil || file != "" || !u.Runs() {
+		return file, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last := shipped.Changed(c.host)
+	if last.Equal(c.harmless) {
+		return "", nil
+	}
+	all, err := c.transactions()
+	if err != nil || all[c.unit].IsZero() {
+		return "", err
+	}
+	if last.After(all[c.unit]) {
+		if file, err := c.upgradedAfter(ctx, u, all[c.unit]); err != nil || file != "" {
+			return file, err
+		}
+	}
+	c.harmless = last
+	return "", nil
+}
+
+// upgradedAfter looks at the unit and, if it only wraps others, at those.
+func (c *Code) upgradedAfter(ctx context.Context, u host.Unit, after time.Time) (string, error) {
+	units := []string{c.unit}
+	if u.MainPID == 0 {
+		d, err := c.host.Units.Inspect(ctx, c.unit)
+		if err != nil {
+			return "", err
+		}
+		units = append(units, slices.DeleteFunc(slices.Clone(d.Parts), func(part string) bool { return !slices.Contains(d.Wants, part) })...)
+	}
+	for _, unit := range units {
+		if found, err := upgradeUnder(ctx, c.host, unit, after); err != nil || found.needed != "" {
+			return found.needed, err
+		}
+	}
+	return "", nil
+}

@@ -1,0 +1,90 @@
+package service_test
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// newPerlRig returns a machine that runs a packaged Perl daemon.
+func newPerlRig(t *testing.T) *rig {
+	r := newRig(t, &agentv1.Service{Name: "app.service"})
+	for name, content := range map[string]string{
+		"/var/lib/dpkg/status":           "Package: app\nDepends: libapp, tool\n\nPackage: libapp\n\nPackage: tool\n\nPackage: other\n",
+		"/var/lib/dpkg/info/app.list":    "/lib/systemd/system/app.service\n",
+		"/var/lib/dpkg/info/libapp.list": "/usr/share/libapp/version.pl\n",
+		"/var/lib/dpkg/info/tool.list":   "/usr/bin/tool\n/usr/share/tool/tool.py\n",
+		"/var/lib/dpkg/info/other.list":  "/usr/share/perl5/Other.pm\n",
+		"/var/log/dpkg.log":              "2026-01-01 00:00:00 upgrade other:all 1 2\n",
+		"/proc/7/maps":                   "1-2 r-xp 0 0:1 3 /usr/bin/perl\n",
+		"/proc/7/cgroup":                 "0::/system.slice/app.service\n",
+	} {
+		hosttest.Write(t, r.host, name, content)
+	}
+	r.run("start app")
+	r.edit("app.service", func(d *host.Detail) { d.MainPID, d.Files = 7, []string{"/usr/lib/systemd/system/app.service"} })
+	return r
+}
+
+func (r *rig) upgradePackage(name string) {
+	for _, file := range []string{"info/" + name + ".list", "status"} {
+		if err := os.Chtimes(r.host.Root+"/var/lib/dpkg/"+file, time.Time{}, time.Now()); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+}
+
+func (r *rig) showsPending(want bool) {
+	r.t.Helper()
+	if units, err := starts.UnitsWithReplacedCode(r.t.Context(), &r.host); err != nil || (len(units) > 0) != want {
+		r.t.Errorf("pending restarts: %v, %v", units, err)
+	}
+}
+
+func TestUpgradedPackageRestartsItsServiceOnceInATurn(t *testing.T) {
+	for name, want := range map[string]string{"app": "restart app", "libapp": "restart app", "tool": "", "other": ""} {
+		t.Run(name, func(t *testing.T) {
+			r := newPerlRig(t)
+			r.upgradePackage(name)
+			r.wait = true
+			r.run("")
+			r.showsPending(want != "")
+			r.wait = false
+			r.run(want)
+			r.run("")
+			r.showsPending(false)
+		})
+	}
+}
+
+func TestRestartByThePackageIsEnough(t *testing.T) {
+	r := newPerlRig(t)
+	r.upgradePackage("libapp")
+	r.edit("app.service", func(d *host.Detail) { d.Since = time.Now() })
+	r.upgradePackage("other")
+	r.run("")
+}
+
+func TestUpgradeUnderAnEarlierAgentIsOnlyPending(t *testing.T) {
+	r := newPerlRig(t)
+	r.upgradePackage("libapp")
+	if err := r.host.Remove(conffile.StateDir + "/started-after.json"); err != nil {
+		t.Fatal(err)
+	}
+	r.run("")
+	r.showsPending(true)
+}
+
+func TestModuleUnderAnUnpackagedUnitIsOnlyPending(t *testing.T) {
+	r := newPerlRig(t)
+	r.edit("app.service", func(d *host.Detail) { d.Files = []string{"/etc/systemd/system/app.service"} })
+	r.upgradePackage("other")
+	r.run("")
+	r.showsPending(true)
+}
