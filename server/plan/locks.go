@@ -35,7 +35,12 @@ func (r *Plan) describeLock(before *provisionrv1.Pool, c *provisionrv1.Change) {
 		return
 	}
 	after, warnings := r.After.Pool(c.Name), (*listing)(&c.Warnings)
-	switch was, is := state.Locked(before.GetSpec()), state.Locked(after.GetSpec()); {
+	was, is := state.Locked(before.GetSpec()), state.Locked(after.GetSpec())
+	hasOwnUpgrades := r.Before.HasMachines(c.Name) || r.After.Provider(state.ProviderFor(after, 1)).GetSpec().GetStatic() != nil
+	if is && !was && hasOwnUpgrades && after.GetSpec().GetOsPolicy().GetUnattendedUpgrades() == "" {
+		warnings.add("the lock turns off the machines' own automatic upgrades: run `provisionr lock update %s`, or set osPolicy.unattendedUpgrades", c.Name)
+	}
+	switch {
 	case was && !is:
 		warnings.add("the packages are no longer locked: machines keep their versions, and new ones install what the repositories offer")
 	case r.After.LockPending(after):
