@@ -61,7 +61,7 @@ func TestPackageLock(t *testing.T) {
 		d.pv("delete", "pool", "unlocked", "--yes")
 	})
 	d.nextStep("updates are reported and not installed", func(d *dev) {
-		d.pv("exec", "web-2", "--", "apt-get", "-qq", "update")
+		d.refreshLists("web-2")
 		d.exitsWith(2, "provisionr lock update web", "updates", "web-2", "--package", "app")
 		d.exitsWith(2, "libapp", doctest.Args(t, "how-to/pools/lock.md: lock update web --dry-run")...)
 		d.pv("workflow", "install", "security-updates")
@@ -113,42 +113,43 @@ func TestPackageLockOfPostgreSQL(t *testing.T) {
 	manifest := recipe(t, "postgresql")
 	d.applyRecipe(manifest)
 	d.pv(psql("postgres-1", "CREATE TABLE t AS SELECT 'replicated' AS word")...)
-	newer := d.packagesOf("postgres-1")
-	d.expectPackages(newer, "postgres-standby")
+	// The two pools differ, because only the primary has the program for backups.
+	newer, standby := d.packagesOf("postgres-1"), d.packagesOf("postgres-standby-1")
 	var older string
 
 	d.nextStep("a version stays after its pin is removed", func(d *dev) {
-		const oldest = "apt-get -qq update; apt-cache madison postgresql-15 | awk 'END {print $3}'"
+		d.refreshLists("postgres-1")
+		const oldest = "apt-cache madison postgresql-15 | awk 'END {print $3}'"
 		version := strings.TrimSpace(d.pv("exec", "postgres-1", "--", "sh", "-ec", oldest))
-		d.applyRecipe(strings.Replace(manifest, "[postgresql-15]", fmt.Sprintf("[{name: postgresql-15, version: %q}]", version), 1))
+		primary, _, _ := strings.Cut(manifest, "---\n")
+		d.applyRecipe(strings.Replace(primary, "[postgresql-15]", fmt.Sprintf("[{name: postgresql-15, version: %q}]", version), 1))
 		if older = d.packagesOf("postgres-1"); older == newer {
 			d.t.Fatalf("the test needs a mirror that offers another version of PostgreSQL than %s", version)
 		}
 		d.applyRecipe(manifest)
-		d.expectPackages(older, "postgres", "postgres-standby")
+		d.expectPackages(older, "postgres")
 	})
-	d.nextStep("the standby is upgraded", func(d *dev) {
-		d.exitsWith(0, "postgresql-15", "lock", "update", "postgres-standby", "postgresql-15", "--yes")
-		d.expectPackages(newer, "postgres-standby")
+	d.nextStep("an update brings the security fix", func(d *dev) {
+		d.exitsWith(0, "(security)", "lock", "update", "postgres", "postgresql-15", "--security", "--yes")
+		d.expectPackages(newer, "postgres")
 	})
 
 	mirrorOff.Store(true)
-	d.nextStep("the primary takes the lock that the standby proved", func(d *dev) {
-		d.applyRecipe(strings.Replace(manifest, "packageLock: auto", fmt.Sprintf("packageLock: %q", d.lockID("postgres-standby")), 1))
-		d.expectPackages(newer, "postgres", "postgres-standby")
+	d.nextStep("undo returns to the earlier version", func(d *dev) {
+		d.undoInPlace("postgres")
+		d.expectPackages(older, "postgres")
 	})
 	d.nextStep("new machines need no mirror", func(d *dev) {
 		d.timeToScale("postgres-standby", 2)
 		d.pv("unprotect", "postgres-standby", "--yes")
 		d.replaceAndWait("postgres-standby", "postgres-standby-1")
-		d.expectPackages(newer, "postgres-standby")
+		d.expectPackages(standby, "postgres-standby")
 	})
-	d.nextStep("undo returns to the earlier version and keeps the data", func(d *dev) {
-		d.undoInPlace("postgres")
-		d.expectPackages(older, "postgres")
-		for _, slot := range []string{"postgres-1", "postgres-standby-1", "postgres-standby-2"} {
-			d.awaitOutput("replicated", psql(slot, "TABLE t")...)
-		}
+	d.nextStep("another pool takes the lock", func(d *dev) {
+		const reports = "{apiVersion: provisionr/v1, kind: Pool, metadata: {name: reports}, spec: {extends: postgres-standby, size: 1, packageLock: %q}}"
+		d.pv("apply", "--yes", "-f", d.manifest(fmt.Sprintf(reports, d.lockID("postgres-standby"))), "--base", d.write("base.yaml", manifest))
+		d.expectPackages(standby, "reports")
+		d.awaitOutput("replicated", psql("reports-1", "TABLE t")...)
 	})
 }
 
@@ -188,6 +189,12 @@ func (d *dev) exitsWith(code int, text string, args ...string) {
 	}
 }
 
+// refreshLists repeats apt-get update until it succeeds, because the agent may be running one too.
+func (d *dev) refreshLists(slot string) {
+	d.t.Helper()
+	d.awaitOutput("", "exec", slot, "--", "apt-get", "-qq", "update")
+}
+
 func (d *dev) lockID(pool string) (id string) {
 	d.t.Helper()
 	if _, err := fmt.Sscanf(d.pv("lock", "show", pool), "packageLock: %q", &id); err != nil {
@@ -201,15 +208,13 @@ func (d *dev) packagesOf(slot string) string {
 	return d.pv("exec", slot, "--", "dpkg-query", "--show")
 }
 
-// expectPackages expects that pools are proven, and that dpkg-query prints the same list on all their machines.
-func (d *dev) expectPackages(want string, pools ...string) {
+// expectPackages expects that a pool is proven, and that dpkg-query prints the same list on all its machines.
+func (d *dev) expectPackages(want, pool string) {
 	d.t.Helper()
-	for _, pool := range pools {
-		d.proven(pool)
-		for slot := range d.bySlot(pool) {
-			if diff := cmp.Diff(want, d.packagesOf(slot)); diff != "" {
-				d.t.Errorf("the packages of %s differ (-want +got):\n%s", slot, diff)
-			}
+	d.proven(pool)
+	for slot := range d.bySlot(pool) {
+		if diff := cmp.Diff(want, d.packagesOf(slot)); diff != "" {
+			d.t.Errorf("the packages of %s differ (-want +got):\n%s", slot, diff)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func (s *lockService) UpdateLock(ctx context.Context, req *provisionrv1.UpdateLo
 		return nil, err
 	}
 	resp := &provisionrv1.UpdateLockResponse{Generation: p.GetMetadata().GetGeneration()}
-	if resp.Lock, err = s.updatedLock(ctx, snapshot, p, req); err != nil {
+	if resp.Lock, err = s.nextLock(ctx, snapshot, p, req); err != nil {
 		return nil, err
 	}
 	// Resolving takes a while. Applying the spec from before it would take back a change that somebody made meanwhile.
@@ -110,8 +110,8 @@ func (s *lockService) UpdateLock(ctx context.Context, req *provisionrv1.UpdateLo
 	return resp, nil
 }
 
-// updatedLock returns the ID of the lock that the request names, or else resolves a new one.
-func (s *lockService) updatedLock(ctx context.Context, at *state.Snapshot, p *provisionrv1.Pool, req *provisionrv1.UpdateLockRequest) (string, error) {
+// nextLock returns the ID of the lock that the request names, or else resolves a new one.
+func (s *lockService) nextLock(ctx context.Context, at *state.Snapshot, p *provisionrv1.Pool, req *provisionrv1.UpdateLockRequest) (string, error) {
 	current, err := lockOfRevision(at, at.CurrentRevision(p))
 	switch {
 	case err != nil:
