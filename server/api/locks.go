@@ -69,7 +69,7 @@ func lockOfRevision(snapshot *state.Snapshot, r *provisionrv1.Revision) (*provis
 	if lock == nil {
 		return nil, errs.New(errs.Conflict, "the packages of pool %s are not resolved yet: %s", r.GetPool(),
 			cmp.Or(r.GetLockFailure(), "one of its machines does that once it is connected")).
-			WithHint("`provisionr wait pool/%s` waits for the pool", r.GetPool())
+			WithHint("`provisionr rollout status %s` says what to do, and `provisionr rollout history %[1]s` names the earlier locks", r.GetPool())
 	}
 	return lock, nil
 }

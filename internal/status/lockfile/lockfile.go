@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	debversion "github.com/knqyf263/go-deb-version"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -58,7 +60,7 @@ type Change struct {
 	Name string
 	// Before and After are the versions. One is empty if that lock lacks the package.
 	Before, After string
-	// Security is true if the version After comes from the distribution's security updates.
+	// Security is true if the version After comes from the distribution's security updates, and is no downgrade.
 	Security bool
 }
 
@@ -70,10 +72,16 @@ func Diff(before, after *provisionrv1.PackageLock) []Change {
 	var changes []Change
 	for _, name := range slices.Sorted(maps.Keys(either)) {
 		if from, to := was[name].GetVersion(), is[name].GetVersion(); from != to {
-			changes = append(changes, Change{Name: name, Before: from, After: to, Security: is[name].GetSecurity()})
+			changes = append(changes, Change{Name: name, Before: from, After: to, Security: is[name].GetSecurity() && !isDowngrade(from, to)})
 		}
 	}
 	return changes
+}
+
+func isDowngrade(from, to string) bool {
+	before, errBefore := debversion.NewVersion(from)
+	after, errAfter := debversion.NewVersion(to)
+	return errBefore == nil && errAfter == nil && after.LessThan(before)
 }
 
 // Status describes the state of a pool's lock on one line. It returns "" for a pool without one.

@@ -41,3 +41,12 @@ func TestDiffNamesOnlyChangedVersions(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestDowngradeIsNoSecurityFix(t *testing.T) {
+	lock := func(version string) *provisionrv1.PackageLock {
+		return &provisionrv1.PackageLock{Packages: []*provisionrv1.LockedPackage{{Name: "app", Version: version, Security: true}}}
+	}
+	if got := Diff(lock("1+deb12u10"), lock("1+deb12u9")); len(got) != 1 || got[0].Security {
+		t.Errorf("got %v, want one change without the security mark", got)
+	}
+}

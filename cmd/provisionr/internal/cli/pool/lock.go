@@ -100,6 +100,7 @@ func (f *lockUpdateFlags) run(ctx context.Context, c *session.Client, s render.S
 	}
 	if plan.GetChange().GetAction() == "none" {
 		fmt.Fprintf(s.Out, "there is nothing to update: pool %s keeps the lock %s\n", pool, plan.GetLock())
+		fmt.Fprintf(s.Err, "pinned and held packages never move; `provisionr updates %s` lists all newer versions\n", pool)
 		return nil
 	}
 	changes := []*provisionrv1.Change{plan.GetChange()}
