@@ -149,7 +149,7 @@ func TestCertified(t *testing.T) {
 		"other name":    {certificateLine(t, authority, 2, now.Add(-day), now.Add(day), "zk-2.example.internal"), no, "is not for zk-1"},
 		"other signer":  {certificateLine(t, other, 2, now.Add(-day), now.Add(day), fqdn), no, "not signed by the cluster"},
 		"of a user":     {certificateLine(t, authority, 1, now.Add(-day), now.Add(day), fqdn), no, "not a host certificate"},
-		"tampered with": {good[:at] + "A" + strings.ToLower(good[at+1:at+3]) + good[at+3:], no, ""},
+		"tampered with": {good[:at] + "tampered" + good[at+len("tampered"):], no, ""},
 		"cut off":       {good[:len(good)/2], no, "not a host certificate"},
 	} {
 		w, s := provetest.New(t, proofs...), provetest.State()
