@@ -24,7 +24,6 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/pkg/resolve"
 	"github.com/provisionr/provisionr/agent/resource/repo"
-	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/need"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -56,9 +55,6 @@ type aptWorld struct {
 }
 
 func newAptWorld(t *testing.T, installed ...string) *aptWorld {
-	if !depth.Full() {
-		t.Skip("apt takes seconds, so this runs only with TEST_DEPTH=full")
-	}
 	need.Program(t, "apt-get")
 	t.Parallel()
 	w := &aptWorld{world: newWorld(t), t: t, root: t.TempDir()}
