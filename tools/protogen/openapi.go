@@ -121,7 +121,7 @@ func operationID(method protoreflect.MethodDescriptor, r route, additional bool)
 	case len(r.variables) == 0:
 		return name + "s"
 	default:
-		return name + "By" + title(path.Base(strings.ReplaceAll(r.path, ":", "/")))
+		return name + "By" + title(strings.Trim(path.Base(strings.ReplaceAll(r.path, ":", "/")), "{}"))
 	}
 }
 

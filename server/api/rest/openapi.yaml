@@ -574,7 +574,7 @@ paths:
   /v1/locks/{id}:
     get:
       description: GetLock returns a pool's lock, or the lock with an ID.
-      operationId: GetLockBy{id}
+      operationId: GetLockById
       parameters:
         - description: The ID of a stored lock. Asking by ID needs a role on the whole cluster.
           in: path
