@@ -555,9 +555,11 @@ func (x *SecretsRequest) GetSecrets() []*SecretRef {
 
 // SecretRef identifies one revision of a Secret without revealing its value.
 type SecretRef struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// As in provisionr.v1.Secret. Two values are the same only if this is equal too.
+	Restore       int64 `protobuf:"varint,210,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -602,6 +604,13 @@ func (x *SecretRef) GetName() string {
 func (x *SecretRef) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *SecretRef) GetRestore() int64 {
+	if x != nil {
+		return x.Restore
 	}
 	return 0
 }
@@ -1471,6 +1480,7 @@ type ServerMessage struct {
 	//	*ServerMessage_Trust
 	//	*ServerMessage_Ask
 	//	*ServerMessage_Update
+	//	*ServerMessage_Receipt
 	Kind          isServerMessage_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1603,6 +1613,15 @@ func (x *ServerMessage) GetUpdate() *Update {
 	return nil
 }
 
+func (x *ServerMessage) GetReceipt() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*ServerMessage_Receipt); ok {
+			return x.Receipt
+		}
+	}
+	return nil
+}
+
 type isServerMessage_Kind interface {
 	isServerMessage_Kind()
 }
@@ -1647,6 +1666,11 @@ type ServerMessage_Update struct {
 	Update *Update `protobuf:"bytes,10,opt,name=update,proto3,oneof"`
 }
 
+type ServerMessage_Receipt struct {
+	// What the servers know of the machine, signed by them. The agent stores it unread, and shows it in its next Hello.
+	Receipt []byte `protobuf:"bytes,210,opt,name=receipt,proto3,oneof"`
+}
+
 func (*ServerMessage_Welcome) isServerMessage_Kind() {}
 
 func (*ServerMessage_Desired) isServerMessage_Kind() {}
@@ -1666,6 +1690,8 @@ func (*ServerMessage_Trust) isServerMessage_Kind() {}
 func (*ServerMessage_Ask) isServerMessage_Kind() {}
 
 func (*ServerMessage_Update) isServerMessage_Kind() {}
+
+func (*ServerMessage_Receipt) isServerMessage_Kind() {}
 
 // Ask is a request to a connected agent, which replies with an Answer that has the same ID.
 type Ask struct {
@@ -4171,7 +4197,9 @@ type Hello struct {
 	// The highest feature level whose pools the agent understands. 0 for agents of 0.2.0 and earlier.
 	Level uint32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
 	// True if the agent understands Update.
-	TakesUpdates  bool `protobuf:"varint,8,opt,name=takes_updates,json=takesUpdates,proto3" json:"takes_updates,omitempty"`
+	TakesUpdates bool `protobuf:"varint,8,opt,name=takes_updates,json=takesUpdates,proto3" json:"takes_updates,omitempty"`
+	// The latest ServerMessage.receipt. It is empty if the agent has none yet, and unset if the agent does not keep receipts.
+	Receipt       []byte `protobuf:"bytes,210,opt,name=receipt,proto3,oneof" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4260,6 +4288,13 @@ func (x *Hello) GetTakesUpdates() bool {
 		return x.TakesUpdates
 	}
 	return false
+}
+
+func (x *Hello) GetReceipt() []byte {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
 }
 
 type Welcome struct {
@@ -6237,6 +6272,9 @@ type Backups struct {
 	Repository  string            `protobuf:"bytes,10,opt,name=repository,proto3" json:"repository,omitempty"`
 	Secret      string            `protobuf:"bytes,11,opt,name=secret,proto3" json:"secret,omitempty"`
 	Environment map[string]string `protobuf:"bytes,12,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The repository of the pool in start_from and the secret with its password, if that pool has another repository than this one.
+	StartRepository string `protobuf:"bytes,250,opt,name=start_repository,json=startRepository,proto3" json:"start_repository,omitempty"`
+	StartSecret     string `protobuf:"bytes,251,opt,name=start_secret,json=startSecret,proto3" json:"start_secret,omitempty"`
 	// Counts by the name of restic's option, such as daily. Empty if the repository may only be appended to.
 	Keep    map[string]uint32    `protobuf:"bytes,13,rep,name=keep,proto3" json:"keep,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	MaxAge  *durationpb.Duration `protobuf:"bytes,14,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
@@ -6247,6 +6285,12 @@ type Backups struct {
 	// The name of a pool.
 	StartFrom string `protobuf:"bytes,18,opt,name=start_from,json=startFrom,proto3" json:"start_from,omitempty"`
 	Check     string `protobuf:"bytes,19,opt,name=check,proto3" json:"check,omitempty"`
+	// The checks of the pool whose backup a drill's machine restores.
+	DrillChecks []*Check `protobuf:"bytes,240,rep,name=drill_checks,json=drillChecks,proto3" json:"drill_checks,omitempty"`
+	// True if that pool is known to work with other machines, so that its checks may fail on one that is cut off.
+	DrillLacksPeers bool `protobuf:"varint,241,opt,name=drill_lacks_peers,json=drillLacksPeers,proto3" json:"drill_lacks_peers,omitempty"`
+	// What the servers know that the drill cannot show, for its result.
+	DrillNotShown []string `protobuf:"bytes,242,rep,name=drill_not_shown,json=drillNotShown,proto3" json:"drill_not_shown,omitempty"`
 	// The slot that a drill's machine stands in for.
 	DrillOf string `protobuf:"bytes,20,opt,name=drill_of,json=drillOf,proto3" json:"drill_of,omitempty"`
 	// The UID of the pool, or of that slot's.
@@ -6373,6 +6417,20 @@ func (x *Backups) GetEnvironment() map[string]string {
 	return nil
 }
 
+func (x *Backups) GetStartRepository() string {
+	if x != nil {
+		return x.StartRepository
+	}
+	return ""
+}
+
+func (x *Backups) GetStartSecret() string {
+	if x != nil {
+		return x.StartSecret
+	}
+	return ""
+}
+
 func (x *Backups) GetKeep() map[string]uint32 {
 	if x != nil {
 		return x.Keep
@@ -6422,6 +6480,27 @@ func (x *Backups) GetCheck() string {
 	return ""
 }
 
+func (x *Backups) GetDrillChecks() []*Check {
+	if x != nil {
+		return x.DrillChecks
+	}
+	return nil
+}
+
+func (x *Backups) GetDrillLacksPeers() bool {
+	if x != nil {
+		return x.DrillLacksPeers
+	}
+	return false
+}
+
+func (x *Backups) GetDrillNotShown() []string {
+	if x != nil {
+		return x.DrillNotShown
+	}
+	return nil
+}
+
 func (x *Backups) GetDrillOf() string {
 	if x != nil {
 		return x.DrillOf
@@ -6457,6 +6536,8 @@ type BackupReport struct {
 	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	Repository    string                 `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"`
+	Suspect       string                 `protobuf:"bytes,220,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	Notes         []string               `protobuf:"bytes,221,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6517,6 +6598,20 @@ func (x *BackupReport) GetRepository() string {
 		return x.Repository
 	}
 	return ""
+}
+
+func (x *BackupReport) GetSuspect() string {
+	if x != nil {
+		return x.Suspect
+	}
+	return ""
+}
+
+func (x *BackupReport) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
 }
 
 type Command struct {
@@ -9927,10 +10022,11 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
 	"\arefused\x18\x06 \x01(\bR\arefused\"?\n" +
 	"\x0eSecretsRequest\x12-\n" +
-	"\asecrets\x18\x01 \x03(\v2\x13.agent.v1.SecretRefR\asecrets\";\n" +
+	"\asecrets\x18\x01 \x03(\v2\x13.agent.v1.SecretRefR\asecrets\"V\n" +
 	"\tSecretRef\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\")\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x19\n" +
+	"\arestore\x18\xd2\x01 \x01(\x03R\arestore\")\n" +
 	"\x0fSecretsResponse\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\fR\x06values\"a\n" +
 	"\x11InitializeRequest\x12\x18\n" +
@@ -9984,7 +10080,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\vverify_done\x18\x05 \x01(\v2\x14.agent.v1.VerifyDoneH\x00R\n" +
 	"verifyDone\x12*\n" +
 	"\x06answer\x18\x06 \x01(\v2\x10.agent.v1.AnswerH\x00R\x06answerB\x06\n" +
-	"\x04kind\"\xe3\x03\n" +
+	"\x04kind\"\x80\x04\n" +
 	"\rServerMessage\x12-\n" +
 	"\awelcome\x18\x01 \x01(\v2\x11.agent.v1.WelcomeH\x00R\awelcome\x12-\n" +
 	"\adesired\x18\x02 \x01(\v2\x11.agent.v1.DesiredH\x00R\adesired\x123\n" +
@@ -9998,7 +10094,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05trust\x18\b \x01(\v2\x0f.agent.v1.TrustH\x00R\x05trust\x12!\n" +
 	"\x03ask\x18\t \x01(\v2\r.agent.v1.AskH\x00R\x03ask\x12*\n" +
 	"\x06update\x18\n" +
-	" \x01(\v2\x10.agent.v1.UpdateH\x00R\x06updateB\x06\n" +
+	" \x01(\v2\x10.agent.v1.UpdateH\x00R\x06update\x12\x1b\n" +
+	"\areceipt\x18\xd2\x01 \x01(\fH\x00R\areceiptB\x06\n" +
 	"\x04kind\"\xa9\x06\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
@@ -10188,7 +10285,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06expect\x18\x06 \x01(\tR\x06expect\x12\x0e\n" +
 	"\x02on\x18\a \x01(\tR\x02on\x123\n" +
 	"\atimeout\x18\b \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x18\n" +
-	"\aretries\x18\t \x01(\rR\aretries\"\x81\x02\n" +
+	"\aretries\x18\t \x01(\rR\aretries\"\xad\x02\n" +
 	"\x05Hello\x12#\n" +
 	"\ragent_version\x18\x01 \x01(\tR\fagentVersion\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x12\n" +
@@ -10198,7 +10295,10 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\vtakes_turns\x18\x06 \x01(\bR\n" +
 	"takesTurns\x12\x14\n" +
 	"\x05level\x18\a \x01(\rR\x05level\x12#\n" +
-	"\rtakes_updates\x18\b \x01(\bR\ftakesUpdates\"\x85\x01\n" +
+	"\rtakes_updates\x18\b \x01(\bR\ftakesUpdates\x12\x1e\n" +
+	"\areceipt\x18\xd2\x01 \x01(\fH\x00R\areceipt\x88\x01\x01B\n" +
+	"\n" +
+	"\b_receipt\"\x85\x01\n" +
 	"\aWelcome\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12;\n" +
 	"\vserver_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -10403,7 +10503,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"assumption\x18\x01 \x01(\tR\n" +
 	"assumption\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x12\n" +
-	"\x04port\x18\x03 \x01(\rR\x04port\"\xcc\x06\n" +
+	"\x04port\x18\x03 \x01(\rR\x04port\"\xa7\b\n" +
 	"\aBackups\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x18\n" +
 	"\aexclude\x18\x02 \x03(\tR\aexclude\x12\x12\n" +
@@ -10419,7 +10519,9 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	" \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06secret\x18\v \x01(\tR\x06secret\x12D\n" +
-	"\venvironment\x18\f \x03(\v2\".agent.v1.Backups.EnvironmentEntryR\venvironment\x12/\n" +
+	"\venvironment\x18\f \x03(\v2\".agent.v1.Backups.EnvironmentEntryR\venvironment\x12*\n" +
+	"\x10start_repository\x18\xfa\x01 \x01(\tR\x0fstartRepository\x12\"\n" +
+	"\fstart_secret\x18\xfb\x01 \x01(\tR\vstartSecret\x12/\n" +
 	"\x04keep\x18\r \x03(\v2\x1b.agent.v1.Backups.KeepEntryR\x04keep\x122\n" +
 	"\amax_age\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\x123\n" +
 	"\atimeout\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\atimeout\x121\n" +
@@ -10428,7 +10530,10 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"first_only\x18\x11 \x01(\bR\tfirstOnly\x12\x1d\n" +
 	"\n" +
 	"start_from\x18\x12 \x01(\tR\tstartFrom\x12\x14\n" +
-	"\x05check\x18\x13 \x01(\tR\x05check\x12\x19\n" +
+	"\x05check\x18\x13 \x01(\tR\x05check\x123\n" +
+	"\fdrill_checks\x18\xf0\x01 \x03(\v2\x0f.agent.v1.CheckR\vdrillChecks\x12+\n" +
+	"\x11drill_lacks_peers\x18\xf1\x01 \x01(\bR\x0fdrillLacksPeers\x12'\n" +
+	"\x0fdrill_not_shown\x18\xf2\x01 \x03(\tR\rdrillNotShown\x12\x19\n" +
 	"\bdrill_of\x18\x14 \x01(\tR\adrillOf\x12\x10\n" +
 	"\x03uid\x18\x15 \x01(\tR\x03uid\x12\x18\n" +
 	"\acreates\x18\x16 \x01(\bR\acreates\x12\x18\n" +
@@ -10438,14 +10543,16 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
 	"\tKeepEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x90\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc2\x01\n" +
 	"\fBackupReport\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x04 \x01(\tR\n" +
-	"repository\"\xfe\x03\n" +
+	"repository\x12\x19\n" +
+	"\asuspect\x18\xdc\x01 \x01(\tR\asuspect\x12\x15\n" +
+	"\x05notes\x18\xdd\x01 \x03(\tR\x05notes\"\xfe\x03\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12\x18\n" +
@@ -11120,59 +11227,60 @@ var file_agent_v1_agent_proto_depIdxs = []int32{
 	133, // 119: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
 	133, // 120: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
 	133, // 121: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
-	126, // 122: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
-	123, // 123: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	133, // 124: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	124, // 125: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	133, // 126: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	125, // 127: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	88,  // 128: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	91,  // 129: agent.v1.File.parts:type_name -> agent.v1.Parts
-	92,  // 130: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	95,  // 131: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	95,  // 132: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	96,  // 133: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	98,  // 134: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	99,  // 135: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	133, // 136: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	101, // 137: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	107, // 138: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	108, // 139: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	105, // 140: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	104, // 141: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	103, // 142: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	65,  // 143: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 144: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	28,  // 145: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	75,  // 146: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
-	1,   // 147: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	104, // 148: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	126, // 149: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	104, // 150: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	133, // 151: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 152: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 153: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 154: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 155: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 156: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 157: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 158: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 159: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 160: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 161: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 162: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 163: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 164: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 165: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 166: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 167: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 168: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 169: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	161, // [161:170] is the sub-list for method output_type
-	152, // [152:161] is the sub-list for method input_type
-	152, // [152:152] is the sub-list for extension type_name
-	152, // [152:152] is the sub-list for extension extendee
-	0,   // [0:152] is the sub-list for field type_name
+	52,  // 122: agent.v1.Backups.drill_checks:type_name -> agent.v1.Check
+	126, // 123: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
+	123, // 124: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	133, // 125: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	124, // 126: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	133, // 127: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	125, // 128: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	88,  // 129: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	91,  // 130: agent.v1.File.parts:type_name -> agent.v1.Parts
+	92,  // 131: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	95,  // 132: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	95,  // 133: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	96,  // 134: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	98,  // 135: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	99,  // 136: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	133, // 137: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	101, // 138: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	107, // 139: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	108, // 140: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	105, // 141: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	104, // 142: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	103, // 143: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	65,  // 144: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 145: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	28,  // 146: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	75,  // 147: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
+	1,   // 148: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	104, // 149: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	126, // 150: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	104, // 151: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	133, // 152: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 153: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 154: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 155: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 156: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 157: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 158: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 159: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 160: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 161: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 162: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 163: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 164: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 165: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 166: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 167: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 168: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 169: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 170: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	162, // [162:171] is the sub-list for method output_type
+	153, // [153:162] is the sub-list for method input_type
+	153, // [153:153] is the sub-list for extension type_name
+	153, // [153:153] is the sub-list for extension extendee
+	0,   // [0:153] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -11202,6 +11310,7 @@ func file_agent_v1_agent_proto_init() {
 		(*ServerMessage_Trust)(nil),
 		(*ServerMessage_Ask)(nil),
 		(*ServerMessage_Update)(nil),
+		(*ServerMessage_Receipt)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[20].OneofWrappers = []any{
 		(*Ask_Probe)(nil),
@@ -11235,6 +11344,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Measurement)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[23].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[50].OneofWrappers = []any{}
 	file_agent_v1_agent_proto_msgTypes[87].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),

@@ -29,7 +29,8 @@ const (
 type Backups struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved.
-	// A backup fails if a path is unmounted, has unreadable files, or has only files of the manifest. Owners are restored by name.
+	// A backup fails if a path is unmounted, has unreadable files, or has only files that are excluded or come from the manifest.
+	// The other paths are still saved. Owners are restored by name.
 	Paths []string `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
 	// Patterns of files to leave out, as for restic backup --exclude.
 	Exclude []string `protobuf:"bytes,2,rep,name=exclude,proto3" json:"exclude,omitempty"`
@@ -48,10 +49,12 @@ type Backups struct {
 	// The account that runs the scripts. Default: root.
 	User string `protobuf:"bytes,8,opt,name=user,proto3" json:"user,omitempty"`
 	// The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template.
-	// Default: /var/backups/provisionr, which only a local provider keeps outside the machine.
+	// Default: the pool's own repository below the cluster's default, if the cluster had one when the pool got its backups and secret is
+	// not set. Otherwise it is /var/backups/provisionr, which only a local provider keeps outside the machine.
 	// That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.
 	Repository string `protobuf:"bytes,9,opt,name=repository,proto3" json:"repository,omitempty"`
-	// The name of the secret with the repository's password. Required with repository. Default: the password provisionr.
+	// The name of the secret with the repository's password. Required with repository.
+	// Default: a password derived for the pool in the cluster's default repository, and the password provisionr elsewhere.
 	Secret string `protobuf:"bytes,10,opt,name=secret,proto3" json:"secret,omitempty"`
 	// Variables for restic and the scripts, such as AWS_ACCESS_KEY_ID. The values are templates.
 	Environment map[string]string `protobuf:"bytes,11,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -243,6 +246,71 @@ func (x *Backups) GetDrill() *Drill {
 	return nil
 }
 
+// DefaultRepository is where pools keep their backups unless they name a repository. Each pool has a restic repository of its own at
+// URL/POOL. Its password is the hexadecimal HMAC-SHA256 of the pool's name, keyed with the secret without surrounding white space.
+type DefaultRepository struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The storage as restic names it, such as s3:HOST/BUCKET/PREFIX or rest:URL. A template that may read secrets.
+	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	// The name of the secret from which the pools' passwords are derived. Machines get only the derived passwords.
+	Secret string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	// Variables for restic, such as AWS_ACCESS_KEY_ID. The values are templates. A pool's backups.environment overrides them.
+	Environment   map[string]string `protobuf:"bytes,3,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DefaultRepository) Reset() {
+	*x = DefaultRepository{}
+	mi := &file_provisionr_v1_backup_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DefaultRepository) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DefaultRepository) ProtoMessage() {}
+
+func (x *DefaultRepository) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_backup_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DefaultRepository.ProtoReflect.Descriptor instead.
+func (*DefaultRepository) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DefaultRepository) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *DefaultRepository) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *DefaultRepository) GetEnvironment() map[string]string {
+	if x != nil {
+		return x.Environment
+	}
+	return nil
+}
+
 // Retention counts the latest snapshots to keep, and the latest hours, days and so on of which the last is kept. Times without a
 // snapshot do not count, so nothing ages out while backups fail.
 type Retention struct {
@@ -265,7 +333,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_provisionr_v1_backup_proto_msgTypes[1]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -277,7 +345,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_backup_proto_msgTypes[1]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -290,7 +358,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{1}
+	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Retention) GetLast() uint32 {
@@ -338,8 +406,8 @@ func (x *Retention) GetYearly() uint32 {
 // Drill is a restore onto a temporary machine.
 type Drill struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. Default: the
-	// restore must succeed, and the services must start.
+	// A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. With it, the
+	// pool's checks are reported but cannot fail the drill. The services must stay up in either case, unless the script stops them.
 	Check string `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
 	// When drills begin, as in crontab(5). The slots take turns. Default: only by command.
 	Schedule string `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -351,7 +419,7 @@ type Drill struct {
 
 func (x *Drill) Reset() {
 	*x = Drill{}
-	mi := &file_provisionr_v1_backup_proto_msgTypes[2]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -363,7 +431,7 @@ func (x *Drill) String() string {
 func (*Drill) ProtoMessage() {}
 
 func (x *Drill) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_backup_proto_msgTypes[2]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -376,7 +444,7 @@ func (x *Drill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill.ProtoReflect.Descriptor instead.
 func (*Drill) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Drill) GetCheck() string {
@@ -409,14 +477,20 @@ type Snapshot struct {
 	// When the backup began.
 	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
 	// True if a pool of the same name has made it that was deleted or is in another cluster, or the pool of startFrom. It never ages out.
-	Inherited     bool `protobuf:"varint,4,opt,name=inherited,proto3" json:"inherited,omitempty"`
+	Inherited bool `protobuf:"varint,4,opt,name=inherited,proto3" json:"inherited,omitempty"`
+	// If set, the snapshot is suspect: it has far less data than the earlier one with this ID. It is restored only if a person chooses it.
+	SmallerThan string `protobuf:"bytes,220,opt,name=smaller_than,json=smallerThan,proto3" json:"smaller_than,omitempty"`
+	// Why and for how long the snapshot is kept whatever backups.keep says. Empty for most snapshots.
+	Kept string `protobuf:"bytes,221,opt,name=kept,proto3" json:"kept,omitempty"`
+	// The entries of backups.paths that could not be saved. A restore leaves them as they are.
+	Lacks         []string `protobuf:"bytes,222,rep,name=lacks,proto3" json:"lacks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_provisionr_v1_backup_proto_msgTypes[3]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -428,7 +502,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_backup_proto_msgTypes[3]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -441,7 +515,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Snapshot) GetId() string {
@@ -472,6 +546,27 @@ func (x *Snapshot) GetInherited() bool {
 	return false
 }
 
+func (x *Snapshot) GetSmallerThan() string {
+	if x != nil {
+		return x.SmallerThan
+	}
+	return ""
+}
+
+func (x *Snapshot) GetKept() string {
+	if x != nil {
+		return x.Kept
+	}
+	return ""
+}
+
+func (x *Snapshot) GetLacks() []string {
+	if x != nil {
+		return x.Lacks
+	}
+	return nil
+}
+
 // BackupReport is what is known of a slot's backups.
 type BackupReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -483,14 +578,18 @@ type BackupReport struct {
 	// Since when the slot is to be backed up. Set only in a Slot.
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	// A hash that changes with the repository, and when that is lost.
-	Repository    string `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
+	Repository string `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
+	// Why the last snapshot is suspect. Empty if it is not. Set only in a machine's facts, as is the next field.
+	Suspect string `protobuf:"bytes,220,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	// Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved.
+	Notes         []string `protobuf:"bytes,221,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_provisionr_v1_backup_proto_msgTypes[4]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -502,7 +601,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_backup_proto_msgTypes[4]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -515,7 +614,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BackupReport) GetSnapshot() string {
@@ -553,17 +652,39 @@ func (x *BackupReport) GetRepository() string {
 	return ""
 }
 
+func (x *BackupReport) GetSuspect() string {
+	if x != nil {
+		return x.Suspect
+	}
+	return ""
+}
+
+func (x *BackupReport) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
 // BackupStatus sums up a pool's backups.
 type BackupStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of slots that are to be backed up, and of those that have no backup yet.
 	Slots   uint32 `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`
 	Without uint32 `protobuf:"varint,2,opt,name=without,proto3" json:"without,omitempty"`
+	// True if the repository is a directory that is not known to be outside the machines, so that the backups may be lost with them.
+	OnOwnDisk bool `protobuf:"varint,250,opt,name=on_own_disk,json=onOwnDisk,proto3" json:"on_own_disk,omitempty"`
+	// Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved. A large pool shows the first few.
+	Notes []string `protobuf:"bytes,220,rep,name=notes,proto3" json:"notes,omitempty"`
 	// The time of the oldest of the other slots' last backups.
 	Oldest *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	// When the last successful drill ended. The next field is how long it took, from the launch of its machine.
 	Restored *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=restored,proto3" json:"restored,omitempty"`
 	Took     *durationpb.Duration   `protobuf:"bytes,5,opt,name=took,proto3" json:"took,omitempty"`
+	// What that drill showed, such as that a service stayed up. Empty if its agent was too old to say.
+	Shown []string `protobuf:"bytes,240,rep,name=shown,proto3" json:"shown,omitempty"`
+	// What that drill did not show, such as that a check passes which needs other machines.
+	NotShown []string `protobuf:"bytes,241,rep,name=not_shown,json=notShown,proto3" json:"not_shown,omitempty"`
 	// The run of a drill that has failed, until one of the same slot succeeds.
 	FailedDrill   string `protobuf:"bytes,6,opt,name=failed_drill,json=failedDrill,proto3" json:"failed_drill,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -572,7 +693,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_provisionr_v1_backup_proto_msgTypes[5]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -584,7 +705,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_backup_proto_msgTypes[5]
+	mi := &file_provisionr_v1_backup_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -597,7 +718,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_backup_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BackupStatus) GetSlots() uint32 {
@@ -612,6 +733,20 @@ func (x *BackupStatus) GetWithout() uint32 {
 		return x.Without
 	}
 	return 0
+}
+
+func (x *BackupStatus) GetOnOwnDisk() bool {
+	if x != nil {
+		return x.OnOwnDisk
+	}
+	return false
+}
+
+func (x *BackupStatus) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
 }
 
 func (x *BackupStatus) GetOldest() *timestamppb.Timestamp {
@@ -635,6 +770,20 @@ func (x *BackupStatus) GetTook() *durationpb.Duration {
 	return nil
 }
 
+func (x *BackupStatus) GetShown() []string {
+	if x != nil {
+		return x.Shown
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetNotShown() []string {
+	if x != nil {
+		return x.NotShown
+	}
+	return nil
+}
+
 func (x *BackupStatus) GetFailedDrill() string {
 	if x != nil {
 		return x.FailedDrill
@@ -646,7 +795,7 @@ var File_provisionr_v1_backup_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/backup.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd6\a\n" +
+	"\x1aprovisionr/v1/backup.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xd6\a\n" +
 	"\aBackups\x12'\n" +
 	"\x05paths\x18\x01 \x03(\tB\x11\xbaH\x0e\x92\x01\v\x10\x10\x18\x01\"\x05r\x03\x18\x80\bR\x05paths\x12+\n" +
 	"\aexclude\x18\x02 \x03(\tB\x11\xbaH\x0e\x92\x01\v\x10@\"\ar\x05\x10\x01\x18\x80\bR\aexclude\x12\x1d\n" +
@@ -676,6 +825,13 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\x05drill\x18\x13 \x01(\v2\x14.provisionr.v1.DrillR\x05drill\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x02\n" +
+	"\x11DefaultRepository\x12\x1a\n" +
+	"\x03url\x18\x01 \x01(\tB\b\xbaH\x05r\x03\x18\xec\x0eR\x03url\x12\x1f\n" +
+	"\x06secret\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18?R\x06secret\x12\x88\x01\n" +
+	"\venvironment\x18\x03 \x03(\v21.provisionr.v1.DefaultRepository.EnvironmentEntryB3\xbaH0\x9a\x01-\x10\x10\"\"r 2\x1e^[A-Za-z_][A-Za-z0-9_]{0,127}$*\x05r\x03(\x80\bR\venvironment\x1a>\n" +
+	"\x10EnvironmentEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +
 	"\tRetention\x12\x12\n" +
 	"\x04last\x18\x01 \x01(\rR\x04last\x12\x16\n" +
@@ -687,12 +843,15 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\x05Drill\x12\x1f\n" +
 	"\x05check\x18\x01 \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04R\x05check\x12$\n" +
 	"\bschedule\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\bschedule\x12<\n" +
-	"\x02of\x18\x03 \x01(\tB,\xbaH)r'\x18?2#^([a-z0-9][-a-z0-9]*-[1-9][0-9]*)?$R\x02of\"|\n" +
+	"\x02of\x18\x03 \x01(\tB,\xbaH)r'\x18?2#^([a-z0-9][-a-z0-9]*-[1-9][0-9]*)?$R\x02of\"\xcc\x01\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\tR\x04slot\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1c\n" +
-	"\tinherited\x18\x04 \x01(\bR\tinherited\"\xc2\x01\n" +
+	"\tinherited\x18\x04 \x01(\bR\tinherited\x12\"\n" +
+	"\fsmaller_than\x18\xdc\x01 \x01(\tR\vsmallerThan\x12\x13\n" +
+	"\x04kept\x18\xdd\x01 \x01(\tR\x04kept\x12\x15\n" +
+	"\x05lacks\x18\xde\x01 \x03(\tR\x05lacks\"\x80\x02\n" +
 	"\fBackupReport\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
@@ -700,13 +859,19 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x05 \x01(\tR\n" +
-	"repository\"\xfc\x01\n" +
+	"repository\x12\x1f\n" +
+	"\asuspect\x18\xdc\x01 \x01(\tB\x04\xb0\xed\x18\bR\asuspect\x12\x1b\n" +
+	"\x05notes\x18\xdd\x01 \x03(\tB\x04\xb0\xed\x18\bR\x05notes\"\xe9\x02\n" +
 	"\fBackupStatus\x12\x14\n" +
 	"\x05slots\x18\x01 \x01(\rR\x05slots\x12\x18\n" +
-	"\awithout\x18\x02 \x01(\rR\awithout\x122\n" +
+	"\awithout\x18\x02 \x01(\rR\awithout\x12\x1f\n" +
+	"\von_own_disk\x18\xfa\x01 \x01(\bR\tonOwnDisk\x12\x15\n" +
+	"\x05notes\x18\xdc\x01 \x03(\tR\x05notes\x122\n" +
 	"\x06oldest\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06oldest\x126\n" +
 	"\brestored\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\brestored\x12-\n" +
-	"\x04took\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04took\x12!\n" +
+	"\x04took\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04took\x12\x15\n" +
+	"\x05shown\x18\xf0\x01 \x03(\tR\x05shown\x12\x1c\n" +
+	"\tnot_shown\x18\xf1\x01 \x03(\tR\bnotShown\x12!\n" +
 	"\ffailed_drill\x18\x06 \x01(\tR\vfailedDrillBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
@@ -721,35 +886,38 @@ func file_provisionr_v1_backup_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_backup_proto_rawDescData
 }
 
-var file_provisionr_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_provisionr_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_provisionr_v1_backup_proto_goTypes = []any{
 	(*Backups)(nil),               // 0: provisionr.v1.Backups
-	(*Retention)(nil),             // 1: provisionr.v1.Retention
-	(*Drill)(nil),                 // 2: provisionr.v1.Drill
-	(*Snapshot)(nil),              // 3: provisionr.v1.Snapshot
-	(*BackupReport)(nil),          // 4: provisionr.v1.BackupReport
-	(*BackupStatus)(nil),          // 5: provisionr.v1.BackupStatus
-	nil,                           // 6: provisionr.v1.Backups.EnvironmentEntry
-	(*durationpb.Duration)(nil),   // 7: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*DefaultRepository)(nil),     // 1: provisionr.v1.DefaultRepository
+	(*Retention)(nil),             // 2: provisionr.v1.Retention
+	(*Drill)(nil),                 // 3: provisionr.v1.Drill
+	(*Snapshot)(nil),              // 4: provisionr.v1.Snapshot
+	(*BackupReport)(nil),          // 5: provisionr.v1.BackupReport
+	(*BackupStatus)(nil),          // 6: provisionr.v1.BackupStatus
+	nil,                           // 7: provisionr.v1.Backups.EnvironmentEntry
+	nil,                           // 8: provisionr.v1.DefaultRepository.EnvironmentEntry
+	(*durationpb.Duration)(nil),   // 9: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
 }
 var file_provisionr_v1_backup_proto_depIdxs = []int32{
-	6,  // 0: provisionr.v1.Backups.environment:type_name -> provisionr.v1.Backups.EnvironmentEntry
-	1,  // 1: provisionr.v1.Backups.keep:type_name -> provisionr.v1.Retention
-	7,  // 2: provisionr.v1.Backups.max_age:type_name -> google.protobuf.Duration
-	7,  // 3: provisionr.v1.Backups.timeout:type_name -> google.protobuf.Duration
-	2,  // 4: provisionr.v1.Backups.drill:type_name -> provisionr.v1.Drill
-	8,  // 5: provisionr.v1.Snapshot.time:type_name -> google.protobuf.Timestamp
-	8,  // 6: provisionr.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
-	8,  // 7: provisionr.v1.BackupReport.since:type_name -> google.protobuf.Timestamp
-	8,  // 8: provisionr.v1.BackupStatus.oldest:type_name -> google.protobuf.Timestamp
-	8,  // 9: provisionr.v1.BackupStatus.restored:type_name -> google.protobuf.Timestamp
-	7,  // 10: provisionr.v1.BackupStatus.took:type_name -> google.protobuf.Duration
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	7,  // 0: provisionr.v1.Backups.environment:type_name -> provisionr.v1.Backups.EnvironmentEntry
+	2,  // 1: provisionr.v1.Backups.keep:type_name -> provisionr.v1.Retention
+	9,  // 2: provisionr.v1.Backups.max_age:type_name -> google.protobuf.Duration
+	9,  // 3: provisionr.v1.Backups.timeout:type_name -> google.protobuf.Duration
+	3,  // 4: provisionr.v1.Backups.drill:type_name -> provisionr.v1.Drill
+	8,  // 5: provisionr.v1.DefaultRepository.environment:type_name -> provisionr.v1.DefaultRepository.EnvironmentEntry
+	10, // 6: provisionr.v1.Snapshot.time:type_name -> google.protobuf.Timestamp
+	10, // 7: provisionr.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
+	10, // 8: provisionr.v1.BackupReport.since:type_name -> google.protobuf.Timestamp
+	10, // 9: provisionr.v1.BackupStatus.oldest:type_name -> google.protobuf.Timestamp
+	10, // 10: provisionr.v1.BackupStatus.restored:type_name -> google.protobuf.Timestamp
+	9,  // 11: provisionr.v1.BackupStatus.took:type_name -> google.protobuf.Duration
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_backup_proto_init() }
@@ -757,13 +925,14 @@ func file_provisionr_v1_backup_proto_init() {
 	if File_provisionr_v1_backup_proto != nil {
 		return
 	}
+	file_provisionr_v1_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_backup_proto_rawDesc), len(file_provisionr_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -27,8 +27,18 @@ type Cluster struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Where pools that get backups from now on keep them, unless they name a repository. Shown to those with a role on the whole cluster.
+	DefaultRepository *DefaultRepository `protobuf:"bytes,250,opt,name=default_repository,json=defaultRepository,proto3" json:"default_repository,omitempty"`
+	// The latest deleted pools that had backups, oldest first, with only what is needed to find their snapshots. The API leaves it out.
+	DeletedPools []*Pool `protobuf:"bytes,251,rep,name=deleted_pools,json=deletedPools,proto3" json:"deleted_pools,omitempty"`
 	// Starts at 1 and increases with every snapshot restore.
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Set from the restore of a snapshot until the cluster resumes. Meanwhile it serves names and agents, and changes nothing by itself.
+	Recovery *Recovery `protobuf:"bytes,200,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	// The latest recovery that has ended.
+	LastRecovery *Recovery `protobuf:"bytes,201,opt,name=last_recovery,json=lastRecovery,proto3" json:"last_recovery,omitempty"`
+	// The latest restore of a snapshot, if there has been one.
+	LastRestore *LastRestore `protobuf:"bytes,210,opt,name=last_restore,json=lastRestore,proto3" json:"last_restore,omitempty"`
 	// The version of the command set that every member supports.
 	FeatureLevel uint32 `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// Added to the log index to form the SOA serial (RFC 1982). A restore increases it, so serials never go backwards.
@@ -90,11 +100,46 @@ func (x *Cluster) GetName() string {
 	return ""
 }
 
+func (x *Cluster) GetDefaultRepository() *DefaultRepository {
+	if x != nil {
+		return x.DefaultRepository
+	}
+	return nil
+}
+
+func (x *Cluster) GetDeletedPools() []*Pool {
+	if x != nil {
+		return x.DeletedPools
+	}
+	return nil
+}
+
 func (x *Cluster) GetIncarnation() uint64 {
 	if x != nil {
 		return x.Incarnation
 	}
 	return 0
+}
+
+func (x *Cluster) GetRecovery() *Recovery {
+	if x != nil {
+		return x.Recovery
+	}
+	return nil
+}
+
+func (x *Cluster) GetLastRecovery() *Recovery {
+	if x != nil {
+		return x.LastRecovery
+	}
+	return nil
+}
+
+func (x *Cluster) GetLastRestore() *LastRestore {
+	if x != nil {
+		return x.LastRestore
+	}
+	return nil
 }
 
 func (x *Cluster) GetFeatureLevel() uint32 {
@@ -288,6 +333,367 @@ func (x *Member) GetNameServer() string {
 	return ""
 }
 
+// Recovery is the time after a restore in which the cluster compares the snapshot with what providers and agents report.
+type Recovery struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Started *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=started,proto3" json:"started,omitempty"`
+	// When the cluster resumed. Not set before that.
+	Ended *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=ended,proto3" json:"ended,omitempty"`
+	// Whether the leader has heard from all providers and agents.
+	Compared bool `protobuf:"varint,3,opt,name=compared,proto3" json:"compared,omitempty"`
+	// What keeps the cluster from resuming by itself. At most 200 are listed, with the losses first.
+	Differences []*RecoveryDifference `protobuf:"bytes,4,rep,name=differences,proto3" json:"differences,omitempty"`
+	// How many further differences there are.
+	Omitted uint32 `protobuf:"varint,5,opt,name=omitted,proto3" json:"omitted,omitempty"`
+	// The users, tokens and keys that a running cluster had deleted or restricted, and that the restore brought back.
+	Revived []*RecoveryDifference `protobuf:"bytes,6,rep,name=revived,proto3" json:"revived,omitempty"`
+	// The users, tokens and keys that are valid after all servers were lost. Nobody knows which of them had been deleted since the snapshot.
+	Review        []*RecoveryDifference `protobuf:"bytes,7,rep,name=review,proto3" json:"review,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Recovery) Reset() {
+	*x = Recovery{}
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Recovery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Recovery) ProtoMessage() {}
+
+func (x *Recovery) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
+func (*Recovery) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Recovery) GetStarted() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Started
+	}
+	return nil
+}
+
+func (x *Recovery) GetEnded() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
+}
+
+func (x *Recovery) GetCompared() bool {
+	if x != nil {
+		return x.Compared
+	}
+	return false
+}
+
+func (x *Recovery) GetDifferences() []*RecoveryDifference {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
+func (x *Recovery) GetOmitted() uint32 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
+func (x *Recovery) GetRevived() []*RecoveryDifference {
+	if x != nil {
+		return x.Revived
+	}
+	return nil
+}
+
+func (x *Recovery) GetReview() []*RecoveryDifference {
+	if x != nil {
+		return x.Review
+	}
+	return nil
+}
+
+// RecoveryDifference is one way in which a restored snapshot is, or may be, out of date.
+type RecoveryDifference struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What differs, for example machine, instance, pool, provider, run, user, token or key.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The pool that it belongs to, if any.
+	Pool string `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`
+	// How it differs, and what a person can do about it.
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// What happens to it when the cluster resumes.
+	OnResume string `protobuf:"bytes,5,opt,name=on_resume,json=onResume,proto3" json:"on_resume,omitempty"`
+	// Whether resuming deletes a machine or data.
+	Loss          bool `protobuf:"varint,6,opt,name=loss,proto3" json:"loss,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecoveryDifference) Reset() {
+	*x = RecoveryDifference{}
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoveryDifference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoveryDifference) ProtoMessage() {}
+
+func (x *RecoveryDifference) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoveryDifference.ProtoReflect.Descriptor instead.
+func (*RecoveryDifference) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RecoveryDifference) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *RecoveryDifference) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RecoveryDifference) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *RecoveryDifference) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *RecoveryDifference) GetOnResume() string {
+	if x != nil {
+		return x.OnResume
+	}
+	return ""
+}
+
+func (x *RecoveryDifference) GetLoss() bool {
+	if x != nil {
+		return x.Loss
+	}
+	return false
+}
+
+// LastRestore is what a cluster remembers of the latest restore of its state, also after it has resumed.
+type LastRestore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time of the restore in nanoseconds since 1970. Unlike the incarnation, it differs if one snapshot is restored twice.
+	Id int64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The ID of the last restore before the snapshot was taken, or 0.
+	Previous int64 `protobuf:"varint,2,opt,name=previous,proto3" json:"previous,omitempty"`
+	// The log index of the snapshot's last change to a pool or a machine.
+	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	// The providers that have listed all their instances since the restore.
+	Listed []string `protobuf:"bytes,4,rep,name=listed,proto3" json:"listed,omitempty"`
+	// The instances that no machine's record accounts for, in order of ID.
+	Unknown       []*UnknownInstance `protobuf:"bytes,5,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastRestore) Reset() {
+	*x = LastRestore{}
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastRestore) ProtoMessage() {}
+
+func (x *LastRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastRestore.ProtoReflect.Descriptor instead.
+func (*LastRestore) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *LastRestore) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *LastRestore) GetPrevious() int64 {
+	if x != nil {
+		return x.Previous
+	}
+	return 0
+}
+
+func (x *LastRestore) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LastRestore) GetListed() []string {
+	if x != nil {
+		return x.Listed
+	}
+	return nil
+}
+
+func (x *LastRestore) GetUnknown() []*UnknownInstance {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
+// UnknownInstance is an instance of this cluster that the restored state lacks. It is kept until a person deletes it.
+type UnknownInstance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The machine ID in its tags or its certificate.
+	Id       string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Provider string `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
+	// Its name, for example db-1, if that is known.
+	Slot string `protobuf:"bytes,3,opt,name=slot,proto3" json:"slot,omitempty"`
+	// Its address, if that is known. No new machine gets it.
+	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	// Why it cannot be taken back into its slot. Empty until its agent has connected.
+	Obstacle string `protobuf:"bytes,5,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// True once a person has asked for its deletion.
+	Deleted       bool `protobuf:"varint,6,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnknownInstance) Reset() {
+	*x = UnknownInstance{}
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnknownInstance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnknownInstance) ProtoMessage() {}
+
+func (x *UnknownInstance) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnknownInstance.ProtoReflect.Descriptor instead.
+func (*UnknownInstance) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *UnknownInstance) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *UnknownInstance) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *UnknownInstance) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *UnknownInstance) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *UnknownInstance) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *UnknownInstance) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
 // MemberStatus is a member's current state, as seen by the responding server.
 type MemberStatus struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -327,7 +733,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[2]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -339,7 +745,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[2]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -352,7 +758,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MemberStatus) GetMember() *Member {
@@ -485,11 +891,16 @@ var File_provisionr_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/cluster.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\"\x84\x03\n" +
+	"\x1bprovisionr/v1/cluster.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xe4\x05\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
-	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12#\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12V\n" +
+	"\x12default_repository\x18\xfa\x01 \x01(\v2 .provisionr.v1.DefaultRepositoryB\x04\xb0\xed\x18\bR\x11defaultRepository\x12?\n" +
+	"\rdeleted_pools\x18\xfb\x01 \x03(\v2\x13.provisionr.v1.PoolB\x04\xb0\xed\x18\bR\fdeletedPools\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12:\n" +
+	"\brecovery\x18\xc8\x01 \x01(\v2\x17.provisionr.v1.RecoveryB\x04\xb0\xed\x18\bR\brecovery\x12C\n" +
+	"\rlast_recovery\x18\xc9\x01 \x01(\v2\x17.provisionr.v1.RecoveryB\x04\xb0\xed\x18\bR\flastRecovery\x12D\n" +
+	"\flast_restore\x18\xd2\x01 \x01(\v2\x1a.provisionr.v1.LastRestoreB\x04\xb0\xed\x18\bR\vlastRestore\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12\x1f\n" +
 	"\vserial_base\x18\x05 \x01(\rR\n" +
 	"serialBase\x12\x1d\n" +
@@ -520,7 +931,35 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"nameServer\x1a?\n" +
 	"\x11NetworkHostsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa0\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe5\x02\n" +
+	"\bRecovery\x124\n" +
+	"\astarted\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x120\n" +
+	"\x05ended\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x1a\n" +
+	"\bcompared\x18\x03 \x01(\bR\bcompared\x12C\n" +
+	"\vdifferences\x18\x04 \x03(\v2!.provisionr.v1.RecoveryDifferenceR\vdifferences\x12\x18\n" +
+	"\aomitted\x18\x05 \x01(\rR\aomitted\x12;\n" +
+	"\arevived\x18\x06 \x03(\v2!.provisionr.v1.RecoveryDifferenceR\arevived\x129\n" +
+	"\x06review\x18\a \x03(\v2!.provisionr.v1.RecoveryDifferenceR\x06review\"\x9b\x01\n" +
+	"\x12RecoveryDifference\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04pool\x18\x03 \x01(\tR\x04pool\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1b\n" +
+	"\ton_resume\x18\x05 \x01(\tR\bonResume\x12\x12\n" +
+	"\x04loss\x18\x06 \x01(\bR\x04loss\"\xa1\x01\n" +
+	"\vLastRestore\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x1a\n" +
+	"\bprevious\x18\x02 \x01(\x03R\bprevious\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x16\n" +
+	"\x06listed\x18\x04 \x03(\tR\x06listed\x128\n" +
+	"\aunknown\x18\x05 \x03(\v2\x1e.provisionr.v1.UnknownInstanceR\aunknown\"\xa1\x01\n" +
+	"\x0fUnknownInstance\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\bprovider\x18\x02 \x01(\tR\bprovider\x12\x12\n" +
+	"\x04slot\x18\x03 \x01(\tR\x04slot\x12\x18\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x1a\n" +
+	"\bobstacle\x18\x05 \x01(\tR\bobstacle\x12\x18\n" +
+	"\adeleted\x18\x06 \x01(\bR\adeleted\"\xa0\x05\n" +
 	"\fMemberStatus\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.provisionr.v1.MemberR\x06member\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\bR\x06leader\x12\x14\n" +
@@ -559,29 +998,46 @@ func file_provisionr_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_cluster_proto_rawDescData
 }
 
-var file_provisionr_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_provisionr_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_provisionr_v1_cluster_proto_goTypes = []any{
 	(*Cluster)(nil),               // 0: provisionr.v1.Cluster
 	(*Member)(nil),                // 1: provisionr.v1.Member
-	(*MemberStatus)(nil),          // 2: provisionr.v1.MemberStatus
-	nil,                           // 3: provisionr.v1.Member.NetworkHostsEntry
-	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
-	(*AutomaticDeletion)(nil),     // 5: provisionr.v1.AutomaticDeletion
-	(*Metadata)(nil),              // 6: provisionr.v1.Metadata
+	(*Recovery)(nil),              // 2: provisionr.v1.Recovery
+	(*RecoveryDifference)(nil),    // 3: provisionr.v1.RecoveryDifference
+	(*LastRestore)(nil),           // 4: provisionr.v1.LastRestore
+	(*UnknownInstance)(nil),       // 5: provisionr.v1.UnknownInstance
+	(*MemberStatus)(nil),          // 6: provisionr.v1.MemberStatus
+	nil,                           // 7: provisionr.v1.Member.NetworkHostsEntry
+	(*DefaultRepository)(nil),     // 8: provisionr.v1.DefaultRepository
+	(*Pool)(nil),                  // 9: provisionr.v1.Pool
+	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(*AutomaticDeletion)(nil),     // 11: provisionr.v1.AutomaticDeletion
+	(*Metadata)(nil),              // 12: provisionr.v1.Metadata
 }
 var file_provisionr_v1_cluster_proto_depIdxs = []int32{
-	4, // 0: provisionr.v1.Cluster.created:type_name -> google.protobuf.Timestamp
-	5, // 1: provisionr.v1.Cluster.automatic_deletions:type_name -> provisionr.v1.AutomaticDeletion
-	6, // 2: provisionr.v1.Member.metadata:type_name -> provisionr.v1.Metadata
-	3, // 3: provisionr.v1.Member.network_hosts:type_name -> provisionr.v1.Member.NetworkHostsEntry
-	1, // 4: provisionr.v1.MemberStatus.member:type_name -> provisionr.v1.Member
-	4, // 5: provisionr.v1.MemberStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	4, // 6: provisionr.v1.MemberStatus.last_backup:type_name -> google.protobuf.Timestamp
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	8,  // 0: provisionr.v1.Cluster.default_repository:type_name -> provisionr.v1.DefaultRepository
+	9,  // 1: provisionr.v1.Cluster.deleted_pools:type_name -> provisionr.v1.Pool
+	2,  // 2: provisionr.v1.Cluster.recovery:type_name -> provisionr.v1.Recovery
+	2,  // 3: provisionr.v1.Cluster.last_recovery:type_name -> provisionr.v1.Recovery
+	4,  // 4: provisionr.v1.Cluster.last_restore:type_name -> provisionr.v1.LastRestore
+	10, // 5: provisionr.v1.Cluster.created:type_name -> google.protobuf.Timestamp
+	11, // 6: provisionr.v1.Cluster.automatic_deletions:type_name -> provisionr.v1.AutomaticDeletion
+	12, // 7: provisionr.v1.Member.metadata:type_name -> provisionr.v1.Metadata
+	7,  // 8: provisionr.v1.Member.network_hosts:type_name -> provisionr.v1.Member.NetworkHostsEntry
+	10, // 9: provisionr.v1.Recovery.started:type_name -> google.protobuf.Timestamp
+	10, // 10: provisionr.v1.Recovery.ended:type_name -> google.protobuf.Timestamp
+	3,  // 11: provisionr.v1.Recovery.differences:type_name -> provisionr.v1.RecoveryDifference
+	3,  // 12: provisionr.v1.Recovery.revived:type_name -> provisionr.v1.RecoveryDifference
+	3,  // 13: provisionr.v1.Recovery.review:type_name -> provisionr.v1.RecoveryDifference
+	5,  // 14: provisionr.v1.LastRestore.unknown:type_name -> provisionr.v1.UnknownInstance
+	1,  // 15: provisionr.v1.MemberStatus.member:type_name -> provisionr.v1.Member
+	10, // 16: provisionr.v1.MemberStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	10, // 17: provisionr.v1.MemberStatus.last_backup:type_name -> google.protobuf.Timestamp
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_cluster_proto_init() }
@@ -589,15 +1045,17 @@ func file_provisionr_v1_cluster_proto_init() {
 	if File_provisionr_v1_cluster_proto != nil {
 		return
 	}
+	file_provisionr_v1_backup_proto_init()
 	file_provisionr_v1_loss_proto_init()
 	file_provisionr_v1_meta_proto_init()
+	file_provisionr_v1_pool_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_cluster_proto_rawDesc), len(file_provisionr_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -218,7 +218,7 @@ func (x Turn_Stage) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Turn_Stage.Descriptor instead.
 func (Turn_Stage) EnumDescriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{5, 0}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6, 0}
 }
 
 // Machine is one machine of a pool. Its metadata name is its ID, which is never reused.
@@ -627,6 +627,8 @@ type MachineStatus struct {
 	Restart *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
 	// The latest attempt to start the machine after it had stopped. It stays set when the machine is back.
 	Start *StartAttempt `protobuf:"bytes,90,opt,name=start,proto3" json:"start,omitempty"`
+	// The latest attempt to back the machine up before a planned replacement, move or deletion.
+	LastBackup *LastBackup `protobuf:"bytes,260,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`
 	// Set while a person holds the machine for maintenance. The API also shows the hold of a workflow run here.
 	Hold *Hold `protobuf:"bytes,46,opt,name=hold,proto3" json:"hold,omitempty"`
 	// The size in GiB to which the provider has grown each kept disk since the launch, in the order of hardware.disks. 0 for a disk
@@ -641,7 +643,9 @@ type MachineStatus struct {
 	// Its standing in each of its pool's load balancers, and in those that it has yet to leave.
 	LoadBalancers []*Membership `protobuf:"bytes,72,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	// What allowed the deletion of the machine. Set from when it begins to leave.
-	DeletedBy     Permission `protobuf:"varint,91,opt,name=deleted_by,json=deletedBy,proto3,enum=provisionr.v1.Permission" json:"deleted_by,omitempty"`
+	DeletedBy Permission `protobuf:"varint,91,opt,name=deleted_by,json=deletedBy,proto3,enum=provisionr.v1.Permission" json:"deleted_by,omitempty"`
+	// How the machine compares with the cluster's state since that was restored from a snapshot.
+	Comparison    *Comparison `protobuf:"bytes,210,opt,name=comparison,proto3" json:"comparison,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -928,6 +932,13 @@ func (x *MachineStatus) GetStart() *StartAttempt {
 	return nil
 }
 
+func (x *MachineStatus) GetLastBackup() *LastBackup {
+	if x != nil {
+		return x.LastBackup
+	}
+	return nil
+}
+
 func (x *MachineStatus) GetHold() *Hold {
 	if x != nil {
 		return x.Hold
@@ -977,6 +988,77 @@ func (x *MachineStatus) GetDeletedBy() Permission {
 	return Permission_PERMISSION_UNSPECIFIED
 }
 
+func (x *MachineStatus) GetComparison() *Comparison {
+	if x != nil {
+		return x.Comparison
+	}
+	return nil
+}
+
+// Comparison says whether a machine has a newer configuration than a restored state has for it.
+type Comparison struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the restore.
+	Restore int64 `protobuf:"varint,1,opt,name=restore,proto3" json:"restore,omitempty"`
+	// What differs, for example "its spec" or "the secret db-password". While anything does, the machine keeps what it has.
+	Differs []string `protobuf:"bytes,2,rep,name=differs,proto3" json:"differs,omitempty"`
+	// True if a person has resumed the cluster in spite of differences, so that the machine gets what the servers have.
+	Overruled     bool `protobuf:"varint,3,opt,name=overruled,proto3" json:"overruled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Comparison) Reset() {
+	*x = Comparison{}
+	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Comparison) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Comparison) ProtoMessage() {}
+
+func (x *Comparison) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Comparison.ProtoReflect.Descriptor instead.
+func (*Comparison) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Comparison) GetRestore() int64 {
+	if x != nil {
+		return x.Restore
+	}
+	return 0
+}
+
+func (x *Comparison) GetDiffers() []string {
+	if x != nil {
+		return x.Differs
+	}
+	return nil
+}
+
+func (x *Comparison) GetOverruled() bool {
+	if x != nil {
+		return x.Overruled
+	}
+	return false
+}
+
 // Hold keeps Provisionr from repairing, changing, rebooting or replacing a machine.
 type Hold struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -991,7 +1073,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1085,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1098,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Hold) GetReason() string {
@@ -1062,7 +1144,7 @@ type Turn struct {
 
 func (x *Turn) Reset() {
 	*x = Turn{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1074,7 +1156,7 @@ func (x *Turn) String() string {
 func (*Turn) ProtoMessage() {}
 
 func (x *Turn) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1087,7 +1169,7 @@ func (x *Turn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Turn.ProtoReflect.Descriptor instead.
 func (*Turn) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Turn) GetReason() string {
@@ -1132,7 +1214,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1226,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1239,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Reboot) GetBootId() string {
@@ -1219,7 +1301,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1313,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1326,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -1348,7 +1430,7 @@ type DiskUsage struct {
 
 func (x *DiskUsage) Reset() {
 	*x = DiskUsage{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1442,7 @@ func (x *DiskUsage) String() string {
 func (*DiskUsage) ProtoMessage() {}
 
 func (x *DiskUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1455,7 @@ func (x *DiskUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskUsage.ProtoReflect.Descriptor instead.
 func (*DiskUsage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DiskUsage) GetPath() string {
@@ -1426,7 +1508,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1520,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1533,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Restart) GetSince() *timestamppb.Timestamp {
@@ -1494,7 +1576,7 @@ type StartAttempt struct {
 
 func (x *StartAttempt) Reset() {
 	*x = StartAttempt{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1588,7 @@ func (x *StartAttempt) String() string {
 func (*StartAttempt) ProtoMessage() {}
 
 func (x *StartAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1601,7 @@ func (x *StartAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
 func (*StartAttempt) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StartAttempt) GetSince() *timestamppb.Timestamp {
@@ -1557,6 +1639,87 @@ func (x *StartAttempt) GetTryingSince() *timestamppb.Timestamp {
 	return nil
 }
 
+// LastBackup is an attempt to back a machine up before it is replaced, moved or deleted.
+type LastBackup struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Started *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=started,proto3" json:"started,omitempty"`
+	// The attempt fails if it has no result by this time.
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// Unset while the attempt is under way.
+	Ended *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=ended,proto3" json:"ended,omitempty"`
+	// Why the attempt failed. While an attempt is under way, why the one before it failed.
+	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// True if the machine was draining when the attempt started. Otherwise it was still in service.
+	Draining      bool `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastBackup) Reset() {
+	*x = LastBackup{}
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastBackup) ProtoMessage() {}
+
+func (x *LastBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastBackup.ProtoReflect.Descriptor instead.
+func (*LastBackup) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *LastBackup) GetStarted() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Started
+	}
+	return nil
+}
+
+func (x *LastBackup) GetDeadline() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Deadline
+	}
+	return nil
+}
+
+func (x *LastBackup) GetEnded() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
+}
+
+func (x *LastBackup) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *LastBackup) GetDraining() bool {
+	if x != nil {
+		return x.Draining
+	}
+	return false
+}
+
 // Notice is a provider's warning that it will reclaim or disrupt a machine.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1573,7 +1736,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1748,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1761,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Notice) GetKind() string {
@@ -1668,7 +1831,7 @@ type AgentStatus struct {
 
 func (x *AgentStatus) Reset() {
 	*x = AgentStatus{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +1843,7 @@ func (x *AgentStatus) String() string {
 func (*AgentStatus) ProtoMessage() {}
 
 func (x *AgentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,7 +1856,7 @@ func (x *AgentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentStatus.ProtoReflect.Descriptor instead.
 func (*AgentStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AgentStatus) GetVersion() string {
@@ -1828,7 +1991,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +2003,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +2016,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -1910,7 +2073,7 @@ type BootEvidence struct {
 
 func (x *BootEvidence) Reset() {
 	*x = BootEvidence{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1922,7 +2085,7 @@ func (x *BootEvidence) String() string {
 func (*BootEvidence) ProtoMessage() {}
 
 func (x *BootEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1935,7 +2098,7 @@ func (x *BootEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootEvidence.ProtoReflect.Descriptor instead.
 func (*BootEvidence) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BootEvidence) GetConsole() string {
@@ -1997,7 +2160,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2172,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2185,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LaunchRequest) GetMachineId() string {
@@ -2227,7 +2390,7 @@ type BakedImage struct {
 
 func (x *BakedImage) Reset() {
 	*x = BakedImage{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2402,7 @@ func (x *BakedImage) String() string {
 func (*BakedImage) ProtoMessage() {}
 
 func (x *BakedImage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2415,7 @@ func (x *BakedImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakedImage.ProtoReflect.Descriptor instead.
 func (*BakedImage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BakedImage) GetId() string {
@@ -2322,7 +2485,7 @@ type KeptDisk struct {
 
 func (x *KeptDisk) Reset() {
 	*x = KeptDisk{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2334,7 +2497,7 @@ func (x *KeptDisk) String() string {
 func (*KeptDisk) ProtoMessage() {}
 
 func (x *KeptDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2347,7 +2510,7 @@ func (x *KeptDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisk.ProtoReflect.Descriptor instead.
 func (*KeptDisk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KeptDisk) GetId() string {
@@ -2442,7 +2605,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2617,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2630,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Choice) GetImage() string {
@@ -2605,7 +2768,7 @@ type Wish struct {
 
 func (x *Wish) Reset() {
 	*x = Wish{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2780,7 @@ func (x *Wish) String() string {
 func (*Wish) ProtoMessage() {}
 
 func (x *Wish) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2793,7 @@ func (x *Wish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wish.ProtoReflect.Descriptor instead.
 func (*Wish) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Wish) GetClusterId() string {
@@ -2727,7 +2890,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +2902,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +2915,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Offer) GetChoices() []*Choice {
@@ -2796,7 +2959,7 @@ type Misfit struct {
 
 func (x *Misfit) Reset() {
 	*x = Misfit{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2808,7 +2971,7 @@ func (x *Misfit) String() string {
 func (*Misfit) ProtoMessage() {}
 
 func (x *Misfit) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2821,7 +2984,7 @@ func (x *Misfit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Misfit.ProtoReflect.Descriptor instead.
 func (*Misfit) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Misfit) GetType() string {
@@ -2855,7 +3018,7 @@ type Seed struct {
 
 func (x *Seed) Reset() {
 	*x = Seed{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +3030,7 @@ func (x *Seed) String() string {
 func (*Seed) ProtoMessage() {}
 
 func (x *Seed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +3043,7 @@ func (x *Seed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seed.ProtoReflect.Descriptor instead.
 func (*Seed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Seed) GetCaPins() []string {
@@ -2951,7 +3114,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2963,7 +3126,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2976,7 +3139,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Proof) GetMachine() string {
@@ -3085,7 +3248,7 @@ type MissingProof struct {
 
 func (x *MissingProof) Reset() {
 	*x = MissingProof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3097,7 +3260,7 @@ func (x *MissingProof) String() string {
 func (*MissingProof) ProtoMessage() {}
 
 func (x *MissingProof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3110,7 +3273,7 @@ func (x *MissingProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingProof.ProtoReflect.Descriptor instead.
 func (*MissingProof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{24}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MissingProof) GetReason() string {
@@ -3169,7 +3332,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\bfallback\x18\x0f \x01(\tB\x04\xb0\xed\x18\x06R\bfallback\x12?\n" +
 	"\n" +
 	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\x06R\tdisksWith\x129\n" +
-	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\"\x9c\x0f\n" +
+	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\"\xa1\x10\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -3212,7 +3375,9 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\bwarnings\x18% \x03(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\bwarnings\x12'\n" +
 	"\fstill_serves\x18& \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\x126\n" +
 	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartB\x04\xb0\xed\x18\x06R\arestart\x127\n" +
-	"\x05start\x18Z \x01(\v2\x1b.provisionr.v1.StartAttemptB\x04\xb0\xed\x18\bR\x05start\x12-\n" +
+	"\x05start\x18Z \x01(\v2\x1b.provisionr.v1.StartAttemptB\x04\xb0\xed\x18\bR\x05start\x12A\n" +
+	"\vlast_backup\x18\x84\x02 \x01(\v2\x19.provisionr.v1.LastBackupB\x04\xb0\xed\x18\bR\n" +
+	"lastBackup\x12-\n" +
 	"\x04hold\x18. \x01(\v2\x13.provisionr.v1.HoldB\x04\xb0\xed\x18\x06R\x04hold\x12%\n" +
 	"\vgrown_disks\x18F \x03(\rB\x04\xb0\xed\x18\x06R\n" +
 	"grownDisks\x12:\n" +
@@ -3221,7 +3386,15 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\aretries\x18G \x01(\rB\x04\xb0\xed\x18\aR\aretries\x12F\n" +
 	"\x0eload_balancers\x18H \x03(\v2\x19.provisionr.v1.MembershipB\x04\xb0\xed\x18\aR\rloadBalancers\x12>\n" +
 	"\n" +
-	"deleted_by\x18[ \x01(\x0e2\x19.provisionr.v1.PermissionB\x04\xb0\xed\x18\bR\tdeletedBy\"\x92\x01\n" +
+	"deleted_by\x18[ \x01(\x0e2\x19.provisionr.v1.PermissionB\x04\xb0\xed\x18\bR\tdeletedBy\x12@\n" +
+	"\n" +
+	"comparison\x18\xd2\x01 \x01(\v2\x19.provisionr.v1.ComparisonB\x04\xb0\xed\x18\bR\n" +
+	"comparison\"^\n" +
+	"\n" +
+	"Comparison\x12\x18\n" +
+	"\arestore\x18\x01 \x01(\x03R\arestore\x12\x18\n" +
+	"\adiffers\x18\x02 \x03(\tR\adiffers\x12\x1c\n" +
+	"\toverruled\x18\x03 \x01(\bR\toverruled\"\x92\x01\n" +
 	"\x04Hold\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
@@ -3273,7 +3446,14 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x16\n" +
 	"\x06number\x18\x04 \x01(\rR\x06number\x12=\n" +
-	"\ftrying_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vtryingSince\"\x87\x01\n" +
+	"\ftrying_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vtryingSince\"\xde\x01\n" +
+	"\n" +
+	"LastBackup\x124\n" +
+	"\astarted\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x126\n" +
+	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x120\n" +
+	"\x05ended\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1a\n" +
+	"\bdraining\x18\x05 \x01(\bR\bdraining\"\x87\x01\n" +
 	"\x06Notice\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
@@ -3482,7 +3662,7 @@ func file_provisionr_v1_machine_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_provisionr_v1_machine_proto_goTypes = []any{
 	(Phase)(0),                    // 0: provisionr.v1.Phase
 	(ProofState)(0),               // 1: provisionr.v1.ProofState
@@ -3491,128 +3671,135 @@ var file_provisionr_v1_machine_proto_goTypes = []any{
 	(*MachineSpec)(nil),           // 4: provisionr.v1.MachineSpec
 	(*Slot)(nil),                  // 5: provisionr.v1.Slot
 	(*MachineStatus)(nil),         // 6: provisionr.v1.MachineStatus
-	(*Hold)(nil),                  // 7: provisionr.v1.Hold
-	(*Turn)(nil),                  // 8: provisionr.v1.Turn
-	(*Reboot)(nil),                // 9: provisionr.v1.Reboot
-	(*Facts)(nil),                 // 10: provisionr.v1.Facts
-	(*DiskUsage)(nil),             // 11: provisionr.v1.DiskUsage
-	(*Restart)(nil),               // 12: provisionr.v1.Restart
-	(*StartAttempt)(nil),          // 13: provisionr.v1.StartAttempt
-	(*Notice)(nil),                // 14: provisionr.v1.Notice
-	(*AgentStatus)(nil),           // 15: provisionr.v1.AgentStatus
-	(*CopyProgress)(nil),          // 16: provisionr.v1.CopyProgress
-	(*BootEvidence)(nil),          // 17: provisionr.v1.BootEvidence
-	(*LaunchRequest)(nil),         // 18: provisionr.v1.LaunchRequest
-	(*BakedImage)(nil),            // 19: provisionr.v1.BakedImage
-	(*KeptDisk)(nil),              // 20: provisionr.v1.KeptDisk
-	(*Choice)(nil),                // 21: provisionr.v1.Choice
-	(*Wish)(nil),                  // 22: provisionr.v1.Wish
-	(*Offer)(nil),                 // 23: provisionr.v1.Offer
-	(*Misfit)(nil),                // 24: provisionr.v1.Misfit
-	(*Seed)(nil),                  // 25: provisionr.v1.Seed
-	(*Proof)(nil),                 // 26: provisionr.v1.Proof
-	(*MissingProof)(nil),          // 27: provisionr.v1.MissingProof
-	nil,                           // 28: provisionr.v1.LaunchRequest.LabelsEntry
-	nil,                           // 29: provisionr.v1.Choice.ExtraEntry
-	nil,                           // 30: provisionr.v1.Seed.AgentSha256Entry
-	(*Metadata)(nil),              // 31: provisionr.v1.Metadata
-	(*OperatingSystem)(nil),       // 32: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 33: provisionr.v1.Hardware
-	(*Image)(nil),                 // 34: provisionr.v1.Image
-	(*Placement)(nil),             // 35: provisionr.v1.Placement
-	(*Spot)(nil),                  // 36: provisionr.v1.Spot
-	(*BackupReport)(nil),          // 37: provisionr.v1.BackupReport
-	(*timestamppb.Timestamp)(nil), // 38: google.protobuf.Timestamp
-	(*JobStatus)(nil),             // 39: provisionr.v1.JobStatus
-	(*Failure)(nil),               // 40: provisionr.v1.Failure
-	(*Membership)(nil),            // 41: provisionr.v1.Membership
-	(Permission)(0),               // 42: provisionr.v1.Permission
-	(*Network)(nil),               // 43: provisionr.v1.Network
-	(*LoadBalancer)(nil),          // 44: provisionr.v1.LoadBalancer
+	(*Comparison)(nil),            // 7: provisionr.v1.Comparison
+	(*Hold)(nil),                  // 8: provisionr.v1.Hold
+	(*Turn)(nil),                  // 9: provisionr.v1.Turn
+	(*Reboot)(nil),                // 10: provisionr.v1.Reboot
+	(*Facts)(nil),                 // 11: provisionr.v1.Facts
+	(*DiskUsage)(nil),             // 12: provisionr.v1.DiskUsage
+	(*Restart)(nil),               // 13: provisionr.v1.Restart
+	(*StartAttempt)(nil),          // 14: provisionr.v1.StartAttempt
+	(*LastBackup)(nil),            // 15: provisionr.v1.LastBackup
+	(*Notice)(nil),                // 16: provisionr.v1.Notice
+	(*AgentStatus)(nil),           // 17: provisionr.v1.AgentStatus
+	(*CopyProgress)(nil),          // 18: provisionr.v1.CopyProgress
+	(*BootEvidence)(nil),          // 19: provisionr.v1.BootEvidence
+	(*LaunchRequest)(nil),         // 20: provisionr.v1.LaunchRequest
+	(*BakedImage)(nil),            // 21: provisionr.v1.BakedImage
+	(*KeptDisk)(nil),              // 22: provisionr.v1.KeptDisk
+	(*Choice)(nil),                // 23: provisionr.v1.Choice
+	(*Wish)(nil),                  // 24: provisionr.v1.Wish
+	(*Offer)(nil),                 // 25: provisionr.v1.Offer
+	(*Misfit)(nil),                // 26: provisionr.v1.Misfit
+	(*Seed)(nil),                  // 27: provisionr.v1.Seed
+	(*Proof)(nil),                 // 28: provisionr.v1.Proof
+	(*MissingProof)(nil),          // 29: provisionr.v1.MissingProof
+	nil,                           // 30: provisionr.v1.LaunchRequest.LabelsEntry
+	nil,                           // 31: provisionr.v1.Choice.ExtraEntry
+	nil,                           // 32: provisionr.v1.Seed.AgentSha256Entry
+	(*Metadata)(nil),              // 33: provisionr.v1.Metadata
+	(*OperatingSystem)(nil),       // 34: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 35: provisionr.v1.Hardware
+	(*Image)(nil),                 // 36: provisionr.v1.Image
+	(*Placement)(nil),             // 37: provisionr.v1.Placement
+	(*Spot)(nil),                  // 38: provisionr.v1.Spot
+	(*BackupReport)(nil),          // 39: provisionr.v1.BackupReport
+	(*timestamppb.Timestamp)(nil), // 40: google.protobuf.Timestamp
+	(*JobStatus)(nil),             // 41: provisionr.v1.JobStatus
+	(*Failure)(nil),               // 42: provisionr.v1.Failure
+	(*Membership)(nil),            // 43: provisionr.v1.Membership
+	(Permission)(0),               // 44: provisionr.v1.Permission
+	(*Network)(nil),               // 45: provisionr.v1.Network
+	(*LoadBalancer)(nil),          // 46: provisionr.v1.LoadBalancer
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
-	31, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
+	33, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
 	4,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
 	6,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
-	32, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
-	33, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
-	34, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
-	35, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
-	36, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
-	31, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
+	34, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
+	35, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
+	36, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
+	37, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
+	38, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
+	33, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
 	4,  // 9: provisionr.v1.Slot.disks_with:type_name -> provisionr.v1.MachineSpec
-	37, // 10: provisionr.v1.Slot.backup:type_name -> provisionr.v1.BackupReport
+	39, // 10: provisionr.v1.Slot.backup:type_name -> provisionr.v1.BackupReport
 	0,  // 11: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
-	38, // 12: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
-	38, // 13: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
-	18, // 14: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
-	38, // 15: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
-	15, // 16: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
-	17, // 17: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
-	38, // 18: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
-	14, // 19: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
-	10, // 20: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
-	9,  // 21: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
-	9,  // 22: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
-	8,  // 23: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	38, // 24: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	39, // 25: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	40, // 26: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
-	40, // 27: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
-	12, // 28: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
-	13, // 29: provisionr.v1.MachineStatus.start:type_name -> provisionr.v1.StartAttempt
-	7,  // 30: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
-	38, // 31: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
-	41, // 32: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
-	42, // 33: provisionr.v1.MachineStatus.deleted_by:type_name -> provisionr.v1.Permission
-	38, // 34: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
-	38, // 35: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	38, // 36: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	38, // 37: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	2,  // 38: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
-	38, // 39: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	38, // 40: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	11, // 41: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
-	37, // 42: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
-	38, // 43: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
-	38, // 44: provisionr.v1.StartAttempt.since:type_name -> google.protobuf.Timestamp
-	38, // 45: provisionr.v1.StartAttempt.trying_since:type_name -> google.protobuf.Timestamp
-	38, // 46: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	38, // 47: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	40, // 48: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	16, // 49: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
-	38, // 50: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	32, // 51: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	33, // 52: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	25, // 53: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	21, // 54: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	34, // 55: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	35, // 56: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	36, // 57: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	28, // 58: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	38, // 59: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
-	29, // 60: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	32, // 61: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	33, // 62: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	34, // 63: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	35, // 64: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	36, // 65: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	43, // 66: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	44, // 67: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	21, // 68: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	24, // 69: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
-	30, // 70: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 71: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	38, // 72: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	40, // 73: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	27, // 74: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	38, // 75: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 76: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	77, // [77:77] is the sub-list for method output_type
-	77, // [77:77] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	40, // 12: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
+	40, // 13: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
+	20, // 14: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
+	40, // 15: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
+	17, // 16: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
+	19, // 17: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
+	40, // 18: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
+	16, // 19: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
+	11, // 20: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
+	10, // 21: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
+	10, // 22: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
+	9,  // 23: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
+	40, // 24: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	41, // 25: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	42, // 26: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	42, // 27: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	13, // 28: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
+	14, // 29: provisionr.v1.MachineStatus.start:type_name -> provisionr.v1.StartAttempt
+	15, // 30: provisionr.v1.MachineStatus.last_backup:type_name -> provisionr.v1.LastBackup
+	8,  // 31: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
+	40, // 32: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
+	43, // 33: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
+	44, // 34: provisionr.v1.MachineStatus.deleted_by:type_name -> provisionr.v1.Permission
+	7,  // 35: provisionr.v1.MachineStatus.comparison:type_name -> provisionr.v1.Comparison
+	40, // 36: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
+	40, // 37: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	40, // 38: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	40, // 39: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	2,  // 40: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
+	40, // 41: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	40, // 42: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	12, // 43: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	39, // 44: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
+	40, // 45: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
+	40, // 46: provisionr.v1.StartAttempt.since:type_name -> google.protobuf.Timestamp
+	40, // 47: provisionr.v1.StartAttempt.trying_since:type_name -> google.protobuf.Timestamp
+	40, // 48: provisionr.v1.LastBackup.started:type_name -> google.protobuf.Timestamp
+	40, // 49: provisionr.v1.LastBackup.deadline:type_name -> google.protobuf.Timestamp
+	40, // 50: provisionr.v1.LastBackup.ended:type_name -> google.protobuf.Timestamp
+	40, // 51: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	40, // 52: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	42, // 53: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	18, // 54: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
+	40, // 55: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	34, // 56: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	35, // 57: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	27, // 58: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	23, // 59: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	36, // 60: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	37, // 61: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	38, // 62: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	30, // 63: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	40, // 64: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
+	31, // 65: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	34, // 66: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	35, // 67: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	36, // 68: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	37, // 69: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	38, // 70: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	45, // 71: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	46, // 72: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	23, // 73: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	26, // 74: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
+	32, // 75: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 76: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	40, // 77: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	42, // 78: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	29, // 79: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	40, // 80: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 81: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	82, // [82:82] is the sub-list for method output_type
+	82, // [82:82] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -3628,15 +3815,15 @@ func file_provisionr_v1_machine_proto_init() {
 	file_provisionr_v1_loss_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_pool_proto_init()
-	file_provisionr_v1_machine_proto_msgTypes[12].OneofWrappers = []any{}
-	file_provisionr_v1_machine_proto_msgTypes[23].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[14].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_machine_proto_rawDesc), len(file_provisionr_v1_machine_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -278,6 +278,9 @@ type Pool struct {
 	Fleet *FleetStatus `protobuf:"bytes,10,opt,name=fleet,proto3" json:"fleet,omitempty"`
 	// True if safety.whenStopped defaults to start. In pools from 0.4.0 or earlier, it defaults to replace. Output only.
 	StartsByDefault bool `protobuf:"varint,30,opt,name=starts_by_default,json=startsByDefault,proto3" json:"starts_by_default,omitempty"`
+	// The cluster's default repository from when the pool got its backups, or was last moved. It applies while spec.backups names neither
+	// a repository nor a secret. Output only.
+	DefaultRepository *DefaultRepository `protobuf:"bytes,250,opt,name=default_repository,json=defaultRepository,proto3" json:"default_repository,omitempty"`
 	// The images that new machines boot from, one for each of the pool's recent selectors. Output only.
 	Images []*PinnedImage `protobuf:"bytes,20,rep,name=images,proto3" json:"images,omitempty"`
 	// The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, leave it. Output only.
@@ -380,6 +383,13 @@ func (x *Pool) GetStartsByDefault() bool {
 		return x.StartsByDefault
 	}
 	return false
+}
+
+func (x *Pool) GetDefaultRepository() *DefaultRepository {
+	if x != nil {
+		return x.DefaultRepository
+	}
+	return nil
 }
 
 func (x *Pool) GetImages() []*PinnedImage {
@@ -3174,7 +3184,7 @@ var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/lock.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\x90\x05\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/lock.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xe8\x05\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -3188,7 +3198,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\arollout\x18\x06 \x01(\v2\x16.provisionr.v1.RolloutB\x04\xb0\xed\x18\x05R\arollout\x126\n" +
 	"\x05fleet\x18\n" +
 	" \x01(\v2\x1a.provisionr.v1.FleetStatusB\x04\xb0\xed\x18\x05R\x05fleet\x120\n" +
-	"\x11starts_by_default\x18\x1e \x01(\bB\x04\xb0\xed\x18\bR\x0fstartsByDefault\x128\n" +
+	"\x11starts_by_default\x18\x1e \x01(\bB\x04\xb0\xed\x18\bR\x0fstartsByDefault\x12V\n" +
+	"\x12default_repository\x18\xfa\x01 \x01(\v2 .provisionr.v1.DefaultRepositoryB\x04\xb0\xed\x18\bR\x11defaultRepository\x128\n" +
 	"\x06images\x18\x14 \x03(\v2\x1a.provisionr.v1.PinnedImageB\x04\xb0\xed\x18\x06R\x06images\x123\n" +
 	"\x06origin\x18\x15 \x01(\v2\x15.provisionr.v1.OriginB\x04\xb0\xed\x18\x06R\x06origin\x12+\n" +
 	"\x0eslot_providers\x18\x1d \x03(\rB\x04\xb0\xed\x18\bR\rslotProviders\"\xd7\x01\n" +
@@ -3574,40 +3585,41 @@ var file_provisionr_v1_pool_proto_goTypes = []any{
 	nil,                           // 32: provisionr.v1.PoolSpec.StructuredVariablesEntry
 	(*Metadata)(nil),              // 33: provisionr.v1.Metadata
 	(*FleetStatus)(nil),           // 34: provisionr.v1.FleetStatus
-	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
-	(*Failure)(nil),               // 36: provisionr.v1.Failure
-	(*Caller)(nil),                // 37: provisionr.v1.Caller
-	(*NetworkSpec)(nil),           // 38: provisionr.v1.NetworkSpec
-	(*Consents)(nil),              // 39: provisionr.v1.Consents
-	(*durationpb.Duration)(nil),   // 40: google.protobuf.Duration
-	(*LoadBalancer)(nil),          // 41: provisionr.v1.LoadBalancer
-	(*Repository)(nil),            // 42: provisionr.v1.Repository
-	(*Package)(nil),               // 43: provisionr.v1.Package
-	(*File)(nil),                  // 44: provisionr.v1.File
-	(*UserAccount)(nil),           // 45: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 46: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 47: provisionr.v1.Firewall
-	(*Service)(nil),               // 48: provisionr.v1.Service
-	(*Jobs)(nil),                  // 49: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 50: provisionr.v1.Scaling
-	(*Download)(nil),              // 51: provisionr.v1.Download
-	(*Group)(nil),                 // 52: provisionr.v1.Group
-	(*Ssh)(nil),                   // 53: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 54: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 55: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 56: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 57: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 58: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 59: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 60: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 61: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 62: provisionr.v1.Check
-	(*Command)(nil),               // 63: provisionr.v1.Command
-	(*Timer)(nil),                 // 64: provisionr.v1.Timer
-	(*Backups)(nil),               // 65: provisionr.v1.Backups
-	(*ServiceCertificate)(nil),    // 66: provisionr.v1.ServiceCertificate
-	(*BackupStatus)(nil),          // 67: provisionr.v1.BackupStatus
-	(*PackageLockStatus)(nil),     // 68: provisionr.v1.PackageLockStatus
+	(*DefaultRepository)(nil),     // 35: provisionr.v1.DefaultRepository
+	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
+	(*Failure)(nil),               // 37: provisionr.v1.Failure
+	(*Caller)(nil),                // 38: provisionr.v1.Caller
+	(*NetworkSpec)(nil),           // 39: provisionr.v1.NetworkSpec
+	(*Consents)(nil),              // 40: provisionr.v1.Consents
+	(*durationpb.Duration)(nil),   // 41: google.protobuf.Duration
+	(*LoadBalancer)(nil),          // 42: provisionr.v1.LoadBalancer
+	(*Repository)(nil),            // 43: provisionr.v1.Repository
+	(*Package)(nil),               // 44: provisionr.v1.Package
+	(*File)(nil),                  // 45: provisionr.v1.File
+	(*UserAccount)(nil),           // 46: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 47: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 48: provisionr.v1.Firewall
+	(*Service)(nil),               // 49: provisionr.v1.Service
+	(*Jobs)(nil),                  // 50: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 51: provisionr.v1.Scaling
+	(*Download)(nil),              // 52: provisionr.v1.Download
+	(*Group)(nil),                 // 53: provisionr.v1.Group
+	(*Ssh)(nil),                   // 54: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 55: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 56: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 57: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 58: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 59: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 60: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 61: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 62: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 63: provisionr.v1.Check
+	(*Command)(nil),               // 64: provisionr.v1.Command
+	(*Timer)(nil),                 // 65: provisionr.v1.Timer
+	(*Backups)(nil),               // 66: provisionr.v1.Backups
+	(*ServiceCertificate)(nil),    // 67: provisionr.v1.ServiceCertificate
+	(*BackupStatus)(nil),          // 68: provisionr.v1.BackupStatus
+	(*PackageLockStatus)(nil),     // 69: provisionr.v1.PackageLockStatus
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	33, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
@@ -3616,93 +3628,94 @@ var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	23, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
 	7,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
 	34, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
-	5,  // 6: provisionr.v1.Pool.images:type_name -> provisionr.v1.PinnedImage
-	4,  // 7: provisionr.v1.Pool.origin:type_name -> provisionr.v1.Origin
-	35, // 8: provisionr.v1.Origin.at:type_name -> google.protobuf.Timestamp
-	6,  // 9: provisionr.v1.PinnedImage.selector:type_name -> provisionr.v1.ImageSelector
-	15, // 10: provisionr.v1.ImageSelector.os:type_name -> provisionr.v1.OperatingSystem
-	18, // 11: provisionr.v1.ImageSelector.image:type_name -> provisionr.v1.Image
-	35, // 12: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	36, // 13: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
-	8,  // 14: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
-	0,  // 15: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
-	35, // 16: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
-	35, // 17: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
-	35, // 18: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
-	12, // 19: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	35, // 20: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	37, // 21: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
-	11, // 22: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
-	28, // 23: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
-	38, // 24: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
-	39, // 25: provisionr.v1.Revision.consents:type_name -> provisionr.v1.Consents
-	36, // 26: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
-	29, // 27: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
-	15, // 28: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	16, // 29: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	18, // 30: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	40, // 31: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
-	19, // 32: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	41, // 33: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	42, // 34: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	43, // 35: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	44, // 36: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	45, // 37: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	46, // 38: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	47, // 39: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	48, // 40: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	30, // 41: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	20, // 42: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	40, // 43: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	40, // 44: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	49, // 45: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	50, // 46: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	21, // 47: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	22, // 48: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	51, // 49: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	52, // 50: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	53, // 51: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	31, // 52: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	54, // 53: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	55, // 54: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	56, // 55: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	57, // 56: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	58, // 57: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	59, // 58: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	60, // 59: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	14, // 60: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	61, // 61: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	62, // 62: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	63, // 63: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
-	64, // 64: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
-	65, // 65: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
-	66, // 66: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
-	32, // 67: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
-	18, // 68: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
-	19, // 69: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
-	20, // 70: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
-	41, // 71: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	17, // 72: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	17, // 73: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	40, // 74: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
-	40, // 75: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	40, // 76: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	40, // 77: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	27, // 78: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	26, // 79: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
-	67, // 80: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
-	25, // 81: provisionr.v1.PoolStatus.conditions:type_name -> provisionr.v1.Condition
-	68, // 82: provisionr.v1.PoolStatus.package_lock:type_name -> provisionr.v1.PackageLockStatus
-	24, // 83: provisionr.v1.PoolStatus.differences:type_name -> provisionr.v1.VersionDifference
-	1,  // 84: provisionr.v1.Condition.type:type_name -> provisionr.v1.ConditionType
-	2,  // 85: provisionr.v1.Condition.reason:type_name -> provisionr.v1.ConditionReason
-	36, // 86: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	13, // 87: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
-	88, // [88:88] is the sub-list for method output_type
-	88, // [88:88] is the sub-list for method input_type
-	88, // [88:88] is the sub-list for extension type_name
-	88, // [88:88] is the sub-list for extension extendee
-	0,  // [0:88] is the sub-list for field type_name
+	35, // 6: provisionr.v1.Pool.default_repository:type_name -> provisionr.v1.DefaultRepository
+	5,  // 7: provisionr.v1.Pool.images:type_name -> provisionr.v1.PinnedImage
+	4,  // 8: provisionr.v1.Pool.origin:type_name -> provisionr.v1.Origin
+	36, // 9: provisionr.v1.Origin.at:type_name -> google.protobuf.Timestamp
+	6,  // 10: provisionr.v1.PinnedImage.selector:type_name -> provisionr.v1.ImageSelector
+	15, // 11: provisionr.v1.ImageSelector.os:type_name -> provisionr.v1.OperatingSystem
+	18, // 12: provisionr.v1.ImageSelector.image:type_name -> provisionr.v1.Image
+	36, // 13: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	37, // 14: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
+	8,  // 15: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
+	0,  // 16: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
+	36, // 17: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	36, // 18: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
+	36, // 19: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
+	12, // 20: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
+	36, // 21: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	38, // 22: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	11, // 23: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
+	28, // 24: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
+	39, // 25: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
+	40, // 26: provisionr.v1.Revision.consents:type_name -> provisionr.v1.Consents
+	37, // 27: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	29, // 28: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
+	15, // 29: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	16, // 30: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	18, // 31: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	41, // 32: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
+	19, // 33: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	42, // 34: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	43, // 35: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	44, // 36: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	45, // 37: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	46, // 38: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	47, // 39: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	48, // 40: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	49, // 41: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	30, // 42: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	20, // 43: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	41, // 44: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	41, // 45: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	50, // 46: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	51, // 47: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	21, // 48: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	22, // 49: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	52, // 50: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	53, // 51: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	54, // 52: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	31, // 53: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	55, // 54: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	56, // 55: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	57, // 56: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	58, // 57: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	59, // 58: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	60, // 59: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	61, // 60: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	14, // 61: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	62, // 62: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	63, // 63: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	64, // 64: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
+	65, // 65: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
+	66, // 66: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
+	67, // 67: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
+	32, // 68: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
+	18, // 69: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
+	19, // 70: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
+	20, // 71: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
+	42, // 72: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	17, // 73: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	17, // 74: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	41, // 75: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
+	41, // 76: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	41, // 77: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	41, // 78: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	27, // 79: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	26, // 80: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
+	68, // 81: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
+	25, // 82: provisionr.v1.PoolStatus.conditions:type_name -> provisionr.v1.Condition
+	69, // 83: provisionr.v1.PoolStatus.package_lock:type_name -> provisionr.v1.PackageLockStatus
+	24, // 84: provisionr.v1.PoolStatus.differences:type_name -> provisionr.v1.VersionDifference
+	1,  // 85: provisionr.v1.Condition.type:type_name -> provisionr.v1.ConditionType
+	2,  // 86: provisionr.v1.Condition.reason:type_name -> provisionr.v1.ConditionReason
+	37, // 87: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	13, // 88: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
+	89, // [89:89] is the sub-list for method output_type
+	89, // [89:89] is the sub-list for method input_type
+	89, // [89:89] is the sub-list for extension type_name
+	89, // [89:89] is the sub-list for extension extendee
+	0,  // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }

@@ -35,7 +35,9 @@ type Secret struct {
 	// Earlier values that revisions of pools still use, oldest first.
 	Earlier []*Secret `protobuf:"bytes,5,rep,name=earlier,proto3" json:"earlier,omitempty"`
 	// When the current value was set. Unset if that was before feature level 6.
-	Changed       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=changed,proto3" json:"changed,omitempty"`
+	Changed *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=changed,proto3" json:"changed,omitempty"`
+	// The ID of the last restore of the cluster before the value was set, or 0. It tells apart two values that got the same revision.
+	Restore       int64 `protobuf:"varint,210,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,11 +114,18 @@ func (x *Secret) GetChanged() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Secret) GetRestore() int64 {
+	if x != nil {
+		return x.Restore
+	}
+	return 0
+}
+
 var File_provisionr_v1_secret_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_secret_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/secret.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\x8d\x02\n" +
+	"\x1aprovisionr/v1/secret.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xae\x02\n" +
 	"\x06Secret\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1e\n" +
@@ -126,7 +135,8 @@ const file_provisionr_v1_secret_proto_rawDesc = "" +
 	"\vkey_version\x18\x04 \x01(\x04R\n" +
 	"keyVersion\x125\n" +
 	"\aearlier\x18\x05 \x03(\v2\x15.provisionr.v1.SecretB\x04\xb0\xed\x18\x06R\aearlier\x12:\n" +
-	"\achanged\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\achangedBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\achanged\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\achanged\x12\x1f\n" +
+	"\arestore\x18\xd2\x01 \x01(\x03B\x04\xb0\xed\x18\bR\arestoreBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_secret_proto_rawDescOnce sync.Once

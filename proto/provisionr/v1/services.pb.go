@@ -10851,6 +10851,175 @@ func (x *ListMembersResponse) GetMembers() []*MemberStatus {
 	return nil
 }
 
+type SetDefaultRepositoryRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If it is not set, the cluster no longer has a default.
+	Repository *DefaultRepository `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	// The pools that make their next backups there. Their snapshots stay in the earlier repository, where restores no longer look.
+	Move          []string `protobuf:"bytes,2,rep,name=move,proto3" json:"move,omitempty"`
+	RequestId     string   `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetDefaultRepositoryRequest) Reset() {
+	*x = SetDefaultRepositoryRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetDefaultRepositoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetDefaultRepositoryRequest) ProtoMessage() {}
+
+func (x *SetDefaultRepositoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetDefaultRepositoryRequest.ProtoReflect.Descriptor instead.
+func (*SetDefaultRepositoryRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
+}
+
+func (x *SetDefaultRepositoryRequest) GetRepository() *DefaultRepository {
+	if x != nil {
+		return x.Repository
+	}
+	return nil
+}
+
+func (x *SetDefaultRepositoryRequest) GetMove() []string {
+	if x != nil {
+		return x.Move
+	}
+	return nil
+}
+
+func (x *SetDefaultRepositoryRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+type RevealRepositoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevealRepositoryRequest) Reset() {
+	*x = RevealRepositoryRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevealRepositoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevealRepositoryRequest) ProtoMessage() {}
+
+func (x *RevealRepositoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevealRepositoryRequest.ProtoReflect.Descriptor instead.
+func (*RevealRepositoryRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
+}
+
+func (x *RevealRepositoryRequest) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+type RevealRepositoryResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// RESTIC_REPOSITORY, RESTIC_PASSWORD and the variables of backups.environment.
+	Environment map[string]string `protobuf:"bytes,1,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The server on whose host the repository is a directory. Empty if it is elsewhere.
+	Server string `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
+	// The UID of the pool, with which its own snapshots are tagged. Empty if the pool does not exist.
+	Uid           string `protobuf:"bytes,3,opt,name=uid,proto3" json:"uid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevealRepositoryResponse) Reset() {
+	*x = RevealRepositoryResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevealRepositoryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevealRepositoryResponse) ProtoMessage() {}
+
+func (x *RevealRepositoryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevealRepositoryResponse.ProtoReflect.Descriptor instead.
+func (*RevealRepositoryResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
+}
+
+func (x *RevealRepositoryResponse) GetEnvironment() map[string]string {
+	if x != nil {
+		return x.Environment
+	}
+	return nil
+}
+
+func (x *RevealRepositoryResponse) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *RevealRepositoryResponse) GetUid() string {
+	if x != nil {
+		return x.Uid
+	}
+	return ""
+}
+
 type CreateJoinTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -10859,7 +11028,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10871,7 +11040,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10884,7 +11053,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
 }
 
 type CreateJoinTokenResponse struct {
@@ -10897,7 +11066,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10909,7 +11078,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10922,7 +11091,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -10951,7 +11120,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10963,7 +11132,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10976,7 +11145,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -10993,6 +11162,122 @@ func (x *RemoveMemberRequest) GetAbandon() bool {
 	return false
 }
 
+type ResumeClusterRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only report what resuming would do.
+	DryRun bool `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The fingerprint from a dry run. If set, the request is refused when resuming would now do something else.
+	Fingerprint   string `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeClusterRequest) Reset() {
+	*x = ResumeClusterRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeClusterRequest) ProtoMessage() {}
+
+func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeClusterRequest.ProtoReflect.Descriptor instead.
+func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
+}
+
+func (x *ResumeClusterRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *ResumeClusterRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+type ResumeClusterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The differences, and what resuming does about each. Not set if the cluster was not waiting.
+	Recovery *Recovery `protobuf:"bytes,1,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	// Identifies what resuming does.
+	Fingerprint   string   `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	Version       *Version `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeClusterResponse) Reset() {
+	*x = ResumeClusterResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeClusterResponse) ProtoMessage() {}
+
+func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeClusterResponse.ProtoReflect.Descriptor instead.
+func (*ResumeClusterResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
+}
+
+func (x *ResumeClusterResponse) GetRecovery() *Recovery {
+	if x != nil {
+		return x.Recovery
+	}
+	return nil
+}
+
+func (x *ResumeClusterResponse) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+func (x *ResumeClusterResponse) GetVersion() *Version {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
 type SaveSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -11001,7 +11286,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11013,7 +11298,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11026,7 +11311,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
 }
 
 type SnapshotChunk struct {
@@ -11038,7 +11323,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11050,7 +11335,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11063,7 +11348,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -11081,7 +11366,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11093,7 +11378,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11106,7 +11391,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
 }
 
 type GetSessionResponse struct {
@@ -11126,7 +11411,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11138,7 +11423,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11151,7 +11436,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -11197,7 +11482,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11209,7 +11494,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11222,7 +11507,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
 }
 
 type CreateSignInLinkRequest struct {
@@ -11235,7 +11520,7 @@ type CreateSignInLinkRequest struct {
 
 func (x *CreateSignInLinkRequest) Reset() {
 	*x = CreateSignInLinkRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11247,7 +11532,7 @@ func (x *CreateSignInLinkRequest) String() string {
 func (*CreateSignInLinkRequest) ProtoMessage() {}
 
 func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11260,7 +11545,7 @@ func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkRequest.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *CreateSignInLinkRequest) GetPage() string {
@@ -11284,7 +11569,7 @@ type CreateSignInLinkResponse struct {
 
 func (x *CreateSignInLinkResponse) Reset() {
 	*x = CreateSignInLinkResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[162]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11296,7 +11581,7 @@ func (x *CreateSignInLinkResponse) String() string {
 func (*CreateSignInLinkResponse) ProtoMessage() {}
 
 func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[162]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11309,7 +11594,7 @@ func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkResponse.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{162}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *CreateSignInLinkResponse) GetPath() string {
@@ -11344,7 +11629,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11356,7 +11641,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11369,7 +11654,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -11398,7 +11683,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11410,7 +11695,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11423,7 +11708,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -11452,7 +11737,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11464,7 +11749,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11477,7 +11762,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -11509,7 +11794,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11521,7 +11806,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11534,7 +11819,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{171}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -11548,7 +11833,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11560,7 +11845,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11573,7 +11858,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -11608,7 +11893,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[168]
+	mi := &file_provisionr_v1_services_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11620,7 +11905,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[168]
+	mi := &file_provisionr_v1_services_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11633,7 +11918,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{168}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -11682,7 +11967,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[169]
+	mi := &file_provisionr_v1_services_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11694,7 +11979,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[169]
+	mi := &file_provisionr_v1_services_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11707,7 +11992,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{169}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -11736,7 +12021,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[170]
+	mi := &file_provisionr_v1_services_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11748,7 +12033,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[170]
+	mi := &file_provisionr_v1_services_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11761,7 +12046,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{170}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -11798,7 +12083,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[171]
+	mi := &file_provisionr_v1_services_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11810,7 +12095,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[171]
+	mi := &file_provisionr_v1_services_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11823,7 +12108,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{171}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -11857,7 +12142,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[172]
+	mi := &file_provisionr_v1_services_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11869,7 +12154,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[172]
+	mi := &file_provisionr_v1_services_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11882,7 +12167,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{172}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -11908,7 +12193,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[173]
+	mi := &file_provisionr_v1_services_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11920,7 +12205,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[173]
+	mi := &file_provisionr_v1_services_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11933,7 +12218,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{173}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -11975,7 +12260,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[174]
+	mi := &file_provisionr_v1_services_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11987,7 +12272,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[174]
+	mi := &file_provisionr_v1_services_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12000,7 +12285,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{174}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -12035,7 +12320,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[175]
+	mi := &file_provisionr_v1_services_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12047,7 +12332,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[175]
+	mi := &file_provisionr_v1_services_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12060,7 +12345,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{175}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -12108,7 +12393,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[176]
+	mi := &file_provisionr_v1_services_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12120,7 +12405,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[176]
+	mi := &file_provisionr_v1_services_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12133,7 +12418,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{176}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -12161,7 +12446,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[177]
+	mi := &file_provisionr_v1_services_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12173,7 +12458,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[177]
+	mi := &file_provisionr_v1_services_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12186,7 +12471,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{177}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -13065,14 +13350,37 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x05until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x14\n" +
 	"\x12ListMembersRequest\"L\n" +
 	"\x13ListMembersResponse\x125\n" +
-	"\amembers\x18\x01 \x03(\v2\x1b.provisionr.v1.MemberStatusR\amembers\"\x18\n" +
+	"\amembers\x18\x01 \x03(\v2\x1b.provisionr.v1.MemberStatusR\amembers\"\x9f\x01\n" +
+	"\x1bSetDefaultRepositoryRequest\x12@\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\v2 .provisionr.v1.DefaultRepositoryR\n" +
+	"repository\x12\x1f\n" +
+	"\x04move\x18\x02 \x03(\tB\v\xbaH\b\x92\x01\x05\x10\xe8\a\x18\x01R\x04move\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"W\n" +
+	"\x17RevealRepositoryRequest\x12<\n" +
+	"\x04pool\x18\x01 \x01(\tB(\xbaH%r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04pool\"\xe0\x01\n" +
+	"\x18RevealRepositoryResponse\x12Z\n" +
+	"\venvironment\x18\x01 \x03(\v28.provisionr.v1.RevealRepositoryResponse.EnvironmentEntryR\venvironment\x12\x16\n" +
+	"\x06server\x18\x02 \x01(\tR\x06server\x12\x10\n" +
+	"\x03uid\x18\x03 \x01(\tR\x03uid\x1a>\n" +
+	"\x10EnvironmentEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x18\n" +
 	"\x16CreateJoinTokenRequest\"e\n" +
 	"\x17CreateJoinTokenResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x124\n" +
 	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"C\n" +
 	"\x13RemoveMemberRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
-	"\aabandon\x18\x02 \x01(\bR\aabandon\"\x15\n" +
+	"\aabandon\x18\x02 \x01(\bR\aabandon\"Q\n" +
+	"\x14ResumeClusterRequest\x12\x17\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\x12 \n" +
+	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\"\xa0\x01\n" +
+	"\x15ResumeClusterResponse\x123\n" +
+	"\brecovery\x18\x01 \x01(\v2\x17.provisionr.v1.RecoveryR\brecovery\x12 \n" +
+	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\x120\n" +
+	"\aversion\x18\x03 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\x15\n" +
 	"\x13SaveSnapshotRequest\"#\n" +
 	"\rSnapshotChunk\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"\x13\n" +
@@ -13281,17 +13589,20 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"/v1/events\x12i\n" +
 	"\vWatchEvents\x12 .provisionr.v1.ListEventsRequest\x1a\x14.provisionr.v1.Event\" \xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/events:watch0\x012o\n" +
 	"\fWatchService\x12_\n" +
-	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xcd\r\n" +
+	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xfb\x10\n" +
 	"\x0eClusterService\x12n\n" +
 	"\n" +
 	"GetCluster\x12 .provisionr.v1.GetClusterRequest\x1a!.provisionr.v1.GetClusterResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/cluster\x12u\n" +
-	"\vListMembers\x12!.provisionr.v1.ListMembersRequest\x1a\".provisionr.v1.ListMembersResponse\"\x1f\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/cluster/members\x12\x88\x01\n" +
+	"\vListMembers\x12!.provisionr.v1.ListMembersRequest\x1a\".provisionr.v1.ListMembersResponse\"\x1f\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/cluster/members\x12\x8f\x01\n" +
+	"\x14SetDefaultRepository\x12*.provisionr.v1.SetDefaultRepositoryRequest\x1a\x1c.provisionr.v1.WriteResponse\"-\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02#:\x01*\x1a\x1e/v1/cluster/default-repository\x12\x9a\x01\n" +
+	"\x10RevealRepository\x12&.provisionr.v1.RevealRepositoryRequest\x1a'.provisionr.v1.RevealRepositoryResponse\"5\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02+:\x01*\"&/v1/cluster/repositories/{pool}:reveal\x12\x88\x01\n" +
 	"\x0fCreateJoinToken\x12%.provisionr.v1.CreateJoinTokenRequest\x1a&.provisionr.v1.CreateJoinTokenResponse\"&\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/cluster/join-tokens\x12x\n" +
 	"\fRemoveMember\x12\".provisionr.v1.RemoveMemberRequest\x1a\x1c.provisionr.v1.WriteResponse\"&\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1c*\x1a/v1/cluster/members/{name}\x12\x8e\x01\n" +
 	"\x12TransferLeadership\x12(.provisionr.v1.TransferLeadershipRequest\x1a).provisionr.v1.TransferLeadershipResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/cluster:transfer\x12\x8f\x01\n" +
 	"\x0fRotateAuthority\x12%.provisionr.v1.RotateAuthorityRequest\x1a&.provisionr.v1.RotateAuthorityResponse\"-\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/cluster/authorities:rotate\x12X\n" +
 	"\fSaveSnapshot\x12\".provisionr.v1.SaveSnapshotRequest\x1a\x1c.provisionr.v1.SnapshotChunk\"\x04\xa8\xed\x18\x030\x01\x12U\n" +
-	"\x0fRestoreSnapshot\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12Y\n" +
+	"\x0fRestoreSnapshot\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12}\n" +
+	"\rResumeCluster\x12#.provisionr.v1.ResumeClusterRequest\x1a$.provisionr.v1.ResumeClusterResponse\"!\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x17:\x01*\"\x12/v1/cluster:resume\x12Y\n" +
 	"\rSaveLockFiles\x12\".provisionr.v1.SaveSnapshotRequest\x1a\x1c.provisionr.v1.SnapshotChunk\"\x04\xa8\xed\x18\x030\x01\x12V\n" +
 	"\x10RestoreLockFiles\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12y\n" +
 	"\vSetLogLevel\x12!.provisionr.v1.SetLogLevelRequest\x1a\".provisionr.v1.SetLogLevelResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/server/log-level\x12\x84\x01\n" +
@@ -13333,645 +13644,663 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 181)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 187)
 var file_provisionr_v1_services_proto_goTypes = []any{
-	(WaitResult)(0),                    // 0: provisionr.v1.WaitResult
-	(OutcomeState)(0),                  // 1: provisionr.v1.OutcomeState
-	(*PlanMachinesRequest)(nil),        // 2: provisionr.v1.PlanMachinesRequest
-	(*PlanMachinesResponse)(nil),       // 3: provisionr.v1.PlanMachinesResponse
-	(*MachinePlan)(nil),                // 4: provisionr.v1.MachinePlan
-	(*ResourcePlan)(nil),               // 5: provisionr.v1.ResourcePlan
-	(*PlanRequest)(nil),                // 6: provisionr.v1.PlanRequest
-	(*Deletion)(nil),                   // 7: provisionr.v1.Deletion
-	(*PlanResponse)(nil),               // 8: provisionr.v1.PlanResponse
-	(*ApplyRequest)(nil),               // 9: provisionr.v1.ApplyRequest
-	(*ApplyResponse)(nil),              // 10: provisionr.v1.ApplyResponse
-	(*MeasureClocksRequest)(nil),       // 11: provisionr.v1.MeasureClocksRequest
-	(*MeasureClocksResponse)(nil),      // 12: provisionr.v1.MeasureClocksResponse
-	(*ClockOffset)(nil),                // 13: provisionr.v1.ClockOffset
-	(*ListReachRequest)(nil),           // 14: provisionr.v1.ListReachRequest
-	(*ListReachResponse)(nil),          // 15: provisionr.v1.ListReachResponse
-	(*Reach)(nil),                      // 16: provisionr.v1.Reach
-	(*ListPoolsRequest)(nil),           // 17: provisionr.v1.ListPoolsRequest
-	(*ListPoolsResponse)(nil),          // 18: provisionr.v1.ListPoolsResponse
-	(*GetPoolRequest)(nil),             // 19: provisionr.v1.GetPoolRequest
-	(*DeletePoolRequest)(nil),          // 20: provisionr.v1.DeletePoolRequest
-	(*ScalePoolRequest)(nil),           // 21: provisionr.v1.ScalePoolRequest
-	(*WaitRequest)(nil),                // 22: provisionr.v1.WaitRequest
-	(*WaitResponse)(nil),               // 23: provisionr.v1.WaitResponse
-	(*WriteResponse)(nil),              // 24: provisionr.v1.WriteResponse
-	(*ListProofsRequest)(nil),          // 25: provisionr.v1.ListProofsRequest
-	(*VerifyPoolRequest)(nil),          // 26: provisionr.v1.VerifyPoolRequest
-	(*ListProofsResponse)(nil),         // 27: provisionr.v1.ListProofsResponse
-	(*ListRolloutsRequest)(nil),        // 28: provisionr.v1.ListRolloutsRequest
-	(*ListRolloutsResponse)(nil),       // 29: provisionr.v1.ListRolloutsResponse
-	(*GetRolloutRequest)(nil),          // 30: provisionr.v1.GetRolloutRequest
-	(*RolloutStatus)(nil),              // 31: provisionr.v1.RolloutStatus
-	(*GenerationOutcome)(nil),          // 32: provisionr.v1.GenerationOutcome
-	(*Remedy)(nil),                     // 33: provisionr.v1.Remedy
-	(*RolloutMachine)(nil),             // 34: provisionr.v1.RolloutMachine
-	(*PauseRolloutRequest)(nil),        // 35: provisionr.v1.PauseRolloutRequest
-	(*ResumeRolloutRequest)(nil),       // 36: provisionr.v1.ResumeRolloutRequest
-	(*AbortRolloutRequest)(nil),        // 37: provisionr.v1.AbortRolloutRequest
-	(*AdoptImageRequest)(nil),          // 38: provisionr.v1.AdoptImageRequest
-	(*SteerRolloutResponse)(nil),       // 39: provisionr.v1.SteerRolloutResponse
-	(*UndoRolloutRequest)(nil),         // 40: provisionr.v1.UndoRolloutRequest
-	(*UndoRolloutResponse)(nil),        // 41: provisionr.v1.UndoRolloutResponse
-	(*ListRevisionsRequest)(nil),       // 42: provisionr.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil),      // 43: provisionr.v1.ListRevisionsResponse
-	(*RevisionInfo)(nil),               // 44: provisionr.v1.RevisionInfo
-	(*DiffRevisionsRequest)(nil),       // 45: provisionr.v1.DiffRevisionsRequest
-	(*DiffRevisionsResponse)(nil),      // 46: provisionr.v1.DiffRevisionsResponse
-	(*GetLockRequest)(nil),             // 47: provisionr.v1.GetLockRequest
-	(*UpdateLockRequest)(nil),          // 48: provisionr.v1.UpdateLockRequest
-	(*UpdateLockResponse)(nil),         // 49: provisionr.v1.UpdateLockResponse
-	(*LockChunk)(nil),                  // 50: provisionr.v1.LockChunk
-	(*UpgradeAgentsRequest)(nil),       // 51: provisionr.v1.UpgradeAgentsRequest
-	(*UpgradeAgentsResponse)(nil),      // 52: provisionr.v1.UpgradeAgentsResponse
-	(*RebootMachineRequest)(nil),       // 53: provisionr.v1.RebootMachineRequest
-	(*ReplaceMachineRequest)(nil),      // 54: provisionr.v1.ReplaceMachineRequest
-	(*ListSnapshotsResponse)(nil),      // 55: provisionr.v1.ListSnapshotsResponse
-	(*HoldMachineRequest)(nil),         // 56: provisionr.v1.HoldMachineRequest
-	(*RemoveMachineRequest)(nil),       // 57: provisionr.v1.RemoveMachineRequest
-	(*RemoveMachineResponse)(nil),      // 58: provisionr.v1.RemoveMachineResponse
-	(*AdoptMachineRequest)(nil),        // 59: provisionr.v1.AdoptMachineRequest
-	(*AdoptMachineResponse)(nil),       // 60: provisionr.v1.AdoptMachineResponse
-	(*EnforceMachineRequest)(nil),      // 61: provisionr.v1.EnforceMachineRequest
-	(*EnforceMachineResponse)(nil),     // 62: provisionr.v1.EnforceMachineResponse
-	(*LeaveMachineRequest)(nil),        // 63: provisionr.v1.LeaveMachineRequest
-	(*LeaveMachineResponse)(nil),       // 64: provisionr.v1.LeaveMachineResponse
-	(*ListMachinesRequest)(nil),        // 65: provisionr.v1.ListMachinesRequest
-	(*ListMachinesResponse)(nil),       // 66: provisionr.v1.ListMachinesResponse
-	(*GetMachineRequest)(nil),          // 67: provisionr.v1.GetMachineRequest
-	(*MachineUsage)(nil),               // 68: provisionr.v1.MachineUsage
-	(*ServiceState)(nil),               // 69: provisionr.v1.ServiceState
-	(*ListResourcesResponse)(nil),      // 70: provisionr.v1.ListResourcesResponse
-	(*ResourceStatus)(nil),             // 71: provisionr.v1.ResourceStatus
-	(*DeleteMachineRequest)(nil),       // 72: provisionr.v1.DeleteMachineRequest
-	(*ExecRequest)(nil),                // 73: provisionr.v1.ExecRequest
-	(*ExecResponse)(nil),               // 74: provisionr.v1.ExecResponse
-	(*MachineExplanation)(nil),         // 75: provisionr.v1.MachineExplanation
-	(*ExplanationStep)(nil),            // 76: provisionr.v1.ExplanationStep
-	(*GetUserDataResponse)(nil),        // 77: provisionr.v1.GetUserDataResponse
-	(*GetConsoleRequest)(nil),          // 78: provisionr.v1.GetConsoleRequest
-	(*GetConsoleResponse)(nil),         // 79: provisionr.v1.GetConsoleResponse
-	(*ListZoneKeysRequest)(nil),        // 80: provisionr.v1.ListZoneKeysRequest
-	(*ListZoneKeysResponse)(nil),       // 81: provisionr.v1.ListZoneKeysResponse
-	(*ZoneKeyInfo)(nil),                // 82: provisionr.v1.ZoneKeyInfo
-	(*RollZoneKeyRequest)(nil),         // 83: provisionr.v1.RollZoneKeyRequest
-	(*ActivateZoneKeyRequest)(nil),     // 84: provisionr.v1.ActivateZoneKeyRequest
-	(*AuditProviderRequest)(nil),       // 85: provisionr.v1.AuditProviderRequest
-	(*AuditProviderResponse)(nil),      // 86: provisionr.v1.AuditProviderResponse
-	(*CheckProviderRequest)(nil),       // 87: provisionr.v1.CheckProviderRequest
-	(*CheckProviderResponse)(nil),      // 88: provisionr.v1.CheckProviderResponse
-	(*LoseProviderRequest)(nil),        // 89: provisionr.v1.LoseProviderRequest
-	(*LoseProviderResponse)(nil),       // 90: provisionr.v1.LoseProviderResponse
-	(*AuditEntry)(nil),                 // 91: provisionr.v1.AuditEntry
-	(*ListInfraRequest)(nil),           // 92: provisionr.v1.ListInfraRequest
-	(*ListZonesResponse)(nil),          // 93: provisionr.v1.ListZonesResponse
-	(*ListNetworksResponse)(nil),       // 94: provisionr.v1.ListNetworksResponse
-	(*ListProvidersResponse)(nil),      // 95: provisionr.v1.ListProvidersResponse
-	(*DeleteInfraRequest)(nil),         // 96: provisionr.v1.DeleteInfraRequest
-	(*GetObjectRequest)(nil),           // 97: provisionr.v1.GetObjectRequest
-	(*PutRecordRequest)(nil),           // 98: provisionr.v1.PutRecordRequest
-	(*DeleteRecordRequest)(nil),        // 99: provisionr.v1.DeleteRecordRequest
-	(*ListRecordsRequest)(nil),         // 100: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 101: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 102: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 103: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 104: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 105: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 106: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 107: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 108: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 109: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 110: provisionr.v1.SecretInfo
-	(*EarlierSecretUse)(nil),           // 111: provisionr.v1.EarlierSecretUse
-	(*PutSecretRequest)(nil),           // 112: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 113: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 114: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 115: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 116: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 117: provisionr.v1.DeleteWorkflowRequest
-	(*SteerWorkflowRequest)(nil),       // 118: provisionr.v1.SteerWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 119: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 120: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 121: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 122: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 123: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowOutputRequest)(nil),   // 124: provisionr.v1.GetWorkflowOutputRequest
-	(*WorkflowOutput)(nil),             // 125: provisionr.v1.WorkflowOutput
-	(*GetWorkflowFilesRequest)(nil),    // 126: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 127: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 128: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 129: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 130: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 131: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 132: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 133: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 134: provisionr.v1.Removed
-	(*CaptureProfileRequest)(nil),      // 135: provisionr.v1.CaptureProfileRequest
-	(*ProfileChunk)(nil),               // 136: provisionr.v1.ProfileChunk
-	(*ExportAuditTrailRequest)(nil),    // 137: provisionr.v1.ExportAuditTrailRequest
-	(*AuditChunk)(nil),                 // 138: provisionr.v1.AuditChunk
-	(*SendTestNoticeRequest)(nil),      // 139: provisionr.v1.SendTestNoticeRequest
-	(*SendTestNoticeResponse)(nil),     // 140: provisionr.v1.SendTestNoticeResponse
-	(*NoticeDelivery)(nil),             // 141: provisionr.v1.NoticeDelivery
-	(*SetLogLevelRequest)(nil),         // 142: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 143: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 144: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 145: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 146: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 147: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 148: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 149: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 150: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 151: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 152: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 153: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 154: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 155: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 156: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 157: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 158: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 159: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),          // 160: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 161: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),          // 162: provisionr.v1.EndSessionRequest
-	(*CreateSignInLinkRequest)(nil),    // 163: provisionr.v1.CreateSignInLinkRequest
-	(*CreateSignInLinkResponse)(nil),   // 164: provisionr.v1.CreateSignInLinkResponse
-	(*RevokeCertificateRequest)(nil),   // 165: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 166: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 167: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 168: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 169: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 170: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 171: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 172: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 173: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 174: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 175: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 176: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 177: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 178: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 179: provisionr.v1.CreateTokenResponse
-	nil,                                // 180: provisionr.v1.ApplyRequest.OriginsEntry
-	nil,                                // 181: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	nil,                                // 182: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	(*Object)(nil),                     // 183: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 184: google.protobuf.Duration
-	(*Version)(nil),                    // 185: provisionr.v1.Version
-	(*Change)(nil),                     // 186: provisionr.v1.Change
-	(*Machine)(nil),                    // 187: provisionr.v1.Machine
-	(Consistency)(0),                   // 188: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 189: provisionr.v1.Pool
-	(ConditionType)(0),                 // 190: provisionr.v1.ConditionType
-	(*timestamppb.Timestamp)(nil),      // 191: google.protobuf.Timestamp
-	(*Condition)(nil),                  // 192: provisionr.v1.Condition
-	(*SlotFailure)(nil),                // 193: provisionr.v1.SlotFailure
-	(*Proof)(nil),                      // 194: provisionr.v1.Proof
-	(*VersionDifference)(nil),          // 195: provisionr.v1.VersionDifference
-	(*Caller)(nil),                     // 196: provisionr.v1.Caller
-	(*Undo)(nil),                       // 197: provisionr.v1.Undo
-	(*Failure)(nil),                    // 198: provisionr.v1.Failure
-	(*FieldChange)(nil),                // 199: provisionr.v1.FieldChange
-	(*Snapshot)(nil),                   // 200: provisionr.v1.Snapshot
-	(*DiskUsage)(nil),                  // 201: provisionr.v1.DiskUsage
-	(*ProviderFinding)(nil),            // 202: provisionr.v1.ProviderFinding
-	(*Wish)(nil),                       // 203: provisionr.v1.Wish
-	(*Choice)(nil),                     // 204: provisionr.v1.Choice
-	(Phase)(0),                         // 205: provisionr.v1.Phase
-	(*BakedImage)(nil),                 // 206: provisionr.v1.BakedImage
-	(*Zone)(nil),                       // 207: provisionr.v1.Zone
-	(*Network)(nil),                    // 208: provisionr.v1.Network
-	(*Provider)(nil),                   // 209: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 210: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 211: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 212: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 213: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 214: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 215: provisionr.v1.WorkflowRun
-	(*StepPlan)(nil),                   // 216: provisionr.v1.StepPlan
-	(*CollectedFile)(nil),              // 217: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 218: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 219: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 220: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 221: provisionr.v1.MemberStatus
-	(*Grant)(nil),                      // 222: provisionr.v1.Grant
-	(*User)(nil),                       // 223: provisionr.v1.User
-	(*Token)(nil),                      // 224: provisionr.v1.Token
-	(Role)(0),                          // 225: provisionr.v1.Role
-	(*Origin)(nil),                     // 226: provisionr.v1.Origin
-	(*GetUpdatesRequest)(nil),          // 227: provisionr.v1.GetUpdatesRequest
-	(*PackageLock)(nil),                // 228: provisionr.v1.PackageLock
-	(*GetUpdatesResponse)(nil),         // 229: provisionr.v1.GetUpdatesResponse
+	(WaitResult)(0),                     // 0: provisionr.v1.WaitResult
+	(OutcomeState)(0),                   // 1: provisionr.v1.OutcomeState
+	(*PlanMachinesRequest)(nil),         // 2: provisionr.v1.PlanMachinesRequest
+	(*PlanMachinesResponse)(nil),        // 3: provisionr.v1.PlanMachinesResponse
+	(*MachinePlan)(nil),                 // 4: provisionr.v1.MachinePlan
+	(*ResourcePlan)(nil),                // 5: provisionr.v1.ResourcePlan
+	(*PlanRequest)(nil),                 // 6: provisionr.v1.PlanRequest
+	(*Deletion)(nil),                    // 7: provisionr.v1.Deletion
+	(*PlanResponse)(nil),                // 8: provisionr.v1.PlanResponse
+	(*ApplyRequest)(nil),                // 9: provisionr.v1.ApplyRequest
+	(*ApplyResponse)(nil),               // 10: provisionr.v1.ApplyResponse
+	(*MeasureClocksRequest)(nil),        // 11: provisionr.v1.MeasureClocksRequest
+	(*MeasureClocksResponse)(nil),       // 12: provisionr.v1.MeasureClocksResponse
+	(*ClockOffset)(nil),                 // 13: provisionr.v1.ClockOffset
+	(*ListReachRequest)(nil),            // 14: provisionr.v1.ListReachRequest
+	(*ListReachResponse)(nil),           // 15: provisionr.v1.ListReachResponse
+	(*Reach)(nil),                       // 16: provisionr.v1.Reach
+	(*ListPoolsRequest)(nil),            // 17: provisionr.v1.ListPoolsRequest
+	(*ListPoolsResponse)(nil),           // 18: provisionr.v1.ListPoolsResponse
+	(*GetPoolRequest)(nil),              // 19: provisionr.v1.GetPoolRequest
+	(*DeletePoolRequest)(nil),           // 20: provisionr.v1.DeletePoolRequest
+	(*ScalePoolRequest)(nil),            // 21: provisionr.v1.ScalePoolRequest
+	(*WaitRequest)(nil),                 // 22: provisionr.v1.WaitRequest
+	(*WaitResponse)(nil),                // 23: provisionr.v1.WaitResponse
+	(*WriteResponse)(nil),               // 24: provisionr.v1.WriteResponse
+	(*ListProofsRequest)(nil),           // 25: provisionr.v1.ListProofsRequest
+	(*VerifyPoolRequest)(nil),           // 26: provisionr.v1.VerifyPoolRequest
+	(*ListProofsResponse)(nil),          // 27: provisionr.v1.ListProofsResponse
+	(*ListRolloutsRequest)(nil),         // 28: provisionr.v1.ListRolloutsRequest
+	(*ListRolloutsResponse)(nil),        // 29: provisionr.v1.ListRolloutsResponse
+	(*GetRolloutRequest)(nil),           // 30: provisionr.v1.GetRolloutRequest
+	(*RolloutStatus)(nil),               // 31: provisionr.v1.RolloutStatus
+	(*GenerationOutcome)(nil),           // 32: provisionr.v1.GenerationOutcome
+	(*Remedy)(nil),                      // 33: provisionr.v1.Remedy
+	(*RolloutMachine)(nil),              // 34: provisionr.v1.RolloutMachine
+	(*PauseRolloutRequest)(nil),         // 35: provisionr.v1.PauseRolloutRequest
+	(*ResumeRolloutRequest)(nil),        // 36: provisionr.v1.ResumeRolloutRequest
+	(*AbortRolloutRequest)(nil),         // 37: provisionr.v1.AbortRolloutRequest
+	(*AdoptImageRequest)(nil),           // 38: provisionr.v1.AdoptImageRequest
+	(*SteerRolloutResponse)(nil),        // 39: provisionr.v1.SteerRolloutResponse
+	(*UndoRolloutRequest)(nil),          // 40: provisionr.v1.UndoRolloutRequest
+	(*UndoRolloutResponse)(nil),         // 41: provisionr.v1.UndoRolloutResponse
+	(*ListRevisionsRequest)(nil),        // 42: provisionr.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil),       // 43: provisionr.v1.ListRevisionsResponse
+	(*RevisionInfo)(nil),                // 44: provisionr.v1.RevisionInfo
+	(*DiffRevisionsRequest)(nil),        // 45: provisionr.v1.DiffRevisionsRequest
+	(*DiffRevisionsResponse)(nil),       // 46: provisionr.v1.DiffRevisionsResponse
+	(*GetLockRequest)(nil),              // 47: provisionr.v1.GetLockRequest
+	(*UpdateLockRequest)(nil),           // 48: provisionr.v1.UpdateLockRequest
+	(*UpdateLockResponse)(nil),          // 49: provisionr.v1.UpdateLockResponse
+	(*LockChunk)(nil),                   // 50: provisionr.v1.LockChunk
+	(*UpgradeAgentsRequest)(nil),        // 51: provisionr.v1.UpgradeAgentsRequest
+	(*UpgradeAgentsResponse)(nil),       // 52: provisionr.v1.UpgradeAgentsResponse
+	(*RebootMachineRequest)(nil),        // 53: provisionr.v1.RebootMachineRequest
+	(*ReplaceMachineRequest)(nil),       // 54: provisionr.v1.ReplaceMachineRequest
+	(*ListSnapshotsResponse)(nil),       // 55: provisionr.v1.ListSnapshotsResponse
+	(*HoldMachineRequest)(nil),          // 56: provisionr.v1.HoldMachineRequest
+	(*RemoveMachineRequest)(nil),        // 57: provisionr.v1.RemoveMachineRequest
+	(*RemoveMachineResponse)(nil),       // 58: provisionr.v1.RemoveMachineResponse
+	(*AdoptMachineRequest)(nil),         // 59: provisionr.v1.AdoptMachineRequest
+	(*AdoptMachineResponse)(nil),        // 60: provisionr.v1.AdoptMachineResponse
+	(*EnforceMachineRequest)(nil),       // 61: provisionr.v1.EnforceMachineRequest
+	(*EnforceMachineResponse)(nil),      // 62: provisionr.v1.EnforceMachineResponse
+	(*LeaveMachineRequest)(nil),         // 63: provisionr.v1.LeaveMachineRequest
+	(*LeaveMachineResponse)(nil),        // 64: provisionr.v1.LeaveMachineResponse
+	(*ListMachinesRequest)(nil),         // 65: provisionr.v1.ListMachinesRequest
+	(*ListMachinesResponse)(nil),        // 66: provisionr.v1.ListMachinesResponse
+	(*GetMachineRequest)(nil),           // 67: provisionr.v1.GetMachineRequest
+	(*MachineUsage)(nil),                // 68: provisionr.v1.MachineUsage
+	(*ServiceState)(nil),                // 69: provisionr.v1.ServiceState
+	(*ListResourcesResponse)(nil),       // 70: provisionr.v1.ListResourcesResponse
+	(*ResourceStatus)(nil),              // 71: provisionr.v1.ResourceStatus
+	(*DeleteMachineRequest)(nil),        // 72: provisionr.v1.DeleteMachineRequest
+	(*ExecRequest)(nil),                 // 73: provisionr.v1.ExecRequest
+	(*ExecResponse)(nil),                // 74: provisionr.v1.ExecResponse
+	(*MachineExplanation)(nil),          // 75: provisionr.v1.MachineExplanation
+	(*ExplanationStep)(nil),             // 76: provisionr.v1.ExplanationStep
+	(*GetUserDataResponse)(nil),         // 77: provisionr.v1.GetUserDataResponse
+	(*GetConsoleRequest)(nil),           // 78: provisionr.v1.GetConsoleRequest
+	(*GetConsoleResponse)(nil),          // 79: provisionr.v1.GetConsoleResponse
+	(*ListZoneKeysRequest)(nil),         // 80: provisionr.v1.ListZoneKeysRequest
+	(*ListZoneKeysResponse)(nil),        // 81: provisionr.v1.ListZoneKeysResponse
+	(*ZoneKeyInfo)(nil),                 // 82: provisionr.v1.ZoneKeyInfo
+	(*RollZoneKeyRequest)(nil),          // 83: provisionr.v1.RollZoneKeyRequest
+	(*ActivateZoneKeyRequest)(nil),      // 84: provisionr.v1.ActivateZoneKeyRequest
+	(*AuditProviderRequest)(nil),        // 85: provisionr.v1.AuditProviderRequest
+	(*AuditProviderResponse)(nil),       // 86: provisionr.v1.AuditProviderResponse
+	(*CheckProviderRequest)(nil),        // 87: provisionr.v1.CheckProviderRequest
+	(*CheckProviderResponse)(nil),       // 88: provisionr.v1.CheckProviderResponse
+	(*LoseProviderRequest)(nil),         // 89: provisionr.v1.LoseProviderRequest
+	(*LoseProviderResponse)(nil),        // 90: provisionr.v1.LoseProviderResponse
+	(*AuditEntry)(nil),                  // 91: provisionr.v1.AuditEntry
+	(*ListInfraRequest)(nil),            // 92: provisionr.v1.ListInfraRequest
+	(*ListZonesResponse)(nil),           // 93: provisionr.v1.ListZonesResponse
+	(*ListNetworksResponse)(nil),        // 94: provisionr.v1.ListNetworksResponse
+	(*ListProvidersResponse)(nil),       // 95: provisionr.v1.ListProvidersResponse
+	(*DeleteInfraRequest)(nil),          // 96: provisionr.v1.DeleteInfraRequest
+	(*GetObjectRequest)(nil),            // 97: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),            // 98: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),         // 99: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),          // 100: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),         // 101: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                      // 102: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),            // 103: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),         // 104: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),        // 105: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),     // 106: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),    // 107: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),          // 108: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),         // 109: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                  // 110: provisionr.v1.SecretInfo
+	(*EarlierSecretUse)(nil),            // 111: provisionr.v1.EarlierSecretUse
+	(*PutSecretRequest)(nil),            // 112: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),         // 113: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),        // 114: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),       // 115: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),                // 116: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),       // 117: provisionr.v1.DeleteWorkflowRequest
+	(*SteerWorkflowRequest)(nil),        // 118: provisionr.v1.SteerWorkflowRequest
+	(*RunWorkflowRequest)(nil),          // 119: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),         // 120: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),     // 121: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),    // 122: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),       // 123: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowOutputRequest)(nil),    // 124: provisionr.v1.GetWorkflowOutputRequest
+	(*WorkflowOutput)(nil),              // 125: provisionr.v1.WorkflowOutput
+	(*GetWorkflowFilesRequest)(nil),     // 126: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),                // 127: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),       // 128: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),     // 129: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),           // 130: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),          // 131: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),                // 132: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),               // 133: provisionr.v1.WatchResponse
+	(*Removed)(nil),                     // 134: provisionr.v1.Removed
+	(*CaptureProfileRequest)(nil),       // 135: provisionr.v1.CaptureProfileRequest
+	(*ProfileChunk)(nil),                // 136: provisionr.v1.ProfileChunk
+	(*ExportAuditTrailRequest)(nil),     // 137: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                  // 138: provisionr.v1.AuditChunk
+	(*SendTestNoticeRequest)(nil),       // 139: provisionr.v1.SendTestNoticeRequest
+	(*SendTestNoticeResponse)(nil),      // 140: provisionr.v1.SendTestNoticeResponse
+	(*NoticeDelivery)(nil),              // 141: provisionr.v1.NoticeDelivery
+	(*SetLogLevelRequest)(nil),          // 142: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),         // 143: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),     // 144: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),    // 145: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),           // 146: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),          // 147: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),             // 148: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),   // 149: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil),  // 150: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),      // 151: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),     // 152: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),          // 153: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),         // 154: provisionr.v1.ListMembersResponse
+	(*SetDefaultRepositoryRequest)(nil), // 155: provisionr.v1.SetDefaultRepositoryRequest
+	(*RevealRepositoryRequest)(nil),     // 156: provisionr.v1.RevealRepositoryRequest
+	(*RevealRepositoryResponse)(nil),    // 157: provisionr.v1.RevealRepositoryResponse
+	(*CreateJoinTokenRequest)(nil),      // 158: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),     // 159: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),         // 160: provisionr.v1.RemoveMemberRequest
+	(*ResumeClusterRequest)(nil),        // 161: provisionr.v1.ResumeClusterRequest
+	(*ResumeClusterResponse)(nil),       // 162: provisionr.v1.ResumeClusterResponse
+	(*SaveSnapshotRequest)(nil),         // 163: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),               // 164: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),           // 165: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),          // 166: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),           // 167: provisionr.v1.EndSessionRequest
+	(*CreateSignInLinkRequest)(nil),     // 168: provisionr.v1.CreateSignInLinkRequest
+	(*CreateSignInLinkResponse)(nil),    // 169: provisionr.v1.CreateSignInLinkResponse
+	(*RevokeCertificateRequest)(nil),    // 170: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),           // 171: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),          // 172: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),    // 173: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),   // 174: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),            // 175: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),           // 176: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),           // 177: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),     // 178: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),    // 179: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),           // 180: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),          // 181: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),          // 182: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),          // 183: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),         // 184: provisionr.v1.CreateTokenResponse
+	nil,                                 // 185: provisionr.v1.ApplyRequest.OriginsEntry
+	nil,                                 // 186: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	nil,                                 // 187: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	nil,                                 // 188: provisionr.v1.RevealRepositoryResponse.EnvironmentEntry
+	(*Object)(nil),                      // 189: provisionr.v1.Object
+	(*durationpb.Duration)(nil),         // 190: google.protobuf.Duration
+	(*Version)(nil),                     // 191: provisionr.v1.Version
+	(*Change)(nil),                      // 192: provisionr.v1.Change
+	(*Machine)(nil),                     // 193: provisionr.v1.Machine
+	(Consistency)(0),                    // 194: provisionr.v1.Consistency
+	(*Pool)(nil),                        // 195: provisionr.v1.Pool
+	(ConditionType)(0),                  // 196: provisionr.v1.ConditionType
+	(*timestamppb.Timestamp)(nil),       // 197: google.protobuf.Timestamp
+	(*Condition)(nil),                   // 198: provisionr.v1.Condition
+	(*SlotFailure)(nil),                 // 199: provisionr.v1.SlotFailure
+	(*Proof)(nil),                       // 200: provisionr.v1.Proof
+	(*VersionDifference)(nil),           // 201: provisionr.v1.VersionDifference
+	(*Caller)(nil),                      // 202: provisionr.v1.Caller
+	(*Undo)(nil),                        // 203: provisionr.v1.Undo
+	(*Failure)(nil),                     // 204: provisionr.v1.Failure
+	(*FieldChange)(nil),                 // 205: provisionr.v1.FieldChange
+	(*Snapshot)(nil),                    // 206: provisionr.v1.Snapshot
+	(*DiskUsage)(nil),                   // 207: provisionr.v1.DiskUsage
+	(*ProviderFinding)(nil),             // 208: provisionr.v1.ProviderFinding
+	(*Wish)(nil),                        // 209: provisionr.v1.Wish
+	(*Choice)(nil),                      // 210: provisionr.v1.Choice
+	(Phase)(0),                          // 211: provisionr.v1.Phase
+	(*BakedImage)(nil),                  // 212: provisionr.v1.BakedImage
+	(*Zone)(nil),                        // 213: provisionr.v1.Zone
+	(*Network)(nil),                     // 214: provisionr.v1.Network
+	(*Provider)(nil),                    // 215: provisionr.v1.Provider
+	(*StaticRecord)(nil),                // 216: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                         // 217: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                     // 218: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                    // 219: provisionr.v1.Metadata
+	(*Workflow)(nil),                    // 220: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                 // 221: provisionr.v1.WorkflowRun
+	(*StepPlan)(nil),                    // 222: provisionr.v1.StepPlan
+	(*CollectedFile)(nil),               // 223: provisionr.v1.CollectedFile
+	(*Event)(nil),                       // 224: provisionr.v1.Event
+	(*AuditRecord)(nil),                 // 225: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                     // 226: provisionr.v1.Cluster
+	(*MemberStatus)(nil),                // 227: provisionr.v1.MemberStatus
+	(*DefaultRepository)(nil),           // 228: provisionr.v1.DefaultRepository
+	(*Recovery)(nil),                    // 229: provisionr.v1.Recovery
+	(*Grant)(nil),                       // 230: provisionr.v1.Grant
+	(*User)(nil),                        // 231: provisionr.v1.User
+	(*Token)(nil),                       // 232: provisionr.v1.Token
+	(Role)(0),                           // 233: provisionr.v1.Role
+	(*Origin)(nil),                      // 234: provisionr.v1.Origin
+	(*GetUpdatesRequest)(nil),           // 235: provisionr.v1.GetUpdatesRequest
+	(*PackageLock)(nil),                 // 236: provisionr.v1.PackageLock
+	(*GetUpdatesResponse)(nil),          // 237: provisionr.v1.GetUpdatesResponse
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	183, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	184, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	189, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	190, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	4,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	185, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	191, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	5,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	183, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	189, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	7,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
-	186, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	185, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
-	183, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	184, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
-	180, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
-	186, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	185, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	187, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	192, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
+	191, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	189, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	190, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	185, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
+	192, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	191, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	193, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
 	13,  // 15: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	184, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	184, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	188, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	190, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	190, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	194, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
 	16,  // 19: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	185, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	188, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	184, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	189, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	185, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	188, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	184, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	190, // 27: provisionr.v1.WaitRequest.condition:type_name -> provisionr.v1.ConditionType
-	184, // 28: provisionr.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
-	191, // 29: provisionr.v1.WaitRequest.started:type_name -> google.protobuf.Timestamp
+	191, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	194, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	190, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	195, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	191, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	194, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	190, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	196, // 27: provisionr.v1.WaitRequest.condition:type_name -> provisionr.v1.ConditionType
+	190, // 28: provisionr.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
+	197, // 29: provisionr.v1.WaitRequest.started:type_name -> google.protobuf.Timestamp
 	0,   // 30: provisionr.v1.WaitResponse.result:type_name -> provisionr.v1.WaitResult
-	191, // 31: provisionr.v1.WaitResponse.started:type_name -> google.protobuf.Timestamp
-	192, // 32: provisionr.v1.WaitResponse.conditions:type_name -> provisionr.v1.Condition
-	193, // 33: provisionr.v1.WaitResponse.failure:type_name -> provisionr.v1.SlotFailure
+	197, // 31: provisionr.v1.WaitResponse.started:type_name -> google.protobuf.Timestamp
+	198, // 32: provisionr.v1.WaitResponse.conditions:type_name -> provisionr.v1.Condition
+	199, // 33: provisionr.v1.WaitResponse.failure:type_name -> provisionr.v1.SlotFailure
 	33,  // 34: provisionr.v1.WaitResponse.remedies:type_name -> provisionr.v1.Remedy
-	185, // 35: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	191, // 35: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
 	31,  // 36: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	188, // 37: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	184, // 38: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	194, // 39: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	187, // 40: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	185, // 41: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	195, // 42: provisionr.v1.ListProofsResponse.differences:type_name -> provisionr.v1.VersionDifference
-	188, // 43: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	194, // 37: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	190, // 38: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	200, // 39: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	193, // 40: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	191, // 41: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	201, // 42: provisionr.v1.ListProofsResponse.differences:type_name -> provisionr.v1.VersionDifference
+	194, // 43: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
 	31,  // 44: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	185, // 45: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	188, // 46: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	191, // 47: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	196, // 48: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	191, // 45: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	194, // 46: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	197, // 47: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	202, // 48: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
 	33,  // 49: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
 	34,  // 50: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	185, // 51: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	191, // 52: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	191, // 51: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	197, // 52: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
 	32,  // 53: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	197, // 54: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	193, // 55: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	203, // 54: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	199, // 55: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
 	1,   // 56: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	193, // 57: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	191, // 58: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	191, // 59: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	198, // 60: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	185, // 61: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	186, // 62: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	185, // 63: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	188, // 64: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	199, // 57: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	197, // 58: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	197, // 59: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	204, // 60: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	191, // 61: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	192, // 62: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	191, // 63: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	194, // 64: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
 	44,  // 65: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	185, // 66: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	191, // 67: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	196, // 68: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	197, // 69: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	188, // 70: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	199, // 71: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	185, // 72: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	188, // 73: provisionr.v1.GetLockRequest.consistency:type_name -> provisionr.v1.Consistency
-	186, // 74: provisionr.v1.UpdateLockResponse.change:type_name -> provisionr.v1.Change
-	185, // 75: provisionr.v1.UpdateLockResponse.version:type_name -> provisionr.v1.Version
-	184, // 76: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	200, // 77: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
-	184, // 78: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
-	185, // 79: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	187, // 80: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	185, // 81: provisionr.v1.LeaveMachineResponse.version:type_name -> provisionr.v1.Version
-	188, // 82: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	184, // 83: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	187, // 84: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	185, // 85: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	188, // 86: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	201, // 87: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
-	184, // 88: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
+	191, // 66: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	197, // 67: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	202, // 68: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	203, // 69: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	194, // 70: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	205, // 71: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	191, // 72: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	194, // 73: provisionr.v1.GetLockRequest.consistency:type_name -> provisionr.v1.Consistency
+	192, // 74: provisionr.v1.UpdateLockResponse.change:type_name -> provisionr.v1.Change
+	191, // 75: provisionr.v1.UpdateLockResponse.version:type_name -> provisionr.v1.Version
+	190, // 76: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	206, // 77: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
+	190, // 78: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
+	191, // 79: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	193, // 80: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	191, // 81: provisionr.v1.LeaveMachineResponse.version:type_name -> provisionr.v1.Version
+	194, // 82: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	190, // 83: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	193, // 84: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	191, // 85: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	194, // 86: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	207, // 87: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
+	190, // 88: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
 	69,  // 89: provisionr.v1.MachineUsage.services:type_name -> provisionr.v1.ServiceState
-	191, // 90: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
+	197, // 90: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
 	71,  // 91: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	191, // 92: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	184, // 93: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	197, // 92: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	190, // 93: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
 	76,  // 94: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
 	33,  // 95: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	185, // 96: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	191, // 97: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	188, // 98: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	191, // 96: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	197, // 97: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	194, // 98: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
 	82,  // 99: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	185, // 100: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	191, // 101: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	191, // 100: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	197, // 101: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
 	91,  // 102: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	185, // 103: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	202, // 104: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
-	203, // 105: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
-	204, // 106: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
-	185, // 107: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	205, // 108: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	206, // 109: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
-	188, // 110: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	207, // 111: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	185, // 112: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	208, // 113: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	185, // 114: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	209, // 115: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	185, // 116: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	188, // 117: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	210, // 118: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	188, // 119: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	191, // 103: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	208, // 104: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
+	209, // 105: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
+	210, // 106: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
+	191, // 107: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	211, // 108: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	212, // 109: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
+	194, // 110: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	213, // 111: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	191, // 112: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	214, // 113: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	191, // 114: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	215, // 115: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	191, // 116: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	194, // 117: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	216, // 118: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	194, // 119: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
 	102, // 120: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	185, // 121: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	211, // 122: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	185, // 123: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	188, // 124: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	212, // 125: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	185, // 126: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	188, // 127: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	191, // 121: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	217, // 122: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	191, // 123: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	194, // 124: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	218, // 125: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	191, // 126: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	194, // 127: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
 	110, // 128: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	185, // 129: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	213, // 130: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	191, // 131: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
+	191, // 129: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	219, // 130: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	197, // 131: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
 	111, // 132: provisionr.v1.SecretInfo.earlier:type_name -> provisionr.v1.EarlierSecretUse
-	188, // 133: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	194, // 133: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
 	116, // 134: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	185, // 135: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	214, // 136: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	191, // 137: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	184, // 138: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
-	181, // 139: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	215, // 140: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	216, // 141: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
-	188, // 142: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	215, // 143: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	185, // 144: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	184, // 145: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	188, // 146: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	182, // 147: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	217, // 148: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	218, // 149: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	185, // 150: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	183, // 151: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	191, // 135: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	220, // 136: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	197, // 137: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	190, // 138: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
+	186, // 139: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	221, // 140: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	222, // 141: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
+	194, // 142: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	221, // 143: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	191, // 144: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	190, // 145: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	194, // 146: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	187, // 147: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	223, // 148: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	224, // 149: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	191, // 150: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	189, // 151: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
 	134, // 152: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	185, // 153: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	184, // 154: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
-	191, // 155: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	191, // 153: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	190, // 154: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
+	197, // 155: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
 	141, // 156: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
-	191, // 157: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	191, // 158: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	219, // 159: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	188, // 160: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	220, // 161: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	185, // 162: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	196, // 163: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	197, // 157: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	197, // 158: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	225, // 159: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	194, // 160: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	226, // 161: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	191, // 162: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	202, // 163: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
 	148, // 164: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	191, // 165: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	191, // 166: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	184, // 167: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	191, // 168: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	221, // 169: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	191, // 170: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	196, // 171: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	222, // 172: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	191, // 173: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	191, // 174: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
-	184, // 175: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	191, // 176: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	223, // 177: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	184, // 178: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	224, // 179: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	225, // 180: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	184, // 181: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	224, // 182: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	226, // 183: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	6,   // 184: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	9,   // 185: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	2,   // 186: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	17,  // 187: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	19,  // 188: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	20,  // 189: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	21,  // 190: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	22,  // 191: provisionr.v1.PoolService.Wait:input_type -> provisionr.v1.WaitRequest
-	25,  // 192: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	26,  // 193: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	11,  // 194: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	14,  // 195: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	28,  // 196: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	30,  // 197: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	35,  // 198: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	36,  // 199: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	37,  // 200: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	40,  // 201: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	38,  // 202: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
-	42,  // 203: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	45,  // 204: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	47,  // 205: provisionr.v1.LockService.GetLock:input_type -> provisionr.v1.GetLockRequest
-	48,  // 206: provisionr.v1.LockService.UpdateLock:input_type -> provisionr.v1.UpdateLockRequest
-	47,  // 207: provisionr.v1.LockService.ExportLock:input_type -> provisionr.v1.GetLockRequest
-	50,  // 208: provisionr.v1.LockService.ImportLock:input_type -> provisionr.v1.LockChunk
-	65,  // 209: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	67,  // 210: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	67,  // 211: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	67,  // 212: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
-	227, // 213: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
-	72,  // 214: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	73,  // 215: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	59,  // 216: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	61,  // 217: provisionr.v1.MachineService.EnforceMachine:input_type -> provisionr.v1.EnforceMachineRequest
-	63,  // 218: provisionr.v1.MachineService.LeaveMachine:input_type -> provisionr.v1.LeaveMachineRequest
-	51,  // 219: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	53,  // 220: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	54,  // 221: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	56,  // 222: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
-	67,  // 223: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
-	57,  // 224: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	67,  // 225: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	67,  // 226: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	78,  // 227: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	92,  // 228: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	92,  // 229: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	92,  // 230: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	97,  // 231: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	97,  // 232: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	97,  // 233: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	96,  // 234: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	85,  // 235: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	87,  // 236: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
-	89,  // 237: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	100, // 238: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	98,  // 239: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	99,  // 240: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	80,  // 241: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	83,  // 242: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	84,  // 243: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	92,  // 244: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	104, // 245: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	106, // 246: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	96,  // 247: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	108, // 248: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	112, // 249: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	113, // 250: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	114, // 251: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	97,  // 252: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	117, // 253: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	119, // 254: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	118, // 255: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
-	121, // 256: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	123, // 257: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	124, // 258: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
-	126, // 259: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	128, // 260: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	129, // 261: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	130, // 262: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	130, // 263: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	132, // 264: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	146, // 265: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	153, // 266: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	155, // 267: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	157, // 268: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	149, // 269: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	151, // 270: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	158, // 271: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	159, // 272: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	158, // 273: provisionr.v1.ClusterService.SaveLockFiles:input_type -> provisionr.v1.SaveSnapshotRequest
-	159, // 274: provisionr.v1.ClusterService.RestoreLockFiles:input_type -> provisionr.v1.SnapshotChunk
-	142, // 275: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	139, // 276: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
-	144, // 277: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	137, // 278: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	135, // 279: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
-	170, // 280: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	172, // 281: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	173, // 282: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	165, // 283: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	166, // 284: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	168, // 285: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	175, // 286: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	177, // 287: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	178, // 288: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	160, // 289: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	162, // 290: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	163, // 291: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
-	8,   // 292: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	10,  // 293: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	3,   // 294: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	18,  // 295: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	189, // 296: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	24,  // 297: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 298: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	23,  // 299: provisionr.v1.PoolService.Wait:output_type -> provisionr.v1.WaitResponse
-	27,  // 300: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	27,  // 301: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	12,  // 302: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	15,  // 303: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	29,  // 304: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	31,  // 305: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	39,  // 306: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	39,  // 307: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	39,  // 308: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	41,  // 309: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	39,  // 310: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
-	43,  // 311: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	46,  // 312: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	228, // 313: provisionr.v1.LockService.GetLock:output_type -> provisionr.v1.PackageLock
-	49,  // 314: provisionr.v1.LockService.UpdateLock:output_type -> provisionr.v1.UpdateLockResponse
-	50,  // 315: provisionr.v1.LockService.ExportLock:output_type -> provisionr.v1.LockChunk
-	228, // 316: provisionr.v1.LockService.ImportLock:output_type -> provisionr.v1.PackageLock
-	66,  // 317: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	187, // 318: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	70,  // 319: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	68,  // 320: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
-	229, // 321: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
-	24,  // 322: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	74,  // 323: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	60,  // 324: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	62,  // 325: provisionr.v1.MachineService.EnforceMachine:output_type -> provisionr.v1.EnforceMachineResponse
-	64,  // 326: provisionr.v1.MachineService.LeaveMachine:output_type -> provisionr.v1.LeaveMachineResponse
-	52,  // 327: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	24,  // 328: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	39,  // 329: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	187, // 330: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
-	55,  // 331: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
-	58,  // 332: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	75,  // 333: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	77,  // 334: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	79,  // 335: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	93,  // 336: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	94,  // 337: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	95,  // 338: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	207, // 339: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	208, // 340: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	209, // 341: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	24,  // 342: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	86,  // 343: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	88,  // 344: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
-	90,  // 345: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	101, // 346: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	24,  // 347: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	24,  // 348: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	81,  // 349: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	24,  // 350: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	24,  // 351: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	103, // 352: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	105, // 353: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	107, // 354: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	24,  // 355: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	109, // 356: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	24,  // 357: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	24,  // 358: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	115, // 359: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	214, // 360: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	24,  // 361: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	120, // 362: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	214, // 363: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
-	122, // 364: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	215, // 365: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	125, // 366: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
-	127, // 367: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	215, // 368: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	215, // 369: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	131, // 370: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	218, // 371: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	133, // 372: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	147, // 373: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	154, // 374: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	156, // 375: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	24,  // 376: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	150, // 377: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	152, // 378: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	159, // 379: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	24,  // 380: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	159, // 381: provisionr.v1.ClusterService.SaveLockFiles:output_type -> provisionr.v1.SnapshotChunk
-	24,  // 382: provisionr.v1.ClusterService.RestoreLockFiles:output_type -> provisionr.v1.WriteResponse
-	143, // 383: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	140, // 384: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
-	145, // 385: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	138, // 386: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	136, // 387: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
-	171, // 388: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	24,  // 389: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	174, // 390: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	24,  // 391: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	167, // 392: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	169, // 393: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	176, // 394: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	179, // 395: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	24,  // 396: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	161, // 397: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	24,  // 398: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	164, // 399: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
-	292, // [292:400] is the sub-list for method output_type
-	184, // [184:292] is the sub-list for method input_type
-	184, // [184:184] is the sub-list for extension type_name
-	184, // [184:184] is the sub-list for extension extendee
-	0,   // [0:184] is the sub-list for field type_name
+	197, // 165: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	197, // 166: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	190, // 167: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	197, // 168: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	227, // 169: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	228, // 170: provisionr.v1.SetDefaultRepositoryRequest.repository:type_name -> provisionr.v1.DefaultRepository
+	188, // 171: provisionr.v1.RevealRepositoryResponse.environment:type_name -> provisionr.v1.RevealRepositoryResponse.EnvironmentEntry
+	197, // 172: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	229, // 173: provisionr.v1.ResumeClusterResponse.recovery:type_name -> provisionr.v1.Recovery
+	191, // 174: provisionr.v1.ResumeClusterResponse.version:type_name -> provisionr.v1.Version
+	202, // 175: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	230, // 176: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	197, // 177: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	197, // 178: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
+	190, // 179: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	197, // 180: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	231, // 181: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	190, // 182: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	232, // 183: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	233, // 184: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	190, // 185: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	232, // 186: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	234, // 187: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	6,   // 188: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	9,   // 189: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	2,   // 190: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	17,  // 191: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	19,  // 192: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	20,  // 193: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	21,  // 194: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	22,  // 195: provisionr.v1.PoolService.Wait:input_type -> provisionr.v1.WaitRequest
+	25,  // 196: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	26,  // 197: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	11,  // 198: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	14,  // 199: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	28,  // 200: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	30,  // 201: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	35,  // 202: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	36,  // 203: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	37,  // 204: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	40,  // 205: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	38,  // 206: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
+	42,  // 207: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	45,  // 208: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	47,  // 209: provisionr.v1.LockService.GetLock:input_type -> provisionr.v1.GetLockRequest
+	48,  // 210: provisionr.v1.LockService.UpdateLock:input_type -> provisionr.v1.UpdateLockRequest
+	47,  // 211: provisionr.v1.LockService.ExportLock:input_type -> provisionr.v1.GetLockRequest
+	50,  // 212: provisionr.v1.LockService.ImportLock:input_type -> provisionr.v1.LockChunk
+	65,  // 213: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	67,  // 214: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	67,  // 215: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	67,  // 216: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
+	235, // 217: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
+	72,  // 218: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	73,  // 219: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	59,  // 220: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	61,  // 221: provisionr.v1.MachineService.EnforceMachine:input_type -> provisionr.v1.EnforceMachineRequest
+	63,  // 222: provisionr.v1.MachineService.LeaveMachine:input_type -> provisionr.v1.LeaveMachineRequest
+	51,  // 223: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	53,  // 224: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	54,  // 225: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	56,  // 226: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
+	67,  // 227: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
+	57,  // 228: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	67,  // 229: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	67,  // 230: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	78,  // 231: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	92,  // 232: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	92,  // 233: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	92,  // 234: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	97,  // 235: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	97,  // 236: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	97,  // 237: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	96,  // 238: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	85,  // 239: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	87,  // 240: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
+	89,  // 241: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	100, // 242: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	98,  // 243: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	99,  // 244: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	80,  // 245: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	83,  // 246: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	84,  // 247: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	92,  // 248: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	104, // 249: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	106, // 250: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	96,  // 251: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	108, // 252: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	112, // 253: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	113, // 254: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	114, // 255: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	97,  // 256: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	117, // 257: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	119, // 258: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	118, // 259: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
+	121, // 260: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	123, // 261: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	124, // 262: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
+	126, // 263: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	128, // 264: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	129, // 265: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	130, // 266: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	130, // 267: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	132, // 268: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	146, // 269: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	153, // 270: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	155, // 271: provisionr.v1.ClusterService.SetDefaultRepository:input_type -> provisionr.v1.SetDefaultRepositoryRequest
+	156, // 272: provisionr.v1.ClusterService.RevealRepository:input_type -> provisionr.v1.RevealRepositoryRequest
+	158, // 273: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	160, // 274: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	149, // 275: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	151, // 276: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	163, // 277: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	164, // 278: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	161, // 279: provisionr.v1.ClusterService.ResumeCluster:input_type -> provisionr.v1.ResumeClusterRequest
+	163, // 280: provisionr.v1.ClusterService.SaveLockFiles:input_type -> provisionr.v1.SaveSnapshotRequest
+	164, // 281: provisionr.v1.ClusterService.RestoreLockFiles:input_type -> provisionr.v1.SnapshotChunk
+	142, // 282: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	139, // 283: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
+	144, // 284: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	137, // 285: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	135, // 286: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
+	175, // 287: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	177, // 288: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	178, // 289: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	170, // 290: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	171, // 291: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	173, // 292: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	180, // 293: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	182, // 294: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	183, // 295: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	165, // 296: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	167, // 297: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	168, // 298: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
+	8,   // 299: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	10,  // 300: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	3,   // 301: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	18,  // 302: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	195, // 303: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	24,  // 304: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 305: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	23,  // 306: provisionr.v1.PoolService.Wait:output_type -> provisionr.v1.WaitResponse
+	27,  // 307: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	27,  // 308: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	12,  // 309: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	15,  // 310: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	29,  // 311: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	31,  // 312: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	39,  // 313: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	39,  // 314: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	39,  // 315: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	41,  // 316: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	39,  // 317: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
+	43,  // 318: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	46,  // 319: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	236, // 320: provisionr.v1.LockService.GetLock:output_type -> provisionr.v1.PackageLock
+	49,  // 321: provisionr.v1.LockService.UpdateLock:output_type -> provisionr.v1.UpdateLockResponse
+	50,  // 322: provisionr.v1.LockService.ExportLock:output_type -> provisionr.v1.LockChunk
+	236, // 323: provisionr.v1.LockService.ImportLock:output_type -> provisionr.v1.PackageLock
+	66,  // 324: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	193, // 325: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	70,  // 326: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	68,  // 327: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
+	237, // 328: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
+	24,  // 329: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	74,  // 330: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	60,  // 331: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	62,  // 332: provisionr.v1.MachineService.EnforceMachine:output_type -> provisionr.v1.EnforceMachineResponse
+	64,  // 333: provisionr.v1.MachineService.LeaveMachine:output_type -> provisionr.v1.LeaveMachineResponse
+	52,  // 334: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	24,  // 335: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	39,  // 336: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	193, // 337: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
+	55,  // 338: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
+	58,  // 339: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	75,  // 340: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	77,  // 341: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	79,  // 342: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	93,  // 343: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	94,  // 344: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	95,  // 345: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	213, // 346: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	214, // 347: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	215, // 348: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	24,  // 349: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	86,  // 350: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	88,  // 351: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
+	90,  // 352: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	101, // 353: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	24,  // 354: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	24,  // 355: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	81,  // 356: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	24,  // 357: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	24,  // 358: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	103, // 359: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	105, // 360: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	107, // 361: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	24,  // 362: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	109, // 363: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	24,  // 364: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	24,  // 365: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	115, // 366: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	220, // 367: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	24,  // 368: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	120, // 369: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	220, // 370: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
+	122, // 371: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	221, // 372: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	125, // 373: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
+	127, // 374: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	221, // 375: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	221, // 376: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	131, // 377: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	224, // 378: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	133, // 379: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	147, // 380: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	154, // 381: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	24,  // 382: provisionr.v1.ClusterService.SetDefaultRepository:output_type -> provisionr.v1.WriteResponse
+	157, // 383: provisionr.v1.ClusterService.RevealRepository:output_type -> provisionr.v1.RevealRepositoryResponse
+	159, // 384: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	24,  // 385: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	150, // 386: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	152, // 387: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	164, // 388: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	24,  // 389: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	162, // 390: provisionr.v1.ClusterService.ResumeCluster:output_type -> provisionr.v1.ResumeClusterResponse
+	164, // 391: provisionr.v1.ClusterService.SaveLockFiles:output_type -> provisionr.v1.SnapshotChunk
+	24,  // 392: provisionr.v1.ClusterService.RestoreLockFiles:output_type -> provisionr.v1.WriteResponse
+	143, // 393: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	140, // 394: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
+	145, // 395: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	138, // 396: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	136, // 397: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
+	176, // 398: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	24,  // 399: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	179, // 400: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	24,  // 401: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	172, // 402: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	174, // 403: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	181, // 404: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	184, // 405: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	24,  // 406: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	166, // 407: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	24,  // 408: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	169, // 409: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
+	299, // [299:410] is the sub-list for method output_type
+	188, // [188:299] is the sub-list for method input_type
+	188, // [188:188] is the sub-list for extension type_name
+	188, // [188:188] is the sub-list for extension extendee
+	0,   // [0:188] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -14021,15 +14350,15 @@ func file_provisionr_v1_services_proto_init() {
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[169].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[174].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[179].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   181,
+			NumMessages:   187,
 			NumExtensions: 0,
 			NumServices:   13,
 		},

@@ -4013,21 +4013,24 @@ var WatchService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	ClusterService_GetCluster_FullMethodName         = "/provisionr.v1.ClusterService/GetCluster"
-	ClusterService_ListMembers_FullMethodName        = "/provisionr.v1.ClusterService/ListMembers"
-	ClusterService_CreateJoinToken_FullMethodName    = "/provisionr.v1.ClusterService/CreateJoinToken"
-	ClusterService_RemoveMember_FullMethodName       = "/provisionr.v1.ClusterService/RemoveMember"
-	ClusterService_TransferLeadership_FullMethodName = "/provisionr.v1.ClusterService/TransferLeadership"
-	ClusterService_RotateAuthority_FullMethodName    = "/provisionr.v1.ClusterService/RotateAuthority"
-	ClusterService_SaveSnapshot_FullMethodName       = "/provisionr.v1.ClusterService/SaveSnapshot"
-	ClusterService_RestoreSnapshot_FullMethodName    = "/provisionr.v1.ClusterService/RestoreSnapshot"
-	ClusterService_SaveLockFiles_FullMethodName      = "/provisionr.v1.ClusterService/SaveLockFiles"
-	ClusterService_RestoreLockFiles_FullMethodName   = "/provisionr.v1.ClusterService/RestoreLockFiles"
-	ClusterService_SetLogLevel_FullMethodName        = "/provisionr.v1.ClusterService/SetLogLevel"
-	ClusterService_SendTestNotice_FullMethodName     = "/provisionr.v1.ClusterService/SendTestNotice"
-	ClusterService_ListAuditRecords_FullMethodName   = "/provisionr.v1.ClusterService/ListAuditRecords"
-	ClusterService_ExportAuditTrail_FullMethodName   = "/provisionr.v1.ClusterService/ExportAuditTrail"
-	ClusterService_CaptureProfile_FullMethodName     = "/provisionr.v1.ClusterService/CaptureProfile"
+	ClusterService_GetCluster_FullMethodName           = "/provisionr.v1.ClusterService/GetCluster"
+	ClusterService_ListMembers_FullMethodName          = "/provisionr.v1.ClusterService/ListMembers"
+	ClusterService_SetDefaultRepository_FullMethodName = "/provisionr.v1.ClusterService/SetDefaultRepository"
+	ClusterService_RevealRepository_FullMethodName     = "/provisionr.v1.ClusterService/RevealRepository"
+	ClusterService_CreateJoinToken_FullMethodName      = "/provisionr.v1.ClusterService/CreateJoinToken"
+	ClusterService_RemoveMember_FullMethodName         = "/provisionr.v1.ClusterService/RemoveMember"
+	ClusterService_TransferLeadership_FullMethodName   = "/provisionr.v1.ClusterService/TransferLeadership"
+	ClusterService_RotateAuthority_FullMethodName      = "/provisionr.v1.ClusterService/RotateAuthority"
+	ClusterService_SaveSnapshot_FullMethodName         = "/provisionr.v1.ClusterService/SaveSnapshot"
+	ClusterService_RestoreSnapshot_FullMethodName      = "/provisionr.v1.ClusterService/RestoreSnapshot"
+	ClusterService_ResumeCluster_FullMethodName        = "/provisionr.v1.ClusterService/ResumeCluster"
+	ClusterService_SaveLockFiles_FullMethodName        = "/provisionr.v1.ClusterService/SaveLockFiles"
+	ClusterService_RestoreLockFiles_FullMethodName     = "/provisionr.v1.ClusterService/RestoreLockFiles"
+	ClusterService_SetLogLevel_FullMethodName          = "/provisionr.v1.ClusterService/SetLogLevel"
+	ClusterService_SendTestNotice_FullMethodName       = "/provisionr.v1.ClusterService/SendTestNotice"
+	ClusterService_ListAuditRecords_FullMethodName     = "/provisionr.v1.ClusterService/ListAuditRecords"
+	ClusterService_ExportAuditTrail_FullMethodName     = "/provisionr.v1.ClusterService/ExportAuditTrail"
+	ClusterService_CaptureProfile_FullMethodName       = "/provisionr.v1.ClusterService/CaptureProfile"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -4038,6 +4041,12 @@ const (
 type ClusterServiceClient interface {
 	GetCluster(ctx context.Context, in *GetClusterRequest, opts ...grpc.CallOption) (*GetClusterResponse, error)
 	ListMembers(ctx context.Context, in *ListMembersRequest, opts ...grpc.CallOption) (*ListMembersResponse, error)
+	// SetDefaultRepository sets where pools keep their backups unless they name a repository. It restarts nothing. A pool that already has
+	// backups keeps its repository unless the request moves it.
+	SetDefaultRepository(ctx context.Context, in *SetDefaultRepositoryRequest, opts ...grpc.CallOption) (*WriteResponse, error)
+	// RevealRepository returns what restic needs to open a pool's repository, including its password and the storage's credentials. It needs
+	// no machine, and the pool may have been deleted.
+	RevealRepository(ctx context.Context, in *RevealRepositoryRequest, opts ...grpc.CallOption) (*RevealRepositoryResponse, error)
 	// CreateJoinToken creates a one-time token for `provisionr server --join`, valid for one hour.
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
 	// RemoveMember permanently removes a server from the cluster.
@@ -4051,6 +4060,8 @@ type ClusterServiceClient interface {
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error)
 	// RestoreSnapshot replaces the whole state and starts a new incarnation.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, WriteResponse], error)
+	// ResumeCluster lets the cluster act again after the restore of a snapshot. Restored workflow runs stay paused.
+	ResumeCluster(ctx context.Context, in *ResumeClusterRequest, opts ...grpc.CallOption) (*ResumeClusterResponse, error)
 	// SaveLockFiles streams the files of all package locks, which a snapshot only names, as a tar archive. It sends nothing if there are none.
 	SaveLockFiles(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error)
 	// RestoreLockFiles adds the files of such an archive to those that the servers keep. It does not change the state.
@@ -4089,6 +4100,26 @@ func (c *clusterServiceClient) ListMembers(ctx context.Context, in *ListMembersR
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListMembersResponse)
 	err := c.cc.Invoke(ctx, ClusterService_ListMembers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) SetDefaultRepository(ctx context.Context, in *SetDefaultRepositoryRequest, opts ...grpc.CallOption) (*WriteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WriteResponse)
+	err := c.cc.Invoke(ctx, ClusterService_SetDefaultRepository_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) RevealRepository(ctx context.Context, in *RevealRepositoryRequest, opts ...grpc.CallOption) (*RevealRepositoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevealRepositoryResponse)
+	err := c.cc.Invoke(ctx, ClusterService_RevealRepository_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -4166,6 +4197,16 @@ func (c *clusterServiceClient) RestoreSnapshot(ctx context.Context, opts ...grpc
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_RestoreSnapshotClient = grpc.ClientStreamingClient[SnapshotChunk, WriteResponse]
+
+func (c *clusterServiceClient) ResumeCluster(ctx context.Context, in *ResumeClusterRequest, opts ...grpc.CallOption) (*ResumeClusterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeClusterResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ResumeCluster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *clusterServiceClient) SaveLockFiles(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -4275,6 +4316,12 @@ type ClusterService_CaptureProfileClient = grpc.ServerStreamingClient[ProfileChu
 type ClusterServiceServer interface {
 	GetCluster(context.Context, *GetClusterRequest) (*GetClusterResponse, error)
 	ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error)
+	// SetDefaultRepository sets where pools keep their backups unless they name a repository. It restarts nothing. A pool that already has
+	// backups keeps its repository unless the request moves it.
+	SetDefaultRepository(context.Context, *SetDefaultRepositoryRequest) (*WriteResponse, error)
+	// RevealRepository returns what restic needs to open a pool's repository, including its password and the storage's credentials. It needs
+	// no machine, and the pool may have been deleted.
+	RevealRepository(context.Context, *RevealRepositoryRequest) (*RevealRepositoryResponse, error)
 	// CreateJoinToken creates a one-time token for `provisionr server --join`, valid for one hour.
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)
 	// RemoveMember permanently removes a server from the cluster.
@@ -4288,6 +4335,8 @@ type ClusterServiceServer interface {
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error
 	// RestoreSnapshot replaces the whole state and starts a new incarnation.
 	RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error
+	// ResumeCluster lets the cluster act again after the restore of a snapshot. Restored workflow runs stay paused.
+	ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error)
 	// SaveLockFiles streams the files of all package locks, which a snapshot only names, as a tar archive. It sends nothing if there are none.
 	SaveLockFiles(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error
 	// RestoreLockFiles adds the files of such an archive to those that the servers keep. It does not change the state.
@@ -4318,6 +4367,12 @@ func (UnimplementedClusterServiceServer) GetCluster(context.Context, *GetCluster
 func (UnimplementedClusterServiceServer) ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListMembers not implemented")
 }
+func (UnimplementedClusterServiceServer) SetDefaultRepository(context.Context, *SetDefaultRepositoryRequest) (*WriteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetDefaultRepository not implemented")
+}
+func (UnimplementedClusterServiceServer) RevealRepository(context.Context, *RevealRepositoryRequest) (*RevealRepositoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevealRepository not implemented")
+}
 func (UnimplementedClusterServiceServer) CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateJoinToken not implemented")
 }
@@ -4335,6 +4390,9 @@ func (UnimplementedClusterServiceServer) SaveSnapshot(*SaveSnapshotRequest, grpc
 }
 func (UnimplementedClusterServiceServer) RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error {
 	return status.Error(codes.Unimplemented, "method RestoreSnapshot not implemented")
+}
+func (UnimplementedClusterServiceServer) ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResumeCluster not implemented")
 }
 func (UnimplementedClusterServiceServer) SaveLockFiles(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error {
 	return status.Error(codes.Unimplemented, "method SaveLockFiles not implemented")
@@ -4410,6 +4468,42 @@ func _ClusterService_ListMembers_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).ListMembers(ctx, req.(*ListMembersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_SetDefaultRepository_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetDefaultRepositoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).SetDefaultRepository(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_SetDefaultRepository_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).SetDefaultRepository(ctx, req.(*SetDefaultRepositoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_RevealRepository_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevealRepositoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).RevealRepository(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_RevealRepository_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).RevealRepository(ctx, req.(*RevealRepositoryRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -4503,6 +4597,24 @@ func _ClusterService_RestoreSnapshot_Handler(srv interface{}, stream grpc.Server
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_RestoreSnapshotServer = grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]
+
+func _ClusterService_ResumeCluster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeClusterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ResumeCluster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ResumeCluster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ResumeCluster(ctx, req.(*ResumeClusterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _ClusterService_SaveLockFiles_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(SaveSnapshotRequest)
@@ -4614,6 +4726,14 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _ClusterService_ListMembers_Handler,
 		},
 		{
+			MethodName: "SetDefaultRepository",
+			Handler:    _ClusterService_SetDefaultRepository_Handler,
+		},
+		{
+			MethodName: "RevealRepository",
+			Handler:    _ClusterService_RevealRepository_Handler,
+		},
+		{
 			MethodName: "CreateJoinToken",
 			Handler:    _ClusterService_CreateJoinToken_Handler,
 		},
@@ -4628,6 +4748,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RotateAuthority",
 			Handler:    _ClusterService_RotateAuthority_Handler,
+		},
+		{
+			MethodName: "ResumeCluster",
+			Handler:    _ClusterService_ResumeCluster_Handler,
 		},
 		{
 			MethodName: "SetLogLevel",

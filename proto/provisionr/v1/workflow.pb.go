@@ -1576,7 +1576,9 @@ type WorkflowRun struct {
 	// The run whose workflow step started this one, if any.
 	Parent string `protobuf:"bytes,18,opt,name=parent,proto3" json:"parent,omitempty"`
 	// The meaning that the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.
-	WrittenFor    string `protobuf:"bytes,19,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
+	WrittenFor string `protobuf:"bytes,19,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
+	// The state that the run had in a restored snapshot. While this is set, the run is paused until a person resumes or cancels it.
+	RestoredState string `protobuf:"bytes,200,opt,name=restored_state,json=restoredState,proto3" json:"restored_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1740,6 +1742,13 @@ func (x *WorkflowRun) GetParent() string {
 func (x *WorkflowRun) GetWrittenFor() string {
 	if x != nil {
 		return x.WrittenFor
+	}
+	return ""
+}
+
+func (x *WorkflowRun) GetRestoredState() string {
+	if x != nil {
+		return x.RestoredState
 	}
 	return ""
 }
@@ -2911,7 +2920,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\rTriggerFiring\x12\x18\n" +
 	"\atrigger\x18\x01 \x01(\rR\atrigger\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\tR\x03run\"\xab\x06\n" +
+	"\x03run\x18\x03 \x01(\tR\x03run\"\xd9\x06\n" +
 	"\vWorkflowRun\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\bworkflow\x18\x02 \x01(\tR\bworkflow\x12/\n" +
@@ -2935,7 +2944,8 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\bselected\x18\x11 \x03(\v2\x1b.provisionr.v1.StepMachinesR\bselected\x12\x16\n" +
 	"\x06parent\x18\x12 \x01(\tR\x06parent\x12%\n" +
 	"\vwritten_for\x18\x13 \x01(\tB\x04\xb0\xed\x18\aR\n" +
-	"writtenFor\x1a=\n" +
+	"writtenFor\x12,\n" +
+	"\x0erestored_state\x18\xc8\x01 \x01(\tB\x04\xb0\xed\x18\bR\rrestoredState\x1a=\n" +
 	"\x0fParametersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +

@@ -88,7 +88,7 @@ func (x Bake_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Bake_Phase.Descriptor instead.
 func (Bake_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71, 0}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{80, 0}
 }
 
 // Entry is the payload of one Raft log entry: a batch of requests, each of which is applied atomically.
@@ -241,6 +241,9 @@ type Command struct {
 	//	*Command_UseJoinToken
 	//	*Command_SetFeatureLevel
 	//	*Command_BeginIncarnation
+	//	*Command_BeginRecovery
+	//	*Command_RecordRecovery
+	//	*Command_EndRecovery
 	//	*Command_ForgetMachine
 	//	*Command_BootStage
 	//	*Command_HandOver
@@ -256,7 +259,11 @@ type Command struct {
 	//	*Command_EndTurn
 	//	*Command_SteerRollout
 	//	*Command_RecordRestart
+	//	*Command_RecordLastBackup
 	//	*Command_RecordStart
+	//	*Command_TakeBack
+	//	*Command_RecordComparison
+	//	*Command_RecordListing
 	//	*Command_ReplaceMachine
 	//	*Command_RemoveMachine
 	//	*Command_InitializeService
@@ -280,6 +287,7 @@ type Command struct {
 	//	*Command_AbortCopy
 	//	*Command_ReleaseDisks
 	//	*Command_DeleteDisk
+	//	*Command_SetDefaultRepository
 	//	*Command_RecordBake
 	//	*Command_RecordMemberships
 	//	*Command_StageTurn
@@ -518,6 +526,33 @@ func (x *Command) GetBeginIncarnation() *BeginIncarnation {
 	return nil
 }
 
+func (x *Command) GetBeginRecovery() *BeginRecovery {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_BeginRecovery); ok {
+			return x.BeginRecovery
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordRecovery() *RecordRecovery {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordRecovery); ok {
+			return x.RecordRecovery
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEndRecovery() *EndRecovery {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_EndRecovery); ok {
+			return x.EndRecovery
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetForgetMachine() *ForgetMachine {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ForgetMachine); ok {
@@ -653,10 +688,46 @@ func (x *Command) GetRecordRestart() *RecordRestart {
 	return nil
 }
 
+func (x *Command) GetRecordLastBackup() *RecordLastBackup {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordLastBackup); ok {
+			return x.RecordLastBackup
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRecordStart() *RecordStart {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RecordStart); ok {
 			return x.RecordStart
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetTakeBack() *TakeBack {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_TakeBack); ok {
+			return x.TakeBack
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordComparison() *RecordComparison {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordComparison); ok {
+			return x.RecordComparison
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordListing() *RecordListing {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordListing); ok {
+			return x.RecordListing
 		}
 	}
 	return nil
@@ -869,6 +940,15 @@ func (x *Command) GetDeleteDisk() *DeleteDisk {
 	return nil
 }
 
+func (x *Command) GetSetDefaultRepository() *SetDefaultRepository {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetDefaultRepository); ok {
+			return x.SetDefaultRepository
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRecordBake() *RecordBake {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RecordBake); ok {
@@ -1053,6 +1133,18 @@ type Command_BeginIncarnation struct {
 	BeginIncarnation *BeginIncarnation `protobuf:"bytes,20,opt,name=begin_incarnation,json=beginIncarnation,proto3,oneof"`
 }
 
+type Command_BeginRecovery struct {
+	BeginRecovery *BeginRecovery `protobuf:"bytes,205,opt,name=begin_recovery,json=beginRecovery,proto3,oneof"`
+}
+
+type Command_RecordRecovery struct {
+	RecordRecovery *RecordRecovery `protobuf:"bytes,206,opt,name=record_recovery,json=recordRecovery,proto3,oneof"`
+}
+
+type Command_EndRecovery struct {
+	EndRecovery *EndRecovery `protobuf:"bytes,207,opt,name=end_recovery,json=endRecovery,proto3,oneof"`
+}
+
 type Command_ForgetMachine struct {
 	ForgetMachine *ForgetMachine `protobuf:"bytes,21,opt,name=forget_machine,json=forgetMachine,proto3,oneof"`
 }
@@ -1113,8 +1205,24 @@ type Command_RecordRestart struct {
 	RecordRestart *RecordRestart `protobuf:"bytes,110,opt,name=record_restart,json=recordRestart,proto3,oneof"`
 }
 
+type Command_RecordLastBackup struct {
+	RecordLastBackup *RecordLastBackup `protobuf:"bytes,260,opt,name=record_last_backup,json=recordLastBackup,proto3,oneof"`
+}
+
 type Command_RecordStart struct {
 	RecordStart *RecordStart `protobuf:"bytes,190,opt,name=record_start,json=recordStart,proto3,oneof"`
+}
+
+type Command_TakeBack struct {
+	TakeBack *TakeBack `protobuf:"bytes,210,opt,name=take_back,json=takeBack,proto3,oneof"`
+}
+
+type Command_RecordComparison struct {
+	RecordComparison *RecordComparison `protobuf:"bytes,211,opt,name=record_comparison,json=recordComparison,proto3,oneof"`
+}
+
+type Command_RecordListing struct {
+	RecordListing *RecordListing `protobuf:"bytes,212,opt,name=record_listing,json=recordListing,proto3,oneof"`
 }
 
 type Command_ReplaceMachine struct {
@@ -1209,6 +1317,10 @@ type Command_DeleteDisk struct {
 	DeleteDisk *DeleteDisk `protobuf:"bytes,142,opt,name=delete_disk,json=deleteDisk,proto3,oneof"`
 }
 
+type Command_SetDefaultRepository struct {
+	SetDefaultRepository *SetDefaultRepository `protobuf:"bytes,250,opt,name=set_default_repository,json=setDefaultRepository,proto3,oneof"`
+}
+
 type Command_RecordBake struct {
 	RecordBake *RecordBake `protobuf:"bytes,130,opt,name=record_bake,json=recordBake,proto3,oneof"`
 }
@@ -1281,6 +1393,12 @@ func (*Command_SetFeatureLevel) isCommand_Kind() {}
 
 func (*Command_BeginIncarnation) isCommand_Kind() {}
 
+func (*Command_BeginRecovery) isCommand_Kind() {}
+
+func (*Command_RecordRecovery) isCommand_Kind() {}
+
+func (*Command_EndRecovery) isCommand_Kind() {}
+
 func (*Command_ForgetMachine) isCommand_Kind() {}
 
 func (*Command_BootStage) isCommand_Kind() {}
@@ -1311,7 +1429,15 @@ func (*Command_SteerRollout) isCommand_Kind() {}
 
 func (*Command_RecordRestart) isCommand_Kind() {}
 
+func (*Command_RecordLastBackup) isCommand_Kind() {}
+
 func (*Command_RecordStart) isCommand_Kind() {}
+
+func (*Command_TakeBack) isCommand_Kind() {}
+
+func (*Command_RecordComparison) isCommand_Kind() {}
+
+func (*Command_RecordListing) isCommand_Kind() {}
 
 func (*Command_ReplaceMachine) isCommand_Kind() {}
 
@@ -1358,6 +1484,8 @@ func (*Command_AbortCopy) isCommand_Kind() {}
 func (*Command_ReleaseDisks) isCommand_Kind() {}
 
 func (*Command_DeleteDisk) isCommand_Kind() {}
+
+func (*Command_SetDefaultRepository) isCommand_Kind() {}
 
 func (*Command_RecordBake) isCommand_Kind() {}
 
@@ -2902,6 +3030,274 @@ func (x *BegunSet) GetDisks() []*Mount {
 	return nil
 }
 
+// Receipt is what the servers sign and leave with an agent, so that they can recognise its machine after a restore.
+type Receipt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the cluster's last restore, or 0, and the log index at which the receipt was made.
+	Restore int64  `protobuf:"varint,1,opt,name=restore,proto3" json:"restore,omitempty"`
+	Index   uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// The lasting parts of the machine's record.
+	Machine *v1.Machine `protobuf:"bytes,3,opt,name=machine,proto3" json:"machine,omitempty"`
+	// True if the machine had its slot's name.
+	Holder bool      `protobuf:"varint,4,opt,name=holder,proto3" json:"holder,omitempty"`
+	Disks  *DiskHome `protobuf:"bytes,5,opt,name=disks,proto3" json:"disks,omitempty"`
+	// A digest of each part of the configuration that the agent was sent, by the part's name.
+	Configuration map[string][]byte `protobuf:"bytes,6,rep,name=configuration,proto3" json:"configuration,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Receipt) Reset() {
+	*x = Receipt{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Receipt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Receipt) ProtoMessage() {}
+
+func (x *Receipt) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
+func (*Receipt) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Receipt) GetRestore() int64 {
+	if x != nil {
+		return x.Restore
+	}
+	return 0
+}
+
+func (x *Receipt) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Receipt) GetMachine() *v1.Machine {
+	if x != nil {
+		return x.Machine
+	}
+	return nil
+}
+
+func (x *Receipt) GetHolder() bool {
+	if x != nil {
+		return x.Holder
+	}
+	return false
+}
+
+func (x *Receipt) GetDisks() *DiskHome {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
+func (x *Receipt) GetConfiguration() map[string][]byte {
+	if x != nil {
+		return x.Configuration
+	}
+	return nil
+}
+
+// TakeBack records a machine that is newer than the restored snapshot. If it cannot have its slot, it becomes an unknown instance.
+type TakeBack struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Receipt       *Receipt               `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeBack) Reset() {
+	*x = TakeBack{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeBack) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeBack) ProtoMessage() {}
+
+func (x *TakeBack) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeBack.ProtoReflect.Descriptor instead.
+func (*TakeBack) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *TakeBack) GetReceipt() *Receipt {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
+}
+
+// RecordComparison records how a machine's configuration compares with the restored state.
+type RecordComparison struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Comparison *v1.Comparison         `protobuf:"bytes,2,opt,name=comparison,proto3" json:"comparison,omitempty"`
+	// If not 0, the machine already has this generation of its pool, which is therefore released to it.
+	Generation    uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordComparison) Reset() {
+	*x = RecordComparison{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordComparison) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordComparison) ProtoMessage() {}
+
+func (x *RecordComparison) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordComparison.ProtoReflect.Descriptor instead.
+func (*RecordComparison) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RecordComparison) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RecordComparison) GetComparison() *v1.Comparison {
+	if x != nil {
+		return x.Comparison
+	}
+	return nil
+}
+
+func (x *RecordComparison) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+// RecordListing records how a provider's complete list of instances differs from the restored state.
+type RecordListing struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the restore.
+	Restore  int64  `protobuf:"varint,1,opt,name=restore,proto3" json:"restore,omitempty"`
+	Provider string `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
+	// All its instances that have no record.
+	Unknown []*v1.UnknownInstance `protobuf:"bytes,3,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	// The IDs of the recorded machines that it no longer has.
+	Gone          []string `protobuf:"bytes,4,rep,name=gone,proto3" json:"gone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordListing) Reset() {
+	*x = RecordListing{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordListing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordListing) ProtoMessage() {}
+
+func (x *RecordListing) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordListing.ProtoReflect.Descriptor instead.
+func (*RecordListing) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RecordListing) GetRestore() int64 {
+	if x != nil {
+		return x.Restore
+	}
+	return 0
+}
+
+func (x *RecordListing) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *RecordListing) GetUnknown() []*v1.UnknownInstance {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
+func (x *RecordListing) GetGone() []string {
+	if x != nil {
+		return x.Gone
+	}
+	return nil
+}
+
 // RecordNotice records a provider's notice for a machine, or clears it if notice is unset.
 type RecordNotice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2913,7 +3309,7 @@ type RecordNotice struct {
 
 func (x *RecordNotice) Reset() {
 	*x = RecordNotice{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2925,7 +3321,7 @@ func (x *RecordNotice) String() string {
 func (*RecordNotice) ProtoMessage() {}
 
 func (x *RecordNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2938,7 +3334,7 @@ func (x *RecordNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordNotice.ProtoReflect.Descriptor instead.
 func (*RecordNotice) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RecordNotice) GetId() string {
@@ -2968,7 +3364,7 @@ type RecordRestart struct {
 
 func (x *RecordRestart) Reset() {
 	*x = RecordRestart{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3376,7 @@ func (x *RecordRestart) String() string {
 func (*RecordRestart) ProtoMessage() {}
 
 func (x *RecordRestart) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3389,7 @@ func (x *RecordRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestart.ProtoReflect.Descriptor instead.
 func (*RecordRestart) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RecordRestart) GetId() string {
@@ -3030,7 +3426,7 @@ type RecordStart struct {
 
 func (x *RecordStart) Reset() {
 	*x = RecordStart{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3438,7 @@ func (x *RecordStart) String() string {
 func (*RecordStart) ProtoMessage() {}
 
 func (x *RecordStart) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3451,7 @@ func (x *RecordStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStart.ProtoReflect.Descriptor instead.
 func (*RecordStart) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RecordStart) GetId() string {
@@ -3092,7 +3488,7 @@ type RecordGrowth struct {
 
 func (x *RecordGrowth) Reset() {
 	*x = RecordGrowth{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3104,7 +3500,7 @@ func (x *RecordGrowth) String() string {
 func (*RecordGrowth) ProtoMessage() {}
 
 func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3117,7 +3513,7 @@ func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGrowth.ProtoReflect.Descriptor instead.
 func (*RecordGrowth) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RecordGrowth) GetId() string {
@@ -3152,7 +3548,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3164,7 +3560,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3177,7 +3573,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -3208,7 +3604,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3220,7 +3616,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3233,7 +3629,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -3269,7 +3665,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3677,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3690,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -3330,7 +3726,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3342,7 +3738,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3355,7 +3751,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EndTurn) GetId() string {
@@ -3406,7 +3802,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3418,7 +3814,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3431,7 +3827,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -3530,7 +3926,7 @@ type ReplaceMachine struct {
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3542,7 +3938,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3555,7 +3951,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -3589,7 +3985,7 @@ type HoldMachine struct {
 
 func (x *HoldMachine) Reset() {
 	*x = HoldMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +3997,7 @@ func (x *HoldMachine) String() string {
 func (*HoldMachine) ProtoMessage() {}
 
 func (x *HoldMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +4010,7 @@ func (x *HoldMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldMachine.ProtoReflect.Descriptor instead.
 func (*HoldMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HoldMachine) GetId() string {
@@ -3662,7 +4058,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +4070,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +4083,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -3708,7 +4104,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +4116,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +4129,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -3758,7 +4154,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3770,7 +4166,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3783,7 +4179,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -3831,7 +4227,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3843,7 +4239,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3856,7 +4252,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -3881,7 +4277,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3893,7 +4289,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3906,7 +4302,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -3951,7 +4347,7 @@ type SteerWorkflow struct {
 
 func (x *SteerWorkflow) Reset() {
 	*x = SteerWorkflow{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3963,7 +4359,7 @@ func (x *SteerWorkflow) String() string {
 func (*SteerWorkflow) ProtoMessage() {}
 
 func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3976,7 +4372,7 @@ func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflow.ProtoReflect.Descriptor instead.
 func (*SteerWorkflow) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SteerWorkflow) GetWorkflow() string {
@@ -4021,7 +4417,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4429,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4442,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -4099,7 +4495,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4111,7 +4507,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4124,7 +4520,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -4203,7 +4599,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4215,7 +4611,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4228,7 +4624,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -4264,7 +4660,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4276,7 +4672,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4289,7 +4685,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -4324,7 +4720,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4732,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4745,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -4400,7 +4796,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4412,7 +4808,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4425,7 +4821,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SetPhase) GetId() string {
@@ -4554,6 +4950,78 @@ func (x *SetPhase) GetPublicAddress() string {
 	return ""
 }
 
+// RecordLastBackup begins or ends an attempt to back a machine up before it leaves.
+type RecordLastBackup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// When the machine's latest attempt started, if it has one. The command is rejected if the record says otherwise.
+	Latest *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=latest,proto3" json:"latest,omitempty"`
+	// If set, a new attempt begins with this deadline. Otherwise the latest attempt ends.
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// Why the attempt that ends has failed. Empty if it has succeeded.
+	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordLastBackup) Reset() {
+	*x = RecordLastBackup{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordLastBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordLastBackup) ProtoMessage() {}
+
+func (x *RecordLastBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordLastBackup.ProtoReflect.Descriptor instead.
+func (*RecordLastBackup) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *RecordLastBackup) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RecordLastBackup) GetLatest() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Latest
+	}
+	return nil
+}
+
+func (x *RecordLastBackup) GetDeadline() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Deadline
+	}
+	return nil
+}
+
+func (x *RecordLastBackup) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // RecordProven records that ready machines have proven a generation of their pool. It skips machines that are not ready.
 type RecordProven struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -4569,7 +5037,7 @@ type RecordProven struct {
 
 func (x *RecordProven) Reset() {
 	*x = RecordProven{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4581,7 +5049,7 @@ func (x *RecordProven) String() string {
 func (*RecordProven) ProtoMessage() {}
 
 func (x *RecordProven) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4594,7 +5062,7 @@ func (x *RecordProven) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordProven.ProtoReflect.Descriptor instead.
 func (*RecordProven) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RecordProven) GetPool() string {
@@ -4638,7 +5106,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +5118,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +5131,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BindKey) GetId() string {
@@ -4704,7 +5172,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4716,7 +5184,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4729,7 +5197,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Quarantine) GetId() string {
@@ -4756,7 +5224,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4768,7 +5236,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4781,7 +5249,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -4815,7 +5283,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +5295,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +5308,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -4894,7 +5362,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4906,7 +5374,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4919,7 +5387,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -4950,7 +5418,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4962,7 +5430,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4975,7 +5443,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Authority) GetId() string {
@@ -5029,7 +5497,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5509,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5522,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -5082,7 +5550,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5094,7 +5562,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5107,7 +5575,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -5158,7 +5626,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5170,7 +5638,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5183,7 +5651,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -5217,7 +5685,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5229,7 +5697,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5242,7 +5710,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -5263,7 +5731,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +5743,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +5756,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -5311,7 +5779,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5323,7 +5791,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5336,7 +5804,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -5360,6 +5828,59 @@ func (x *PutSecret) GetSameValue() bool {
 	return false
 }
 
+// SetDefaultRepository sets or removes the cluster's default repository, and moves some pools to it.
+type SetDefaultRepository struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Repository    *v1.DefaultRepository  `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Move          []string               `protobuf:"bytes,2,rep,name=move,proto3" json:"move,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetDefaultRepository) Reset() {
+	*x = SetDefaultRepository{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetDefaultRepository) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetDefaultRepository) ProtoMessage() {}
+
+func (x *SetDefaultRepository) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetDefaultRepository.ProtoReflect.Descriptor instead.
+func (*SetDefaultRepository) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *SetDefaultRepository) GetRepository() *v1.DefaultRepository {
+	if x != nil {
+		return x.Repository
+	}
+	return nil
+}
+
+func (x *SetDefaultRepository) GetMove() []string {
+	if x != nil {
+		return x.Move
+	}
+	return nil
+}
+
 // BeginReboot records a reboot request. The request ends when the agent reports a new boot ID or the deadline passes.
 type BeginReboot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5374,7 +5895,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5386,7 +5907,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5399,7 +5920,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -5443,7 +5964,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5455,7 +5976,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5468,7 +5989,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *JoinToken) GetId() string {
@@ -5508,7 +6029,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +6041,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +6054,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -5554,7 +6075,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5566,7 +6087,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5579,7 +6100,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -5612,7 +6133,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5624,7 +6145,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5637,7 +6158,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -5661,7 +6182,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +6194,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +6207,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Revocation) GetId() string {
@@ -5719,7 +6240,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5731,7 +6252,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5744,7 +6265,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -5765,7 +6286,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5777,7 +6298,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5790,7 +6311,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -5807,6 +6328,174 @@ func (x *BeginIncarnation) GetSerialBase() uint32 {
 	return 0
 }
 
+// BeginRecovery stops the cluster from acting on a restored snapshot, and pauses its unfinished runs.
+type BeginRecovery struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Revived       []*v1.RecoveryDifference `protobuf:"bytes,1,rep,name=revived,proto3" json:"revived,omitempty"`
+	Review        []*v1.RecoveryDifference `protobuf:"bytes,2,rep,name=review,proto3" json:"review,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRecovery) Reset() {
+	*x = BeginRecovery{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRecovery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRecovery) ProtoMessage() {}
+
+func (x *BeginRecovery) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRecovery.ProtoReflect.Descriptor instead.
+func (*BeginRecovery) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *BeginRecovery) GetRevived() []*v1.RecoveryDifference {
+	if x != nil {
+		return x.Revived
+	}
+	return nil
+}
+
+func (x *BeginRecovery) GetReview() []*v1.RecoveryDifference {
+	if x != nil {
+		return x.Review
+	}
+	return nil
+}
+
+// RecordRecovery stores what the leader has found to differ from a restored snapshot.
+type RecordRecovery struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Incarnation   uint64                   `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Compared      bool                     `protobuf:"varint,2,opt,name=compared,proto3" json:"compared,omitempty"`
+	Differences   []*v1.RecoveryDifference `protobuf:"bytes,3,rep,name=differences,proto3" json:"differences,omitempty"`
+	Omitted       uint32                   `protobuf:"varint,4,opt,name=omitted,proto3" json:"omitted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordRecovery) Reset() {
+	*x = RecordRecovery{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordRecovery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordRecovery) ProtoMessage() {}
+
+func (x *RecordRecovery) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordRecovery.ProtoReflect.Descriptor instead.
+func (*RecordRecovery) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *RecordRecovery) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *RecordRecovery) GetCompared() bool {
+	if x != nil {
+		return x.Compared
+	}
+	return false
+}
+
+func (x *RecordRecovery) GetDifferences() []*v1.RecoveryDifference {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
+func (x *RecordRecovery) GetOmitted() uint32 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
+// EndRecovery lets the cluster act again.
+type EndRecovery struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the incarnation and the differences that were accepted. The command is refused if others are on record.
+	Fingerprint   string `protobuf:"bytes,1,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndRecovery) Reset() {
+	*x = EndRecovery{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndRecovery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndRecovery) ProtoMessage() {}
+
+func (x *EndRecovery) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndRecovery.ProtoReflect.Descriptor instead.
+func (*EndRecovery) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *EndRecovery) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
 // ForgetMachine removes the record of a machine that is gone.
 type ForgetMachine struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5817,7 +6506,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5829,7 +6518,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5842,7 +6531,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -5888,7 +6577,7 @@ type Bake struct {
 
 func (x *Bake) Reset() {
 	*x = Bake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5900,7 +6589,7 @@ func (x *Bake) String() string {
 func (*Bake) ProtoMessage() {}
 
 func (x *Bake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5913,7 +6602,7 @@ func (x *Bake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bake.ProtoReflect.Descriptor instead.
 func (*Bake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Bake) GetId() string {
@@ -6033,7 +6722,7 @@ type RecordBake struct {
 
 func (x *RecordBake) Reset() {
 	*x = RecordBake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[72]
+	mi := &file_raftlog_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6045,7 +6734,7 @@ func (x *RecordBake) String() string {
 func (*RecordBake) ProtoMessage() {}
 
 func (x *RecordBake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[72]
+	mi := &file_raftlog_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6058,7 +6747,7 @@ func (x *RecordBake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBake.ProtoReflect.Descriptor instead.
 func (*RecordBake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RecordBake) GetBake() *Bake {
@@ -6086,7 +6775,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[73]
+	mi := &file_raftlog_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6098,7 +6787,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[73]
+	mi := &file_raftlog_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6111,7 +6800,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *BootStage) GetId() string {
@@ -6153,7 +6842,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	mi := &file_raftlog_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6165,7 +6854,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	mi := &file_raftlog_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6178,7 +6867,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -6398,7 +7087,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	mi := &file_raftlog_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6410,7 +7099,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	mi := &file_raftlog_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6423,7 +7112,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6456,7 +7145,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[76]
+	mi := &file_raftlog_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6468,7 +7157,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[76]
+	mi := &file_raftlog_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6481,7 +7170,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -6537,7 +7226,7 @@ type RecordMemberships struct {
 
 func (x *RecordMemberships) Reset() {
 	*x = RecordMemberships{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[77]
+	mi := &file_raftlog_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6549,7 +7238,7 @@ func (x *RecordMemberships) String() string {
 func (*RecordMemberships) ProtoMessage() {}
 
 func (x *RecordMemberships) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[77]
+	mi := &file_raftlog_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6562,7 +7251,7 @@ func (x *RecordMemberships) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMemberships.ProtoReflect.Descriptor instead.
 func (*RecordMemberships) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RecordMemberships) GetId() string {
@@ -6591,7 +7280,7 @@ type StageTurn struct {
 
 func (x *StageTurn) Reset() {
 	*x = StageTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[78]
+	mi := &file_raftlog_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6603,7 +7292,7 @@ func (x *StageTurn) String() string {
 func (*StageTurn) ProtoMessage() {}
 
 func (x *StageTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[78]
+	mi := &file_raftlog_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6616,7 +7305,7 @@ func (x *StageTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageTurn.ProtoReflect.Descriptor instead.
 func (*StageTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *StageTurn) GetId() string {
@@ -6655,7 +7344,7 @@ type DeleteInstance struct {
 
 func (x *DeleteInstance) Reset() {
 	*x = DeleteInstance{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[79]
+	mi := &file_raftlog_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6667,7 +7356,7 @@ func (x *DeleteInstance) String() string {
 func (*DeleteInstance) ProtoMessage() {}
 
 func (x *DeleteInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[79]
+	mi := &file_raftlog_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6680,7 +7369,7 @@ func (x *DeleteInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInstance.ProtoReflect.Descriptor instead.
 func (*DeleteInstance) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DeleteInstance) GetId() string {
@@ -6714,7 +7403,7 @@ type StoreLock struct {
 
 func (x *StoreLock) Reset() {
 	*x = StoreLock{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[80]
+	mi := &file_raftlog_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6726,7 +7415,7 @@ func (x *StoreLock) String() string {
 func (*StoreLock) ProtoMessage() {}
 
 func (x *StoreLock) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[80]
+	mi := &file_raftlog_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6739,7 +7428,7 @@ func (x *StoreLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreLock.ProtoReflect.Descriptor instead.
 func (*StoreLock) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *StoreLock) GetLock() *v1.PackageLock {
@@ -6760,7 +7449,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[81]
+	mi := &file_raftlog_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6772,7 +7461,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[81]
+	mi := &file_raftlog_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6785,7 +7474,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SetLock) GetPool() string {
@@ -6815,7 +7504,7 @@ type RecordLockFailure struct {
 
 func (x *RecordLockFailure) Reset() {
 	*x = RecordLockFailure{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[82]
+	mi := &file_raftlog_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6827,7 +7516,7 @@ func (x *RecordLockFailure) String() string {
 func (*RecordLockFailure) ProtoMessage() {}
 
 func (x *RecordLockFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[82]
+	mi := &file_raftlog_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6840,7 +7529,7 @@ func (x *RecordLockFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLockFailure.ProtoReflect.Descriptor instead.
 func (*RecordLockFailure) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RecordLockFailure) GetPool() string {
@@ -6874,7 +7563,7 @@ type ForgetLocks struct {
 
 func (x *ForgetLocks) Reset() {
 	*x = ForgetLocks{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[83]
+	mi := &file_raftlog_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6886,7 +7575,7 @@ func (x *ForgetLocks) String() string {
 func (*ForgetLocks) ProtoMessage() {}
 
 func (x *ForgetLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[83]
+	mi := &file_raftlog_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6899,7 +7588,7 @@ func (x *ForgetLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetLocks.ProtoReflect.Descriptor instead.
 func (*ForgetLocks) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ForgetLocks) GetIds() []string {
@@ -6934,7 +7623,7 @@ var File_raftlog_v1_log_proto protoreflect.FileDescriptor
 const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14raftlog/v1/log.proto\x12\n" +
-	"raftlog.v1\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/lock.proto\x1a\x18provisionr/v1/loss.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
+	"raftlog.v1\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/lock.proto\x1a\x18provisionr/v1/loss.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
 	"\x05Entry\x12/\n" +
 	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"\xcc\x01\n" +
 	"\aRequest\x12\x0e\n" +
@@ -6942,7 +7631,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd9'\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xc8,\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -6968,7 +7657,10 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x0eput_join_token\x18\x11 \x01(\v2\x18.raftlog.v1.PutJoinTokenH\x00R\fputJoinToken\x12@\n" +
 	"\x0euse_join_token\x18\x12 \x01(\v2\x18.raftlog.v1.UseJoinTokenH\x00R\fuseJoinToken\x12I\n" +
 	"\x11set_feature_level\x18\x13 \x01(\v2\x1b.raftlog.v1.SetFeatureLevelH\x00R\x0fsetFeatureLevel\x12K\n" +
-	"\x11begin_incarnation\x18\x14 \x01(\v2\x1c.raftlog.v1.BeginIncarnationH\x00R\x10beginIncarnation\x12B\n" +
+	"\x11begin_incarnation\x18\x14 \x01(\v2\x1c.raftlog.v1.BeginIncarnationH\x00R\x10beginIncarnation\x12I\n" +
+	"\x0ebegin_recovery\x18\xcd\x01 \x01(\v2\x19.raftlog.v1.BeginRecoveryB\x04\xb0\xed\x18\bH\x00R\rbeginRecovery\x12L\n" +
+	"\x0frecord_recovery\x18\xce\x01 \x01(\v2\x1a.raftlog.v1.RecordRecoveryB\x04\xb0\xed\x18\bH\x00R\x0erecordRecovery\x12C\n" +
+	"\fend_recovery\x18\xcf\x01 \x01(\v2\x17.raftlog.v1.EndRecoveryB\x04\xb0\xed\x18\bH\x00R\vendRecovery\x12B\n" +
 	"\x0eforget_machine\x18\x15 \x01(\v2\x19.raftlog.v1.ForgetMachineH\x00R\rforgetMachine\x126\n" +
 	"\n" +
 	"boot_stage\x18\x16 \x01(\v2\x15.raftlog.v1.BootStageH\x00R\tbootStage\x123\n" +
@@ -6987,8 +7679,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"begin_turn\x18  \x01(\v2\x15.raftlog.v1.BeginTurnB\x04\xb0\xed\x18\x05H\x00R\tbeginTurn\x126\n" +
 	"\bend_turn\x18! \x01(\v2\x13.raftlog.v1.EndTurnB\x04\xb0\xed\x18\x05H\x00R\aendTurn\x12U\n" +
 	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x14\xb0\xed\x18\x05\xea\xf1\x18\fpools/{pool}H\x00R\fsteerRollout\x12H\n" +
-	"\x0erecord_restart\x18n \x01(\v2\x19.raftlog.v1.RecordRestartB\x04\xb0\xed\x18\x06H\x00R\rrecordRestart\x12C\n" +
-	"\frecord_start\x18\xbe\x01 \x01(\v2\x17.raftlog.v1.RecordStartB\x04\xb0\xed\x18\bH\x00R\vrecordStart\x12\\\n" +
+	"\x0erecord_restart\x18n \x01(\v2\x19.raftlog.v1.RecordRestartB\x04\xb0\xed\x18\x06H\x00R\rrecordRestart\x12S\n" +
+	"\x12record_last_backup\x18\x84\x02 \x01(\v2\x1c.raftlog.v1.RecordLastBackupB\x04\xb0\xed\x18\bH\x00R\x10recordLastBackup\x12C\n" +
+	"\frecord_start\x18\xbe\x01 \x01(\v2\x17.raftlog.v1.RecordStartB\x04\xb0\xed\x18\bH\x00R\vrecordStart\x12:\n" +
+	"\ttake_back\x18\xd2\x01 \x01(\v2\x14.raftlog.v1.TakeBackB\x04\xb0\xed\x18\bH\x00R\btakeBack\x12R\n" +
+	"\x11record_comparison\x18\xd3\x01 \x01(\v2\x1c.raftlog.v1.RecordComparisonB\x04\xb0\xed\x18\bH\x00R\x10recordComparison\x12I\n" +
+	"\x0erecord_listing\x18\xd4\x01 \x01(\v2\x19.raftlog.v1.RecordListingB\x04\xb0\xed\x18\bH\x00R\rrecordListing\x12\\\n" +
 	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x15\xb0\xed\x18\x05\xea\xf1\x18\rmachines/{id}H\x00R\x0ereplaceMachine\x12Y\n" +
 	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x15\xb0\xed\x18\x05\xea\xf1\x18\rmachines/{id}H\x00R\rremoveMachine\x12T\n" +
 	"\x12initialize_service\x18a \x01(\v2\x1d.raftlog.v1.InitializeServiceB\x04\xb0\xed\x18\x05H\x00R\x11initializeService\x122\n" +
@@ -7018,7 +7714,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"abort_copy\x18\x8c\x01 \x01(\v2\x15.raftlog.v1.AbortCopyB\x04\xb0\xed\x18\x06H\x00R\tabortCopy\x12F\n" +
 	"\rrelease_disks\x18\x8d\x01 \x01(\v2\x18.raftlog.v1.ReleaseDisksB\x04\xb0\xed\x18\x06H\x00R\freleaseDisks\x12@\n" +
 	"\vdelete_disk\x18\x8e\x01 \x01(\v2\x16.raftlog.v1.DeleteDiskB\x04\xb0\xed\x18\bH\x00R\n" +
-	"deleteDisk\x12@\n" +
+	"deleteDisk\x12_\n" +
+	"\x16set_default_repository\x18\xfa\x01 \x01(\v2 .raftlog.v1.SetDefaultRepositoryB\x04\xb0\xed\x18\bH\x00R\x14setDefaultRepository\x12@\n" +
 	"\vrecord_bake\x18\x82\x01 \x01(\v2\x16.raftlog.v1.RecordBakeB\x04\xb0\xed\x18\x06H\x00R\n" +
 	"recordBake\x12U\n" +
 	"\x12record_memberships\x18\xa0\x01 \x01(\v2\x1d.raftlog.v1.RecordMembershipsB\x04\xb0\xed\x18\aH\x00R\x11recordMemberships\x12=\n" +
@@ -7153,7 +7850,32 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\bBegunSet\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\rR\x03set\x12\x16\n" +
 	"\x06copied\x18\x02 \x03(\tR\x06copied\x12'\n" +
-	"\x05disks\x18\x03 \x03(\v2\x11.raftlog.v1.MountR\x05disks\"M\n" +
+	"\x05disks\x18\x03 \x03(\v2\x11.raftlog.v1.MountR\x05disks\"\xbf\x02\n" +
+	"\aReceipt\x12\x18\n" +
+	"\arestore\x18\x01 \x01(\x03R\arestore\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x120\n" +
+	"\amachine\x18\x03 \x01(\v2\x16.provisionr.v1.MachineR\amachine\x12\x16\n" +
+	"\x06holder\x18\x04 \x01(\bR\x06holder\x12*\n" +
+	"\x05disks\x18\x05 \x01(\v2\x14.raftlog.v1.DiskHomeR\x05disks\x12L\n" +
+	"\rconfiguration\x18\x06 \x03(\v2&.raftlog.v1.Receipt.ConfigurationEntryR\rconfiguration\x1a@\n" +
+	"\x12ConfigurationEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"9\n" +
+	"\bTakeBack\x12-\n" +
+	"\areceipt\x18\x01 \x01(\v2\x13.raftlog.v1.ReceiptR\areceipt\"}\n" +
+	"\x10RecordComparison\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
+	"\n" +
+	"comparison\x18\x02 \x01(\v2\x19.provisionr.v1.ComparisonR\n" +
+	"comparison\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\"\x93\x01\n" +
+	"\rRecordListing\x12\x18\n" +
+	"\arestore\x18\x01 \x01(\x03R\arestore\x12\x1a\n" +
+	"\bprovider\x18\x02 \x01(\tR\bprovider\x128\n" +
+	"\aunknown\x18\x03 \x03(\v2\x1e.provisionr.v1.UnknownInstanceR\aunknown\x12\x12\n" +
+	"\x04gone\x18\x04 \x03(\tR\x04gone\"M\n" +
 	"\fRecordNotice\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12-\n" +
 	"\x06notice\x18\x02 \x01(\v2\x15.provisionr.v1.NoticeR\x06notice\"Q\n" +
@@ -7296,7 +8018,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\ffall_back_to\x18\x19 \x01(\tB\x04\xb0\xed\x18\x06R\n" +
 	"fallBackTo\x12\x1f\n" +
 	"\bstand_by\x18\x1e \x01(\bB\x04\xb0\xed\x18\x06R\astandBy\x12+\n" +
-	"\x0epublic_address\x18\x1f \x01(\tB\x04\xb0\xed\x18\x06R\rpublicAddress\"v\n" +
+	"\x0epublic_address\x18\x1f \x01(\tB\x04\xb0\xed\x18\x06R\rpublicAddress\"\xa4\x01\n" +
+	"\x10RecordLastBackup\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
+	"\x06latest\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06latest\x126\n" +
+	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"v\n" +
 	"\fRecordProven\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -7357,7 +8084,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06secret\x18\x01 \x01(\v2\x15.provisionr.v1.SecretR\x06secret\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12#\n" +
 	"\n" +
-	"same_value\x18\x03 \x01(\bB\x04\xb0\xed\x18\x06R\tsameValue\"\x86\x01\n" +
+	"same_value\x18\x03 \x01(\bB\x04\xb0\xed\x18\x06R\tsameValue\"l\n" +
+	"\x14SetDefaultRepository\x12@\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\v2 .provisionr.v1.DefaultRepositoryR\n" +
+	"repository\x12\x12\n" +
+	"\x04move\x18\x02 \x03(\tR\x04move\"\x86\x01\n" +
 	"\vBeginReboot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x16\n" +
@@ -7388,7 +8120,17 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x10BeginIncarnation\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1f\n" +
 	"\vserial_base\x18\x02 \x01(\rR\n" +
-	"serialBase\"\x1f\n" +
+	"serialBase\"\x87\x01\n" +
+	"\rBeginRecovery\x12;\n" +
+	"\arevived\x18\x01 \x03(\v2!.provisionr.v1.RecoveryDifferenceR\arevived\x129\n" +
+	"\x06review\x18\x02 \x03(\v2!.provisionr.v1.RecoveryDifferenceR\x06review\"\xad\x01\n" +
+	"\x0eRecordRecovery\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1a\n" +
+	"\bcompared\x18\x02 \x01(\bR\bcompared\x12C\n" +
+	"\vdifferences\x18\x03 \x03(\v2!.provisionr.v1.RecoveryDifferenceR\vdifferences\x12\x18\n" +
+	"\aomitted\x18\x04 \x01(\rR\aomitted\"/\n" +
+	"\vEndRecovery\x12 \n" +
+	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\"\x1f\n" +
 	"\rForgetMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\xe0\x04\n" +
 	"\x04Bake\x12\x0e\n" +
@@ -7494,7 +8236,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_raftlog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 99)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(Bake_Phase)(0),                   // 0: raftlog.v1.Bake.Phase
 	(*Entry)(nil),                     // 1: raftlog.v1.Entry
@@ -7523,111 +8265,126 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*CopiedDisk)(nil),                // 24: raftlog.v1.CopiedDisk
 	(*Mount)(nil),                     // 25: raftlog.v1.Mount
 	(*BegunSet)(nil),                  // 26: raftlog.v1.BegunSet
-	(*RecordNotice)(nil),              // 27: raftlog.v1.RecordNotice
-	(*RecordRestart)(nil),             // 28: raftlog.v1.RecordRestart
-	(*RecordStart)(nil),               // 29: raftlog.v1.RecordStart
-	(*RecordGrowth)(nil),              // 30: raftlog.v1.RecordGrowth
-	(*AdoptMachine)(nil),              // 31: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),         // 32: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),                 // 33: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),                   // 34: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),              // 35: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),            // 36: raftlog.v1.ReplaceMachine
-	(*HoldMachine)(nil),               // 37: raftlog.v1.HoldMachine
-	(*RemoveMachine)(nil),             // 38: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),                // 39: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),                 // 40: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),                // 41: raftlog.v1.ExpirePool
-	(*StartRun)(nil),                  // 42: raftlog.v1.StartRun
-	(*SteerWorkflow)(nil),             // 43: raftlog.v1.SteerWorkflow
-	(*SeeTriggers)(nil),               // 44: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),                // 45: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),                // 46: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),                  // 47: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),               // 48: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),                  // 49: raftlog.v1.SetPhase
-	(*RecordProven)(nil),              // 50: raftlog.v1.RecordProven
-	(*BindKey)(nil),                   // 51: raftlog.v1.BindKey
-	(*Quarantine)(nil),                // 52: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),               // 53: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),             // 54: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),               // 55: raftlog.v1.RecordEvent
-	(*Authority)(nil),                 // 56: raftlog.v1.Authority
-	(*PutAuthority)(nil),              // 57: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),                 // 58: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),              // 59: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),                // 60: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),             // 61: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),                 // 62: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),               // 63: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),                 // 64: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),              // 65: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),              // 66: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),           // 67: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),                // 68: raftlog.v1.Revocation
-	(*Revoke)(nil),                    // 69: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),          // 70: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),             // 71: raftlog.v1.ForgetMachine
-	(*Bake)(nil),                      // 72: raftlog.v1.Bake
-	(*RecordBake)(nil),                // 73: raftlog.v1.RecordBake
-	(*BootStage)(nil),                 // 74: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),            // 75: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),            // 76: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),            // 77: raftlog.v1.AppliedRequest
-	(*RecordMemberships)(nil),         // 78: raftlog.v1.RecordMemberships
-	(*StageTurn)(nil),                 // 79: raftlog.v1.StageTurn
-	(*DeleteInstance)(nil),            // 80: raftlog.v1.DeleteInstance
-	(*StoreLock)(nil),                 // 81: raftlog.v1.StoreLock
-	(*SetLock)(nil),                   // 82: raftlog.v1.SetLock
-	(*RecordLockFailure)(nil),         // 83: raftlog.v1.RecordLockFailure
-	(*ForgetLocks)(nil),               // 84: raftlog.v1.ForgetLocks
-	nil,                               // 85: raftlog.v1.Command.ConsentsEntry
-	nil,                               // 86: raftlog.v1.ApplyObjects.OriginsEntry
-	nil,                               // 87: raftlog.v1.ApplyObjects.PackageLocksEntry
-	nil,                               // 88: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 89: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 90: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 91: provisionr.v1.Caller
-	(*v1.Metadata)(nil),               // 92: provisionr.v1.Metadata
-	(*v1.Version)(nil),                // 93: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 94: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 95: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 96: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 97: provisionr.v1.Member
-	(*v1.ProviderOutage)(nil),         // 98: provisionr.v1.ProviderOutage
-	(*v1.PinnedImage)(nil),            // 99: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 100: provisionr.v1.Undo
-	(*v1.KeptDisk)(nil),               // 101: provisionr.v1.KeptDisk
-	(*v1.MachineSpec)(nil),            // 102: provisionr.v1.MachineSpec
-	(*v1.Notice)(nil),                 // 103: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 104: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 105: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 106: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 107: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 108: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 109: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 110: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 111: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 112: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 113: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 114: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 115: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 116: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 117: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 118: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 119: provisionr.v1.ZoneKey
-	(*v1.PackageLock)(nil),            // 120: provisionr.v1.PackageLock
-	(*v1.Membership)(nil),             // 121: provisionr.v1.Membership
-	(v1.Turn_Stage)(0),                // 122: provisionr.v1.Turn.Stage
-	(*v1.Consents)(nil),               // 123: provisionr.v1.Consents
-	(*v1.Origin)(nil),                 // 124: provisionr.v1.Origin
-	(*v1.JobStatus)(nil),              // 125: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 126: google.protobuf.FieldOptions
+	(*Receipt)(nil),                   // 27: raftlog.v1.Receipt
+	(*TakeBack)(nil),                  // 28: raftlog.v1.TakeBack
+	(*RecordComparison)(nil),          // 29: raftlog.v1.RecordComparison
+	(*RecordListing)(nil),             // 30: raftlog.v1.RecordListing
+	(*RecordNotice)(nil),              // 31: raftlog.v1.RecordNotice
+	(*RecordRestart)(nil),             // 32: raftlog.v1.RecordRestart
+	(*RecordStart)(nil),               // 33: raftlog.v1.RecordStart
+	(*RecordGrowth)(nil),              // 34: raftlog.v1.RecordGrowth
+	(*AdoptMachine)(nil),              // 35: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),         // 36: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),                 // 37: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),                   // 38: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),              // 39: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),            // 40: raftlog.v1.ReplaceMachine
+	(*HoldMachine)(nil),               // 41: raftlog.v1.HoldMachine
+	(*RemoveMachine)(nil),             // 42: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),                // 43: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),                 // 44: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),                // 45: raftlog.v1.ExpirePool
+	(*StartRun)(nil),                  // 46: raftlog.v1.StartRun
+	(*SteerWorkflow)(nil),             // 47: raftlog.v1.SteerWorkflow
+	(*SeeTriggers)(nil),               // 48: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),                // 49: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),                // 50: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),                  // 51: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),               // 52: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),                  // 53: raftlog.v1.SetPhase
+	(*RecordLastBackup)(nil),          // 54: raftlog.v1.RecordLastBackup
+	(*RecordProven)(nil),              // 55: raftlog.v1.RecordProven
+	(*BindKey)(nil),                   // 56: raftlog.v1.BindKey
+	(*Quarantine)(nil),                // 57: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),               // 58: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),             // 59: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),               // 60: raftlog.v1.RecordEvent
+	(*Authority)(nil),                 // 61: raftlog.v1.Authority
+	(*PutAuthority)(nil),              // 62: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),                 // 63: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),              // 64: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),                // 65: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),             // 66: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),                 // 67: raftlog.v1.PutSecret
+	(*SetDefaultRepository)(nil),      // 68: raftlog.v1.SetDefaultRepository
+	(*BeginReboot)(nil),               // 69: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),                 // 70: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),              // 71: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 72: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 73: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 74: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 75: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 76: raftlog.v1.BeginIncarnation
+	(*BeginRecovery)(nil),             // 77: raftlog.v1.BeginRecovery
+	(*RecordRecovery)(nil),            // 78: raftlog.v1.RecordRecovery
+	(*EndRecovery)(nil),               // 79: raftlog.v1.EndRecovery
+	(*ForgetMachine)(nil),             // 80: raftlog.v1.ForgetMachine
+	(*Bake)(nil),                      // 81: raftlog.v1.Bake
+	(*RecordBake)(nil),                // 82: raftlog.v1.RecordBake
+	(*BootStage)(nil),                 // 83: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 84: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),            // 85: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 86: raftlog.v1.AppliedRequest
+	(*RecordMemberships)(nil),         // 87: raftlog.v1.RecordMemberships
+	(*StageTurn)(nil),                 // 88: raftlog.v1.StageTurn
+	(*DeleteInstance)(nil),            // 89: raftlog.v1.DeleteInstance
+	(*StoreLock)(nil),                 // 90: raftlog.v1.StoreLock
+	(*SetLock)(nil),                   // 91: raftlog.v1.SetLock
+	(*RecordLockFailure)(nil),         // 92: raftlog.v1.RecordLockFailure
+	(*ForgetLocks)(nil),               // 93: raftlog.v1.ForgetLocks
+	nil,                               // 94: raftlog.v1.Command.ConsentsEntry
+	nil,                               // 95: raftlog.v1.ApplyObjects.OriginsEntry
+	nil,                               // 96: raftlog.v1.ApplyObjects.PackageLocksEntry
+	nil,                               // 97: raftlog.v1.Receipt.ConfigurationEntry
+	nil,                               // 98: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 99: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 100: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 101: provisionr.v1.Caller
+	(*v1.Metadata)(nil),               // 102: provisionr.v1.Metadata
+	(*v1.Version)(nil),                // 103: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 104: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 105: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 106: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 107: provisionr.v1.Member
+	(*v1.ProviderOutage)(nil),         // 108: provisionr.v1.ProviderOutage
+	(*v1.PinnedImage)(nil),            // 109: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 110: provisionr.v1.Undo
+	(*v1.KeptDisk)(nil),               // 111: provisionr.v1.KeptDisk
+	(*v1.MachineSpec)(nil),            // 112: provisionr.v1.MachineSpec
+	(*v1.Machine)(nil),                // 113: provisionr.v1.Machine
+	(*v1.Comparison)(nil),             // 114: provisionr.v1.Comparison
+	(*v1.UnknownInstance)(nil),        // 115: provisionr.v1.UnknownInstance
+	(*v1.Notice)(nil),                 // 116: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 117: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 118: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 119: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 120: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 121: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 122: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 123: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 124: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 125: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 126: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 127: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 128: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 129: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 130: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 131: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 132: provisionr.v1.ZoneKey
+	(*v1.DefaultRepository)(nil),      // 133: provisionr.v1.DefaultRepository
+	(*v1.RecoveryDifference)(nil),     // 134: provisionr.v1.RecoveryDifference
+	(*v1.PackageLock)(nil),            // 135: provisionr.v1.PackageLock
+	(*v1.Membership)(nil),             // 136: provisionr.v1.Membership
+	(v1.Turn_Stage)(0),                // 137: provisionr.v1.Turn.Stage
+	(*v1.Consents)(nil),               // 138: provisionr.v1.Consents
+	(*v1.Origin)(nil),                 // 139: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 140: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 141: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	90,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	91,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	100, // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	101, // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	3,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	7,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	8,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -7636,164 +8393,184 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	16,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
 	17,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
 	18,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	48,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	49,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	51,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	52,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	53,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	54,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	55,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	57,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	59,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	65,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	66,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	67,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	70,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	71,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	74,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
-	19,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	27,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	31,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	62,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	63,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	60,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	61,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
-	11,  // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	32,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	33,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	34,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	35,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	28,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
-	29,  // 39: raftlog.v1.Command.record_start:type_name -> raftlog.v1.RecordStart
-	36,  // 40: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	38,  // 41: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
-	10,  // 42: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	69,  // 43: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
-	6,   // 44: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	42,  // 45: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	45,  // 46: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	46,  // 47: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	47,  // 48: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	44,  // 49: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	39,  // 50: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	40,  // 51: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	41,  // 52: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
-	12,  // 53: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
-	14,  // 54: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
-	37,  // 55: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
-	43,  // 56: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
-	50,  // 57: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
-	13,  // 58: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
-	30,  // 59: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
-	20,  // 60: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
-	21,  // 61: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
-	22,  // 62: raftlog.v1.Command.delete_disk:type_name -> raftlog.v1.DeleteDisk
-	73,  // 63: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
-	78,  // 64: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
-	79,  // 65: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
-	80,  // 66: raftlog.v1.Command.delete_instance:type_name -> raftlog.v1.DeleteInstance
-	81,  // 67: raftlog.v1.Command.store_lock:type_name -> raftlog.v1.StoreLock
-	82,  // 68: raftlog.v1.Command.set_lock:type_name -> raftlog.v1.SetLock
-	83,  // 69: raftlog.v1.Command.record_lock_failure:type_name -> raftlog.v1.RecordLockFailure
-	84,  // 70: raftlog.v1.Command.forget_locks:type_name -> raftlog.v1.ForgetLocks
-	5,   // 71: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	4,   // 72: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
-	85,  // 73: raftlog.v1.Command.consents:type_name -> raftlog.v1.Command.ConsentsEntry
-	92,  // 74: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
-	93,  // 75: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	94,  // 76: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	95,  // 77: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	96,  // 78: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	97,  // 79: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	98,  // 80: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
-	99,  // 81: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	96,  // 82: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	100, // 83: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	86,  // 84: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
-	87,  // 85: raftlog.v1.ApplyObjects.package_locks:type_name -> raftlog.v1.ApplyObjects.PackageLocksEntry
-	101, // 86: raftlog.v1.DeleteDisk.disk:type_name -> provisionr.v1.KeptDisk
-	25,  // 87: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
-	102, // 88: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
-	26,  // 89: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
-	24,  // 90: raftlog.v1.DiskHome.copied:type_name -> raftlog.v1.CopiedDisk
-	90,  // 91: raftlog.v1.DiskHome.last_backup:type_name -> google.protobuf.Timestamp
-	25,  // 92: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
-	103, // 93: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	90,  // 94: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	90,  // 95: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	104, // 96: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	105, // 97: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	90,  // 98: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	88,  // 99: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	106, // 100: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	107, // 101: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	108, // 102: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	90,  // 103: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	90,  // 104: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	109, // 105: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	110, // 106: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	111, // 107: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	112, // 108: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	113, // 109: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	90,  // 110: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	114, // 111: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	114, // 112: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	90,  // 113: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	115, // 114: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	90,  // 115: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	104, // 116: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	104, // 117: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	116, // 118: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	117, // 119: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	111, // 120: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	118, // 121: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	90,  // 122: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	111, // 123: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	90,  // 124: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	56,  // 125: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	89,  // 126: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	58,  // 127: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	108, // 128: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	119, // 129: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	119, // 130: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	108, // 131: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	90,  // 132: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	90,  // 133: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	64,  // 134: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	90,  // 135: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	68,  // 136: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	0,   // 137: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	90,  // 138: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	90,  // 139: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	113, // 140: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	72,  // 141: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	76,  // 142: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	95,  // 143: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	96,  // 144: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	117, // 145: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	56,  // 146: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	58,  // 147: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	64,  // 148: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	77,  // 149: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	68,  // 150: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	23,  // 151: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	72,  // 152: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	120, // 153: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
-	93,  // 154: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	93,  // 155: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	121, // 156: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
-	90,  // 157: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
-	122, // 158: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
-	120, // 159: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
-	123, // 160: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
-	124, // 161: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	125, // 162: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	126, // 163: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	164, // [164:164] is the sub-list for method output_type
-	164, // [164:164] is the sub-list for method input_type
-	164, // [164:164] is the sub-list for extension type_name
-	163, // [163:164] is the sub-list for extension extendee
-	0,   // [0:163] is the sub-list for field type_name
+	52,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	53,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	56,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	57,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	58,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	59,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	60,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	62,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	64,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	71,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	72,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	73,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	76,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	77,  // 24: raftlog.v1.Command.begin_recovery:type_name -> raftlog.v1.BeginRecovery
+	78,  // 25: raftlog.v1.Command.record_recovery:type_name -> raftlog.v1.RecordRecovery
+	79,  // 26: raftlog.v1.Command.end_recovery:type_name -> raftlog.v1.EndRecovery
+	80,  // 27: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	83,  // 28: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	19,  // 29: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
+	31,  // 30: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	35,  // 31: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	67,  // 32: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	69,  // 33: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	65,  // 34: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	66,  // 35: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	11,  // 36: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
+	36,  // 37: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	37,  // 38: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	38,  // 39: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	39,  // 40: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	32,  // 41: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
+	54,  // 42: raftlog.v1.Command.record_last_backup:type_name -> raftlog.v1.RecordLastBackup
+	33,  // 43: raftlog.v1.Command.record_start:type_name -> raftlog.v1.RecordStart
+	28,  // 44: raftlog.v1.Command.take_back:type_name -> raftlog.v1.TakeBack
+	29,  // 45: raftlog.v1.Command.record_comparison:type_name -> raftlog.v1.RecordComparison
+	30,  // 46: raftlog.v1.Command.record_listing:type_name -> raftlog.v1.RecordListing
+	40,  // 47: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	42,  // 48: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	10,  // 49: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
+	75,  // 50: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	6,   // 51: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
+	46,  // 52: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	49,  // 53: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	50,  // 54: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	51,  // 55: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	48,  // 56: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	43,  // 57: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	44,  // 58: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	45,  // 59: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	12,  // 60: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
+	14,  // 61: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
+	41,  // 62: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
+	47,  // 63: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
+	55,  // 64: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
+	13,  // 65: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
+	34,  // 66: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
+	20,  // 67: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
+	21,  // 68: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
+	22,  // 69: raftlog.v1.Command.delete_disk:type_name -> raftlog.v1.DeleteDisk
+	68,  // 70: raftlog.v1.Command.set_default_repository:type_name -> raftlog.v1.SetDefaultRepository
+	82,  // 71: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
+	87,  // 72: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
+	88,  // 73: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
+	89,  // 74: raftlog.v1.Command.delete_instance:type_name -> raftlog.v1.DeleteInstance
+	90,  // 75: raftlog.v1.Command.store_lock:type_name -> raftlog.v1.StoreLock
+	91,  // 76: raftlog.v1.Command.set_lock:type_name -> raftlog.v1.SetLock
+	92,  // 77: raftlog.v1.Command.record_lock_failure:type_name -> raftlog.v1.RecordLockFailure
+	93,  // 78: raftlog.v1.Command.forget_locks:type_name -> raftlog.v1.ForgetLocks
+	5,   // 79: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	4,   // 80: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
+	94,  // 81: raftlog.v1.Command.consents:type_name -> raftlog.v1.Command.ConsentsEntry
+	102, // 82: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
+	103, // 83: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	104, // 84: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	105, // 85: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	106, // 86: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	107, // 87: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	108, // 88: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
+	109, // 89: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	106, // 90: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	110, // 91: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	95,  // 92: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
+	96,  // 93: raftlog.v1.ApplyObjects.package_locks:type_name -> raftlog.v1.ApplyObjects.PackageLocksEntry
+	111, // 94: raftlog.v1.DeleteDisk.disk:type_name -> provisionr.v1.KeptDisk
+	25,  // 95: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
+	112, // 96: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
+	26,  // 97: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
+	24,  // 98: raftlog.v1.DiskHome.copied:type_name -> raftlog.v1.CopiedDisk
+	100, // 99: raftlog.v1.DiskHome.last_backup:type_name -> google.protobuf.Timestamp
+	25,  // 100: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
+	113, // 101: raftlog.v1.Receipt.machine:type_name -> provisionr.v1.Machine
+	23,  // 102: raftlog.v1.Receipt.disks:type_name -> raftlog.v1.DiskHome
+	97,  // 103: raftlog.v1.Receipt.configuration:type_name -> raftlog.v1.Receipt.ConfigurationEntry
+	27,  // 104: raftlog.v1.TakeBack.receipt:type_name -> raftlog.v1.Receipt
+	114, // 105: raftlog.v1.RecordComparison.comparison:type_name -> provisionr.v1.Comparison
+	115, // 106: raftlog.v1.RecordListing.unknown:type_name -> provisionr.v1.UnknownInstance
+	116, // 107: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	100, // 108: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	100, // 109: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	117, // 110: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	118, // 111: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	100, // 112: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	98,  // 113: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	119, // 114: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	120, // 115: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	121, // 116: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	100, // 117: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	100, // 118: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	122, // 119: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	123, // 120: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	124, // 121: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	125, // 122: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	126, // 123: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	100, // 124: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	127, // 125: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	127, // 126: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	100, // 127: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	128, // 128: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	100, // 129: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	117, // 130: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	117, // 131: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	100, // 132: raftlog.v1.RecordLastBackup.latest:type_name -> google.protobuf.Timestamp
+	100, // 133: raftlog.v1.RecordLastBackup.deadline:type_name -> google.protobuf.Timestamp
+	129, // 134: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	130, // 135: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	124, // 136: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	131, // 137: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	100, // 138: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	124, // 139: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	100, // 140: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	61,  // 141: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	99,  // 142: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	63,  // 143: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	121, // 144: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	132, // 145: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	132, // 146: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	121, // 147: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	133, // 148: raftlog.v1.SetDefaultRepository.repository:type_name -> provisionr.v1.DefaultRepository
+	100, // 149: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	100, // 150: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	70,  // 151: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	100, // 152: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	74,  // 153: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	134, // 154: raftlog.v1.BeginRecovery.revived:type_name -> provisionr.v1.RecoveryDifference
+	134, // 155: raftlog.v1.BeginRecovery.review:type_name -> provisionr.v1.RecoveryDifference
+	134, // 156: raftlog.v1.RecordRecovery.differences:type_name -> provisionr.v1.RecoveryDifference
+	0,   // 157: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	100, // 158: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	100, // 159: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	126, // 160: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	81,  // 161: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	85,  // 162: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	105, // 163: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	106, // 164: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	130, // 165: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	61,  // 166: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	63,  // 167: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	70,  // 168: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	86,  // 169: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	74,  // 170: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	23,  // 171: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	81,  // 172: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	135, // 173: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
+	103, // 174: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	103, // 175: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	136, // 176: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
+	100, // 177: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
+	137, // 178: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
+	135, // 179: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
+	138, // 180: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
+	139, // 181: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	140, // 182: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	141, // 183: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	184, // [184:184] is the sub-list for method output_type
+	184, // [184:184] is the sub-list for method input_type
+	184, // [184:184] is the sub-list for extension type_name
+	183, // [183:184] is the sub-list for extension extendee
+	0,   // [0:183] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -7822,6 +8599,9 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_UseJoinToken)(nil),
 		(*Command_SetFeatureLevel)(nil),
 		(*Command_BeginIncarnation)(nil),
+		(*Command_BeginRecovery)(nil),
+		(*Command_RecordRecovery)(nil),
+		(*Command_EndRecovery)(nil),
 		(*Command_ForgetMachine)(nil),
 		(*Command_BootStage)(nil),
 		(*Command_HandOver)(nil),
@@ -7837,7 +8617,11 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_EndTurn)(nil),
 		(*Command_SteerRollout)(nil),
 		(*Command_RecordRestart)(nil),
+		(*Command_RecordLastBackup)(nil),
 		(*Command_RecordStart)(nil),
+		(*Command_TakeBack)(nil),
+		(*Command_RecordComparison)(nil),
+		(*Command_RecordListing)(nil),
 		(*Command_ReplaceMachine)(nil),
 		(*Command_RemoveMachine)(nil),
 		(*Command_InitializeService)(nil),
@@ -7861,6 +8645,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_AbortCopy)(nil),
 		(*Command_ReleaseDisks)(nil),
 		(*Command_DeleteDisk)(nil),
+		(*Command_SetDefaultRepository)(nil),
 		(*Command_RecordBake)(nil),
 		(*Command_RecordMemberships)(nil),
 		(*Command_StageTurn)(nil),
@@ -7870,9 +8655,9 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_RecordLockFailure)(nil),
 		(*Command_ForgetLocks)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[41].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[74].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[45].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[83].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -7893,7 +8678,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   89,
+			NumMessages:   99,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -151,6 +151,32 @@ paths:
       tags:
         - Cluster
       x-role: admin
+  /v1/cluster/default-repository:
+    put:
+      description: SetDefaultRepository sets where pools keep their backups unless they name a repository. It restarts nothing. A pool that already has backups keeps its repository unless the request moves it.
+      operationId: SetDefaultRepository
+      parameters:
+        - $ref: '#/components/parameters/IdempotencyKey'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/SetDefaultRepositoryBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/WriteResponse'
+          description: Success.
+      tags:
+        - Cluster
+      x-role: admin
   /v1/cluster/join-tokens:
     post:
       description: CreateJoinToken creates a one-time token for `provisionr server --join`, valid for one hour.
@@ -217,6 +243,62 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/WriteResponse'
+          description: Success.
+      tags:
+        - Cluster
+      x-role: admin
+  /v1/cluster/repositories/{pool}:reveal:
+    post:
+      description: RevealRepository returns what restic needs to open a pool's repository, including its password and the storage's credentials. It needs no machine, and the pool may have been deleted.
+      operationId: RevealRepository
+      parameters:
+        - in: path
+          name: pool
+          required: true
+          schema:
+            maxLength: 63
+            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/RevealRepositoryBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/RevealRepositoryResponse'
+          description: Success.
+      tags:
+        - Cluster
+      x-role: admin
+  /v1/cluster:resume:
+    post:
+      description: ResumeCluster lets the cluster act again after the restore of a snapshot. Restored workflow runs stay paused.
+      operationId: ResumeCluster
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ResumeClusterBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/ResumeClusterResponse'
           description: Success.
       tags:
         - Cluster
@@ -4959,6 +5041,11 @@ components:
         error:
           description: Why the latest attempt failed. Empty if it did not.
           type: string
+        notes:
+          description: Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved.
+          items:
+            type: string
+          type: array
         repository:
           description: A hash that changes with the repository, and when that is lost.
           type: string
@@ -4969,6 +5056,9 @@ components:
         snapshot:
           description: The ID of the last snapshot. The next field is its time, unless it is in an earlier repository.
           type: string
+        suspect:
+          description: Why the last snapshot is suspect. Empty if it is not. Set only in a machine's facts, as is the next field.
+          type: string
         time:
           format: date-time
           type: string
@@ -4976,6 +5066,8 @@ components:
         - snapshot
         - error
         - repository
+        - suspect
+        - notes
       type: object
     BackupReportInput:
       additionalProperties: false
@@ -4986,6 +5078,13 @@ components:
           type:
             - string
             - "null"
+        notes:
+          description: Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         repository:
           description: A hash that changes with the repository, and when that is lost.
           type:
@@ -4999,6 +5098,11 @@ components:
             - "null"
         snapshot:
           description: The ID of the last snapshot. The next field is its time, unless it is in an earlier repository.
+          type:
+            - string
+            - "null"
+        suspect:
+          description: Why the last snapshot is suspect. Empty if it is not. Set only in a machine's facts, as is the next field.
           type:
             - string
             - "null"
@@ -5014,14 +5118,32 @@ components:
         failedDrill:
           description: The run of a drill that has failed, until one of the same slot succeeds.
           type: string
+        notShown:
+          description: What that drill did not show, such as that a check passes which needs other machines.
+          items:
+            type: string
+          type: array
+        notes:
+          description: Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved. A large pool shows the first few.
+          items:
+            type: string
+          type: array
         oldest:
           description: The time of the oldest of the other slots' last backups.
           format: date-time
           type: string
+        onOwnDisk:
+          description: True if the repository is a directory that is not known to be outside the machines, so that the backups may be lost with them.
+          type: boolean
         restored:
           description: When the last successful drill ended. The next field is how long it took, from the launch of its machine.
           format: date-time
           type: string
+        shown:
+          description: What that drill showed, such as that a service stayed up. Empty if its agent was too old to say.
+          items:
+            type: string
+          type: array
         slots:
           description: The number of slots that are to be backed up, and of those that have no backup yet.
           format: int64
@@ -5039,6 +5161,10 @@ components:
       required:
         - slots
         - without
+        - onOwnDisk
+        - notes
+        - shown
+        - notShown
         - failedDrill
       type: object
     BackupStatusInput:
@@ -5050,17 +5176,43 @@ components:
           type:
             - string
             - "null"
+        notShown:
+          description: What that drill did not show, such as that a check passes which needs other machines.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        notes:
+          description: Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved. A large pool shows the first few.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         oldest:
           description: The time of the oldest of the other slots' last backups.
           format: date-time
           type:
             - string
             - "null"
+        onOwnDisk:
+          description: True if the repository is a directory that is not known to be outside the machines, so that the backups may be lost with them.
+          type:
+            - boolean
+            - "null"
         restored:
           description: When the last successful drill ended. The next field is how long it took, from the launch of its machine.
           format: date-time
           type:
             - string
+            - "null"
+        shown:
+          description: What that drill showed, such as that a service stayed up. Empty if its agent was too old to say.
+          items:
+            type: string
+          type:
+            - array
             - "null"
         slots:
           description: The number of slots that are to be backed up, and of those that have no backup yet.
@@ -5125,18 +5277,18 @@ components:
           description: 'Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.'
           type: string
         paths:
-          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved. A backup fails if a path is unmounted, has unreadable files, or has only files of the manifest. Owners are restored by name.
+          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved. A backup fails if a path is unmounted, has unreadable files, or has only files that are excluded or come from the manifest. The other paths are still saved. Owners are restored by name.
           items:
             type: string
           type: array
         repository:
-          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: /var/backups/provisionr, which only a local provider keeps outside the machine. That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.'
+          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: the pool''s own repository below the cluster''s default, if the cluster had one when the pool got its backups and secret is not set. Otherwise it is /var/backups/provisionr, which only a local provider keeps outside the machine. That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.'
           type: string
         schedule:
           description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *. Slots start three seconds apart, within an hour or half the interval. Without stop, a timer runs them, which needs no server and ignores workflow suspend: see provisionr logs MACHINE timer-provisionr-backup.'
           type: string
         secret:
-          description: 'The name of the secret with the repository''s password. Required with repository. Default: the password provisionr.'
+          description: 'The name of the secret with the repository''s password. Required with repository. Default: a password derived for the pool in the cluster''s default repository, and the password provisionr elsewhere.'
           type: string
         startFrom:
           description: 'Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot''s latest snapshot before its services start, or else that of the same number in the other pool. Default: only a person starts a restore. It starts empty only if neither repository nor cluster knows a snapshot. With once_per pool, all start from the first slot''s.'
@@ -5248,7 +5400,7 @@ components:
             - type: "null"
           description: 'Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.'
         paths:
-          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved. A backup fails if a path is unmounted, has unreadable files, or has only files of the manifest. Owners are restored by name.
+          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved. A backup fails if a path is unmounted, has unreadable files, or has only files that are excluded or come from the manifest. The other paths are still saved. Owners are restored by name.
           items:
             maxLength: 1024
             type: string
@@ -5258,7 +5410,7 @@ components:
             - "null"
           uniqueItems: true
         repository:
-          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: /var/backups/provisionr, which only a local provider keeps outside the machine. That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.'
+          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: the pool''s own repository below the cluster''s default, if the cluster had one when the pool got its backups and secret is not set. Otherwise it is /var/backups/provisionr, which only a local provider keeps outside the machine. That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.'
           maxLength: 2048
           type:
             - string
@@ -5270,7 +5422,7 @@ components:
             - string
             - "null"
         secret:
-          description: 'The name of the secret with the repository''s password. Required with repository. Default: the password provisionr.'
+          description: 'The name of the secret with the repository''s password. Required with repository. Default: a password derived for the pool in the cluster''s default repository, and the password provisionr elsewhere.'
           maxLength: 63
           type:
             - string
@@ -5966,9 +6118,17 @@ components:
         created:
           format: date-time
           type: string
+        defaultRepository:
+          $ref: '#/components/schemas/DefaultRepository'
+          description: Where pools that get backups from now on keep them, unless they name a repository. Shown to those with a role on the whole cluster.
         defaultZone:
           description: The zone for pools that do not specify one.
           type: string
+        deletedPools:
+          description: The latest deleted pools that had backups, oldest first, with only what is needed to find their snapshots. The API leaves it out.
+          items:
+            $ref: '#/components/schemas/Pool'
+          type: array
         featureLevel:
           description: The version of the command set that every member supports.
           format: int64
@@ -5981,11 +6141,20 @@ components:
           description: Starts at 1 and increases with every snapshot restore.
           pattern: ^-?[0-9]+$
           type: string
+        lastRecovery:
+          $ref: '#/components/schemas/Recovery'
+          description: The latest recovery that has ended.
+        lastRestore:
+          $ref: '#/components/schemas/LastRestore'
+          description: The latest restore of a snapshot, if there has been one.
         name:
           type: string
         paused:
           description: Who paused rollouts in all pools. Empty if they are not paused.
           type: string
+        recovery:
+          $ref: '#/components/schemas/Recovery'
+          description: Set from the restore of a snapshot until the cluster resumes. Meanwhile it serves names and agents, and changes nothing by itself.
         serialBase:
           description: Added to the log index to form the SOA serial (RFC 1982). A restore increases it, so serials never go backwards.
           format: int64
@@ -5999,6 +6168,7 @@ components:
       required:
         - id
         - name
+        - deletedPools
         - incarnation
         - featureLevel
         - serialBase
@@ -6339,6 +6509,50 @@ components:
             - type: "null"
           description: How many bytes of standard output precede that end.
       type: object
+    Comparison:
+      description: Comparison says whether a machine has a newer configuration than a restored state has for it.
+      properties:
+        differs:
+          description: What differs, for example "its spec" or "the secret db-password". While anything does, the machine keeps what it has.
+          items:
+            type: string
+          type: array
+        overruled:
+          description: True if a person has resumed the cluster in spite of differences, so that the machine gets what the servers have.
+          type: boolean
+        restore:
+          description: The ID of the restore.
+          pattern: ^-?[0-9]+$
+          type: string
+      required:
+        - restore
+        - differs
+        - overruled
+      type: object
+    ComparisonInput:
+      additionalProperties: false
+      description: Comparison says whether a machine has a newer configuration than a restored state has for it.
+      properties:
+        differs:
+          description: What differs, for example "its spec" or "the secret db-password". While anything does, the machine keeps what it has.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        overruled:
+          description: True if a person has resumed the cluster in spite of differences, so that the machine gets what the servers have.
+          type:
+            - boolean
+            - "null"
+        restore:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: The ID of the restore.
+      type: object
     Condition:
       description: Condition answers one question about a pool. Programs should decide by its status and reason; its message may be reworded.
       properties:
@@ -6675,6 +6889,51 @@ components:
           $ref: '#/components/schemas/Token'
       required:
         - secret
+      type: object
+    DefaultRepository:
+      description: DefaultRepository is where pools keep their backups unless they name a repository. Each pool has a restic repository of its own at URL/POOL. Its password is the hexadecimal HMAC-SHA256 of the pool's name, keyed with the secret without surrounding white space.
+      properties:
+        environment:
+          additionalProperties:
+            type: string
+          description: Variables for restic, such as AWS_ACCESS_KEY_ID. The values are templates. A pool's backups.environment overrides them.
+          type: object
+        secret:
+          description: The name of the secret from which the pools' passwords are derived. Machines get only the derived passwords.
+          type: string
+        url:
+          description: The storage as restic names it, such as s3:HOST/BUCKET/PREFIX or rest:URL. A template that may read secrets.
+          type: string
+      required:
+        - url
+        - secret
+        - environment
+      type: object
+    DefaultRepositoryInput:
+      additionalProperties: false
+      description: DefaultRepository is where pools keep their backups unless they name a repository. Each pool has a restic repository of its own at URL/POOL. Its password is the hexadecimal HMAC-SHA256 of the pool's name, keyed with the secret without surrounding white space.
+      properties:
+        environment:
+          additionalProperties:
+            maxLength: 1024
+            type: string
+          description: Variables for restic, such as AWS_ACCESS_KEY_ID. The values are templates. A pool's backups.environment overrides them.
+          maxProperties: 16
+          type:
+            - object
+            - "null"
+        secret:
+          description: The name of the secret from which the pools' passwords are derived. Machines get only the derived passwords.
+          maxLength: 63
+          type:
+            - string
+            - "null"
+        url:
+          description: The storage as restic names it, such as s3:HOST/BUCKET/PREFIX or rest:URL. A template that may read secrets.
+          maxLength: 1900
+          type:
+            - string
+            - "null"
       type: object
     DeletionInput:
       additionalProperties: false
@@ -7091,7 +7350,7 @@ components:
       description: Drill is a restore onto a temporary machine.
       properties:
         check:
-          description: 'A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. Default: the restore must succeed, and the services must start.'
+          description: A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. With it, the pool's checks are reported but cannot fail the drill. The services must stay up in either case, unless the script stops them.
           type: string
         of:
           description: The slot that the temporary machine stands in for. A drill sets it in the pool that it makes.
@@ -7109,7 +7368,7 @@ components:
       description: Drill is a restore onto a temporary machine.
       properties:
         check:
-          description: 'A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. Default: the restore must succeed, and the services must start.'
+          description: A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. With it, the pool's checks are reported but cannot fail the drill. The services must stay up in either case, unless the script stops them.
           maxLength: 65536
           type:
             - string
@@ -9287,6 +9546,94 @@ components:
         - KIND_REPLACE
         - KIND_LEAVE_DISK
       type: string
+    LastBackup:
+      description: LastBackup is an attempt to back a machine up before it is replaced, moved or deleted.
+      properties:
+        deadline:
+          description: The attempt fails if it has no result by this time.
+          format: date-time
+          type: string
+        draining:
+          description: True if the machine was draining when the attempt started. Otherwise it was still in service.
+          type: boolean
+        ended:
+          description: Unset while the attempt is under way.
+          format: date-time
+          type: string
+        error:
+          description: Why the attempt failed. While an attempt is under way, why the one before it failed.
+          type: string
+        started:
+          format: date-time
+          type: string
+      required:
+        - error
+        - draining
+      type: object
+    LastBackupInput:
+      additionalProperties: false
+      description: LastBackup is an attempt to back a machine up before it is replaced, moved or deleted.
+      properties:
+        deadline:
+          description: The attempt fails if it has no result by this time.
+          format: date-time
+          type:
+            - string
+            - "null"
+        draining:
+          description: True if the machine was draining when the attempt started. Otherwise it was still in service.
+          type:
+            - boolean
+            - "null"
+        ended:
+          description: Unset while the attempt is under way.
+          format: date-time
+          type:
+            - string
+            - "null"
+        error:
+          description: Why the attempt failed. While an attempt is under way, why the one before it failed.
+          type:
+            - string
+            - "null"
+        started:
+          format: date-time
+          type:
+            - string
+            - "null"
+      type: object
+    LastRestore:
+      description: LastRestore is what a cluster remembers of the latest restore of its state, also after it has resumed.
+      properties:
+        id:
+          description: The time of the restore in nanoseconds since 1970. Unlike the incarnation, it differs if one snapshot is restored twice.
+          pattern: ^-?[0-9]+$
+          type: string
+        index:
+          description: The log index of the snapshot's last change to a pool or a machine.
+          pattern: ^-?[0-9]+$
+          type: string
+        listed:
+          description: The providers that have listed all their instances since the restore.
+          items:
+            type: string
+          type: array
+        previous:
+          description: The ID of the last restore before the snapshot was taken, or 0.
+          pattern: ^-?[0-9]+$
+          type: string
+        unknown:
+          description: The instances that no machine's record accounts for, in order of ID.
+          items:
+            $ref: '#/components/schemas/UnknownInstance'
+          type: array
+      required:
+        - id
+        - previous
+        - index
+        - listed
+        - unknown
+      type: object
     LaunchRequest:
       description: LaunchRequest contains everything a provider needs to launch a machine except secrets, which are derived at launch.
       properties:
@@ -10331,6 +10678,9 @@ components:
         certificateSerial:
           description: The serial number of the latest certificate issued to the agent.
           type: string
+        comparison:
+          $ref: '#/components/schemas/Comparison'
+          description: How the machine compares with the cluster's state since that was restored from a snapshot.
         deadline:
           description: When the phase times out. Unset if it has no deadline.
           format: date-time
@@ -10364,6 +10714,9 @@ components:
         keyFingerprint:
           description: The SHA-256 of the agent's public key, recorded when the join token is first used.
           type: string
+        lastBackup:
+          $ref: '#/components/schemas/LastBackup'
+          description: The latest attempt to back the machine up before a planned replacement, move or deletion.
         lastReboot:
           $ref: '#/components/schemas/Reboot'
           description: The latest reboot request that has ended. If its boot ID is still the agent's, the machine did not reboot.
@@ -10525,6 +10878,11 @@ components:
           type:
             - string
             - "null"
+        comparison:
+          anyOf:
+            - $ref: '#/components/schemas/ComparisonInput'
+            - type: "null"
+          description: How the machine compares with the cluster's state since that was restored from a snapshot.
         deadline:
           description: When the phase times out. Unset if it has no deadline.
           format: date-time
@@ -10577,6 +10935,11 @@ components:
           type:
             - string
             - "null"
+        lastBackup:
+          anyOf:
+            - $ref: '#/components/schemas/LastBackupInput'
+            - type: "null"
+          description: The latest attempt to back the machine up before a planned replacement, move or deletion.
         lastReboot:
           anyOf:
             - $ref: '#/components/schemas/RebootInput'
@@ -13033,6 +13396,9 @@ components:
         apiVersion:
           description: Always provisionr/v1.
           type: string
+        defaultRepository:
+          $ref: '#/components/schemas/DefaultRepository'
+          description: The cluster's default repository from when the pool got its backups, or was last moved. It applies while spec.backups names neither a repository nor a secret. Output only.
         fleet:
           $ref: '#/components/schemas/FleetStatus'
           description: The state of the pool's lifetime and automatic scaling. Output only.
@@ -13145,6 +13511,11 @@ components:
               type: string
             - type: "null"
           description: Always provisionr/v1.
+        defaultRepository:
+          anyOf:
+            - $ref: '#/components/schemas/DefaultRepositoryInput'
+            - type: "null"
+          description: The cluster's default repository from when the pool got its backups, or was last moved. It applies while spec.backups names neither a repository nor a secret. Output only.
         fleet:
           anyOf:
             - $ref: '#/components/schemas/FleetStatusInput'
@@ -14908,6 +15279,75 @@ components:
         - data
         - zone
       type: object
+    Recovery:
+      description: Recovery is the time after a restore in which the cluster compares the snapshot with what providers and agents report.
+      properties:
+        compared:
+          description: Whether the leader has heard from all providers and agents.
+          type: boolean
+        differences:
+          description: What keeps the cluster from resuming by itself. At most 200 are listed, with the losses first.
+          items:
+            $ref: '#/components/schemas/RecoveryDifference'
+          type: array
+        ended:
+          description: When the cluster resumed. Not set before that.
+          format: date-time
+          type: string
+        omitted:
+          description: How many further differences there are.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        review:
+          description: The users, tokens and keys that are valid after all servers were lost. Nobody knows which of them had been deleted since the snapshot.
+          items:
+            $ref: '#/components/schemas/RecoveryDifference'
+          type: array
+        revived:
+          description: The users, tokens and keys that a running cluster had deleted or restricted, and that the restore brought back.
+          items:
+            $ref: '#/components/schemas/RecoveryDifference'
+          type: array
+        started:
+          format: date-time
+          type: string
+      required:
+        - compared
+        - differences
+        - omitted
+        - revived
+        - review
+      type: object
+    RecoveryDifference:
+      description: RecoveryDifference is one way in which a restored snapshot is, or may be, out of date.
+      properties:
+        kind:
+          description: What differs, for example machine, instance, pool, provider, run, user, token or key.
+          type: string
+        loss:
+          description: Whether resuming deletes a machine or data.
+          type: boolean
+        message:
+          description: How it differs, and what a person can do about it.
+          type: string
+        name:
+          type: string
+        onResume:
+          description: What happens to it when the cluster resumes.
+          type: string
+        pool:
+          description: The pool that it belongs to, if any.
+          type: string
+      required:
+        - kind
+        - name
+        - pool
+        - message
+        - onResume
+        - loss
+      type: object
     Remedy:
       description: Remedy is a suggested CLI command.
       properties:
@@ -15172,6 +15612,33 @@ components:
             - string
             - "null"
       type: object
+    ResumeClusterBody:
+      additionalProperties: false
+      properties:
+        dryRun:
+          description: Only report what resuming would do.
+          type:
+            - boolean
+            - "null"
+        fingerprint:
+          description: The fingerprint from a dry run. If set, the request is refused when resuming would now do something else.
+          type:
+            - string
+            - "null"
+      type: object
+    ResumeClusterResponse:
+      properties:
+        fingerprint:
+          description: Identifies what resuming does.
+          type: string
+        recovery:
+          $ref: '#/components/schemas/Recovery'
+          description: The differences, and what resuming does about each. Not set if the cluster was not waiting.
+        version:
+          $ref: '#/components/schemas/Version'
+      required:
+        - fingerprint
+      type: object
     ResumeRolloutBody:
       additionalProperties: false
       properties:
@@ -15316,6 +15783,28 @@ components:
           type:
             - integer
             - "null"
+      type: object
+    RevealRepositoryBody:
+      additionalProperties: false
+      properties: {}
+      type: object
+    RevealRepositoryResponse:
+      properties:
+        environment:
+          additionalProperties:
+            type: string
+          description: RESTIC_REPOSITORY, RESTIC_PASSWORD and the variables of backups.environment.
+          type: object
+        server:
+          description: The server on whose host the repository is a directory. Empty if it is elsewhere.
+          type: string
+        uid:
+          description: The UID of the pool, with which its own snapshots are tagged. Empty if the pool does not exist.
+          type: string
+      required:
+        - environment
+        - server
+        - uid
       type: object
     Revision:
       description: Revision is a pool's spec at one generation. The latest 20 are kept, not counting resizes, plus any that machines or an undo need.
@@ -16638,6 +17127,10 @@ components:
           type: string
         metadata:
           $ref: '#/components/schemas/Metadata'
+        restore:
+          description: The ID of the last restore of the cluster before the value was set, or 0. It tells apart two values that got the same revision.
+          pattern: ^-?[0-9]+$
+          type: string
         revision:
           description: Starts at 1 and increases with each new value. A machine's desired state contains only the name and revision.
           pattern: ^-?[0-9]+$
@@ -16647,6 +17140,7 @@ components:
         - ciphertext
         - keyVersion
         - earlier
+        - restore
       type: object
     SecretInfo:
       description: SecretInfo describes a secret without revealing its value.
@@ -16721,6 +17215,13 @@ components:
           anyOf:
             - $ref: '#/components/schemas/MetadataInput'
             - type: "null"
+        restore:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: The ID of the last restore of the cluster before the value was set, or 0. It tells apart two values that got the same revision.
         revision:
           anyOf:
             - pattern: ^-?[0-9]+$
@@ -17272,6 +17773,28 @@ components:
             - string
             - "null"
       type: object
+    SetDefaultRepositoryBody:
+      additionalProperties: false
+      properties:
+        move:
+          description: The pools that make their next backups there. Their snapshots stay in the earlier repository, where restores no longer look.
+          items:
+            type: string
+          maxItems: 1000
+          type:
+            - array
+            - "null"
+          uniqueItems: true
+        repository:
+          anyOf:
+            - $ref: '#/components/schemas/DefaultRepositoryInput'
+            - type: "null"
+          description: If it is not set, the cluster no longer has a default.
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
     SetLogLevelBody:
       additionalProperties: false
       properties:
@@ -17576,7 +18099,18 @@ components:
         inherited:
           description: True if a pool of the same name has made it that was deleted or is in another cluster, or the pool of startFrom. It never ages out.
           type: boolean
+        kept:
+          description: Why and for how long the snapshot is kept whatever backups.keep says. Empty for most snapshots.
+          type: string
+        lacks:
+          description: The entries of backups.paths that could not be saved. A restore leaves them as they are.
+          items:
+            type: string
+          type: array
         slot:
+          type: string
+        smallerThan:
+          description: 'If set, the snapshot is suspect: it has far less data than the earlier one with this ID. It is restored only if a person chooses it.'
           type: string
         time:
           description: When the backup began.
@@ -17586,6 +18120,9 @@ components:
         - id
         - slot
         - inherited
+        - smallerThan
+        - kept
+        - lacks
       type: object
     Spot:
       description: Spot requests capacity that the provider can reclaim.
@@ -18892,6 +19429,34 @@ components:
         - to
         - generation
         - fingerprint
+      type: object
+    UnknownInstance:
+      description: UnknownInstance is an instance of this cluster that the restored state lacks. It is kept until a person deletes it.
+      properties:
+        address:
+          description: Its address, if that is known. No new machine gets it.
+          type: string
+        deleted:
+          description: True once a person has asked for its deletion.
+          type: boolean
+        id:
+          description: The machine ID in its tags or its certificate.
+          type: string
+        obstacle:
+          description: Why it cannot be taken back into its slot. Empty until its agent has connected.
+          type: string
+        provider:
+          type: string
+        slot:
+          description: Its name, for example db-1, if that is known.
+          type: string
+      required:
+        - id
+        - provider
+        - slot
+        - address
+        - obstacle
+        - deleted
       type: object
     UpdateLockBody:
       additionalProperties: false
@@ -20211,6 +20776,9 @@ components:
         reason:
           description: Explains the state.
           type: string
+        restoredState:
+          description: The state that the run had in a restored snapshot. While this is set, the run is paused until a person resumes or cancels it.
+          type: string
         revision:
           description: Increases with every change of this record.
           pattern: ^-?[0-9]+$
@@ -20258,6 +20826,7 @@ components:
         - selected
         - parent
         - writtenFor
+        - restoredState
       type: object
     WorkflowRunInput:
       additionalProperties: false
@@ -20309,6 +20878,11 @@ components:
             - "null"
         reason:
           description: Explains the state.
+          type:
+            - string
+            - "null"
+        restoredState:
+          description: The state that the run had in a restored snapshot. While this is set, the run is paused until a person resumes or cancels it.
           type:
             - string
             - "null"
