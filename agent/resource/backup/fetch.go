@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -35,6 +34,9 @@ func (j *Job) fetch(ctx context.Context, id string) (*journal, error) {
 	if s.ID == "" {
 		return nil, fmt.Errorf("%w %s: see `provisionr backup list %s`", errNoSnapshot, id, j.original().Machine.Name)
 	}
+	if id == latest && s.smallerThan != "" {
+		return nil, errors.New("the latest backup is not restored, because " + j.suspicion(s))
+	}
 	n, err := j.newJournal(s)
 	if err := cmp.Or(err, j.discard()); err != nil {
 		return nil, err
@@ -61,11 +63,10 @@ func (j *Job) newJournal(s snapshot) (*journal, error) {
 	n := &journal{Snapshot: s, Services: j.want().Services}
 	name := workPrefix + time.Now().UTC().Format("20060102-150405.000")
 	for i, path := range j.want().Paths {
-		if !n.isDump() && !slices.ContainsFunc(s.Paths, func(saved string) bool { return within(path, saved) }) {
-			if j.want().DrillOf != "" {
-				return nil, fmt.Errorf("snapshot %s does not have %s", s.ID, path)
+		if !n.isDump() && !s.holds(path) {
+			if err := j.leaveOut(s, path); err != nil {
+				return nil, err
 			}
-			j.say("%s stays as it is: the snapshot does not have it", path)
 			continue
 		}
 		if err := j.checkReplaceable(path); err != nil {
@@ -85,30 +86,67 @@ func (j *Job) newJournal(s snapshot) (*journal, error) {
 	return n, nil
 }
 
+// leaveOut says that a restore does not touch a path which its snapshot lacks. For a drill that is a failure.
+func (j *Job) leaveOut(s snapshot, path string) error {
+	if j.want().DrillOf != "" {
+		return fmt.Errorf("snapshot %s does not have %s", s.ID, path)
+	}
+	j.say("%s stays as it is: the snapshot does not have it", path)
+	return nil
+}
+
 func (j *Job) download(ctx context.Context, n *journal) error {
-	r, err := j.repository(ctx)
+	r, err := j.repositoryOf(ctx, n.Snapshot)
 	if err := cmp.Or(err, j.advance(n, fetching)); err != nil {
 		return err
 	}
+	sparse := r.restoresSparse(ctx)
 	for i, p := range n.Places {
 		err := cmp.Or(os.MkdirAll(filepath.Dir(p.Work), 0o755), os.Mkdir(p.Work, 0o700))
 		// Without a lock, a repository that is full or may only be read will do.
 		args := []string{"restore", n.Snapshot.ID, "--no-lock", "--verify", "--target=" + p.fetched("")}
+		if sparse {
+			args = append(args, "--sparse")
+		}
 		switch {
 		case err != nil:
 		case !n.isDump():
 			for _, path := range append(j.accountFiles(), p.Path) {
 				args = append(args, "--include="+path)
 			}
-			if err = r.run(ctx, nil, j.Out, args...); err == nil {
-				err = j.renumber(p)
+			if err = r.run(ctx, nil, j.Out, args...); err == nil && !sparse {
+				if err := digHoles(ctx, p.fetched("")); err != nil {
+					j.say("sparse files in %s may take their full size: %v", p.Path, err)
+				}
 			}
 		case i == 0:
 			err = r.run(ctx, nil, j.Out, args...)
 		}
-		if err != nil {
+		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
 			return err
 		}
+	}
+	if n.isDump() {
+		return nil
+	}
+	if err := j.dropEmptyPlaces(n); err != nil {
+		return err
+	}
+	return n.each(j.renumber)
+}
+
+// dropEmptyPlaces takes the paths out of a restore for which no data has arrived. A snapshot of an earlier release has no verdict on that.
+func (j *Job) dropEmptyPlaces(n *journal) error {
+	var filled []place
+	for _, p := range n.Places {
+		if j.hasDataUnder(p.fetched(""), p.Path) {
+			filled = append(filled, p)
+		} else if err := cmp.Or(j.leaveOut(n.Snapshot, p.Path), os.RemoveAll(p.Work)); err != nil {
+			return err
+		}
+	}
+	if n.Places = filled; filled == nil {
+		return fmt.Errorf("it has no data in any of backups.paths: choose another from `provisionr backup list %s`", j.original().Machine.Name)
 	}
 	return nil
 }

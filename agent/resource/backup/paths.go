@@ -74,22 +74,32 @@ func (j *Job) checkSource(path string) error {
 	if err == nil && !j.hasData(path) {
 		err = fmt.Errorf("%s has no data", path)
 	}
-	return because("no snapshot was made", err)
+	return err
 }
 
 // notData reports whether an entry of a directory belongs to the file system or to a restore.
 func notData(name string) bool { return name == "lost+found" || strings.HasPrefix(name, workPrefix) }
 
+// isData reports whether a file within a path belongs neither to the file system nor to the manifest.
+func (j *Job) isData(path, file string) bool {
+	ofManifest := func(f *agentv1.File) bool { return f.Path == file && !f.IfMissing }
+	names := strings.Split(strings.TrimPrefix(file, path), "/")
+	return !slices.ContainsFunc(names, notData) && !slices.ContainsFunc(j.State.Pool.GetFiles(), ofManifest)
+}
+
 // hasData reports whether a path has a file that the pool has not written. What cannot be read counts as data.
-func (j *Job) hasData(path string) bool {
-	found := filepath.WalkDir(resolved(path), func(name string, d fs.DirEntry, err error) error {
+func (j *Job) hasData(path string) bool { return j.hasDataUnder("", resolved(path)) }
+
+// hasDataUnder is hasData for the copy of a path in another directory.
+func (j *Job) hasDataUnder(root, path string) bool {
+	found := filepath.WalkDir(root+path, func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
 			return err
 		case d.IsDir() && notData(d.Name()):
 			return fs.SkipDir
-		case d.Type().IsRegular() && !slices.ContainsFunc(j.State.Pool.GetFiles(), func(f *agentv1.File) bool { return f.Path == name && !f.IfMissing }):
+		case d.Type().IsRegular() && j.isData(path, strings.TrimPrefix(name, root)):
 			return fs.ErrExist
 		}
 		return nil

@@ -33,6 +33,12 @@ type record struct {
 	// Known is the hash of the repository that was last opened, and Tried that of all settings at the last attempt.
 	Known, Tried   string
 	Opened, Pruned time.Time
+	// Judged is the last snapshot whose verdicts are stored. Sizes saves reading it again, and those that it was compared with.
+	Judged string
+	Sizes  map[string]sizes
+	// Suspect and Notes are what people are told about it.
+	Suspect string
+	Notes   []string
 
 	OpenError, SaveError, PruneError string
 }
@@ -72,6 +78,9 @@ func (j *Job) Report() *agentv1.BackupReport {
 	if r.In == report.Repository {
 		report.Snapshot, report.Time = r.Snapshot, timestamppb.New(r.Time)
 	}
+	if !r.Lost {
+		report.Suspect, report.Notes = r.Suspect, r.Notes
+	}
 	return report
 }
 
@@ -83,7 +92,7 @@ func (j *Job) Tend(ctx context.Context) error {
 	err := j.alone(ctx, func(ctx context.Context) error {
 		r := j.record()
 		if r.Begun {
-			return j.conclude(ctx, errors.New("it was killed, or the machine went down"), nil)
+			return j.conclude(cmp.Or(errors.New("it was killed, or the machine went down"), j.resume(ctx, nil)))
 		}
 		if !j.saves() {
 			return nil

@@ -27,7 +27,7 @@ func (j *Job) save(ctx context.Context) error {
 		j.say("%s is not backed up", j.State.Machine.GetName())
 		return nil
 	}
-	r, err := j.prepare(ctx)
+	a, err := j.prepare(ctx)
 	if err != nil {
 		return cmp.Or(err, j.note(func(r *record) { r.SaveError = j.text(err) }))
 	}
@@ -40,13 +40,17 @@ func (j *Job) save(ctx context.Context) error {
 		err = j.stop(ctx, j.want().Stop)
 	}
 	if err == nil {
-		err = r.backUp(ctx)
+		err = a.backUp(ctx)
 	}
-	return j.conclude(ctx, err, running)
+	errResume := j.resume(ctx, running)
+	if err == nil {
+		err = a.judge(ctx)
+	}
+	return j.conclude(cmp.Or(err, errResume))
 }
 
 // prepare finds what would fail before a service is disturbed.
-func (j *Job) prepare(ctx context.Context) (*repository, error) {
+func (j *Job) prepare(ctx context.Context) (*attempt, error) {
 	half, _ := j.halfLoaded().Read() // The record beside it would fail too.
 	if why := cmp.Or(j.unfinished(), half); why != "" {
 		return nil, errors.New(why)
@@ -58,50 +62,70 @@ func (j *Job) prepare(ctx context.Context) (*repository, error) {
 	if err == nil && (len(j.want().Stop) > 0 || j.want().Before != "") {
 		err = r.run(ctx, nil, nil, "cat", "config") // This waits for a prune.
 	}
-	return r, err
+	if err != nil {
+		return nil, err
+	}
+	filter := []string{"--tag=pool=" + j.State.Machine.GetPool()}
+	if !j.want().FirstOnly {
+		filter = append(filter, "--host="+j.State.Machine.GetName())
+	}
+	listing, err := r.snapshots(ctx, filter...)
+	own := slices.DeleteFunc(annotate(listing), func(s snapshot) bool { return !slices.Contains(s.Tags, j.uidTag()) })
+	return &attempt{repository: r, earlier: own, gaps: map[string]string{}}, err
 }
 
-// conclude does what follows every backup, and notes the first failure.
-func (j *Job) conclude(ctx context.Context, err error, stopped []string) error {
+// resume does what follows every backup, and returns the first failure.
+func (j *Job) resume(ctx context.Context, stopped []string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), afterWithin)
 	defer cancel()
-	err = cmp.Or(err, j.start(ctx, stopped), j.script(ctx, "after", j.want().After, nil, nil))
+	return cmp.Or(j.start(ctx, stopped), j.script(ctx, "after", j.want().After, nil, nil))
+}
+
+// conclude notes how a backup has ended.
+func (j *Job) conclude(err error) error {
 	return cmp.Or(err, j.note(func(r *record) { r.Begun, r.SaveError = false, j.text(err) }))
 }
 
 var savedLine = regexp.MustCompile(`(?m)^snapshot ([0-9a-f]{8}) saved`)
 
-func (r *repository) backUp(ctx context.Context) (err error) {
-	for _, path := range r.want().Paths {
-		if err := r.checkSource(path); err != nil {
-			return err
+// backUp makes a snapshot of the paths that can be saved. A dump stands for all paths, so it needs all of them.
+func (a *attempt) backUp(ctx context.Context) (err error) {
+	a.made = snapshot{Time: time.Now(), Hostname: a.State.Machine.GetName(), Tags: append(a.tags(), makerTag+a.maker())}
+	for _, path := range a.want().Paths {
+		if err := a.checkSource(path); err != nil {
+			a.gaps[path] = err.Error()
+		} else {
+			a.made.Paths = append(a.made.Paths, path)
 		}
 	}
-	args := []string{"backup", "--host=" + r.State.Machine.GetName()}
-	for _, tag := range r.tags() {
+	if len(a.gaps) > 0 && (a.made.Paths == nil || a.want().Dump != "") {
+		return errors.New("no snapshot was made: " + a.describeGaps())
+	}
+	args := []string{"backup", "--host=" + a.made.Hostname}
+	for _, tag := range a.made.Tags {
 		args = append(args, "--tag="+tag)
 	}
 	var said tail
-	began, out := time.Now(), io.MultiWriter(&said, r.Out)
-	if r.want().Dump != "" {
-		err = r.pipeDump(ctx, out, append(args, "--stdin", "--stdin-filename="+dumpName[1:]))
+	out := io.MultiWriter(&said, a.Out)
+	if a.want().Dump != "" {
+		err = a.pipeDump(ctx, out, append(args, "--stdin", "--stdin-filename="+dumpName[1:]))
 	} else {
-		for _, pattern := range append([]string{workPrefix + "*"}, r.want().Exclude...) {
+		for _, pattern := range append([]string{workPrefix + "*"}, a.want().Exclude...) {
 			args = append(args, "--exclude="+pattern)
 		}
-		err = r.run(ctx, nil, out, slices.Concat(args, r.want().Paths, r.accountFiles())...)
+		err = a.run(ctx, nil, out, slices.Concat(args, a.made.Paths, a.accountFiles())...)
 	}
-	switch saved := savedLine.FindStringSubmatch(said.String()); {
+	saved := savedLine.FindStringSubmatch(said.String())
+	switch {
 	case saved == nil && says(err, saysFull):
 		return fmt.Errorf("the repository is full: give it more space, or lower backups.keep (%w)", err)
 	case saved == nil:
 		return because("no snapshot was made", cmp.Or(err, errors.New("restic names none")))
-	case err == nil || onlyVanished(err):
-		return r.noteSnapshot(saved[1], began)
-	case r.withdraw(ctx, saved[1]) != nil:
-		return fmt.Errorf("snapshot %s lacks files, and should be forgotten: %w", saved[1], err)
 	}
-	return because("the snapshot was withdrawn, because it lacks files", err)
+	if a.made.ID = saved[1]; err != nil && !a.noteUnreadable(err) {
+		return a.reject(ctx, because("it lacks files", err))
+	}
+	return nil
 }
 
 // withdraw forgets a snapshot or, where nothing may be removed, adds one whose tag says that it does not count.
@@ -113,18 +137,28 @@ func (r *repository) withdraw(ctx context.Context, id string) error {
 	return r.run(ctx, strings.NewReader(id), nil, "backup", "--stdin", "--host="+m.Name, "--tag=pool="+m.Pool, "--tag="+withdrawsTag+id)
 }
 
-// onlyVanished reports whether restic complains only of files that were deleted while it ran.
-func onlyVanished(err error) bool {
+// noteUnreadable adds a gap for each path with a file that restic could not read. A file that was deleted while it ran is no gap.
+// It reports whether the two explain all of restic's failure.
+func (a *attempt) noteUnreadable(err error) (explained bool) {
 	e, ok := errors.AsType[*resticError](err)
 	if !ok || e.stderr.cut {
 		return false
 	}
 	for line := range strings.Lines(e.stderr.String()) {
-		if strings.HasPrefix(line, "error") && !strings.Contains(line, "no such file or directory") {
-			return false
+		if strings.Contains(line, "no such file or directory") {
+			explained = true
+		} else if strings.HasPrefix(line, "error") {
+			i := slices.IndexFunc(a.sources(), func(path string) bool {
+				return strings.Contains(line, " "+path+"/") || strings.Contains(line, " "+path+":")
+			})
+			if i < 0 {
+				return false
+			}
+			path, cause := a.sources()[i], strings.TrimSpace(strings.TrimPrefix(line, "error:"))
+			a.gaps[path], explained = cmp.Or(a.gaps[path], "not all of "+path+" can be read: "+cause), true
 		}
 	}
-	return strings.Contains(e.stderr.String(), "no such file or directory")
+	return explained
 }
 
 // pipeDump feeds a dump to restic, which makes a snapshot of whatever it has when its input ends. So that ends only after a success.

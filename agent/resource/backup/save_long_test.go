@@ -73,7 +73,7 @@ func TestLostRepositoryIsNotMadeAgain(t *testing.T) {
 func TestSnapshotThatLacksFilesDoesNotCount(t *testing.T) {
 	r := newRig(t)
 	r.do("save")
-	r.Paths = append(r.Paths, "/proc/self/mem") // Reading it is an I/O error.
+	r.Paths = []string{"/proc/self/mem"} // Reading it is an I/O error.
 	for _, r.Keep = range []map[string]uint32{r.Keep, nil} {
 		r.fails("run", "was withdrawn")
 		if all, err := r.candidates(t.Context()); len(all) != 1 || all[0].ID != r.Report().Snapshot {

@@ -6,8 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -18,8 +16,6 @@ const (
 	latest = "latest"
 	// tendedTag marks the snapshots of pools that may prune.
 	tendedTag = "pruned"
-	// withdrawsTag precedes the ID of a snapshot that lacks files.
-	withdrawsTag = "withdraws="
 	// pruneEvery is a little less than a day, so that daily backups are each followed by one.
 	pruneEvery = 20 * time.Hour
 )
@@ -30,6 +26,14 @@ type snapshot struct {
 	Time        time.Time
 	Hostname    string
 	Paths, Tags []string
+
+	// InStartRepository is set if the snapshot is in the separate repository of the pool that this one starts from.
+	InStartRepository bool
+
+	// [annotate] fills these in from the verdicts.
+	Lacks       []string
+	smallerThan string
+	shrankAfter time.Time
 }
 
 func (j *Job) uidTag() string { return "uid=" + j.want().Uid }
@@ -52,8 +56,8 @@ func (r *repository) snapshots(ctx context.Context, filter ...string) (all []sna
 	return all, because("cannot list the snapshots", err)
 }
 
-// candidates returns the snapshots that this machine can be restored to. A repository that does not exist has none.
-func (j *Job) candidates(ctx context.Context) ([]snapshot, error) {
+// candidatesInRepository returns the [Job.candidates] in one repository. A repository that does not exist has none.
+func (j *Job) candidatesInRepository(ctx context.Context) ([]snapshot, error) {
 	r, err := j.repository(ctx)
 	if err == nil {
 		err = r.reach(ctx)
@@ -71,15 +75,7 @@ func (j *Job) candidates(ctx context.Context) ([]snapshot, error) {
 		}
 	}
 	all, err := r.snapshots(ctx, filter...)
-	void := map[string]bool{}
-	for _, s := range all {
-		for _, tag := range s.Tags {
-			if id, ok := strings.CutPrefix(tag, withdrawsTag); ok {
-				void[id], void[s.ID] = true, true
-			}
-		}
-	}
-	return slices.DeleteFunc(all, func(s snapshot) bool { return void[s.ID] }), err
+	return annotate(all), err
 }
 
 // pick returns the snapshot with an ID, or one without an ID. The latest is this pool's if there is one: a copy of the pool in another
@@ -102,8 +98,12 @@ func (j *Job) list(ctx context.Context) error {
 		return err
 	}
 	var entries []map[string]any
+	kept := j.kept(all, time.Now())
 	for _, s := range all {
-		entries = append(entries, map[string]any{"id": s.ID, "slot": s.Hostname, "time": s.Time, "inherited": !slices.Contains(s.Tags, j.uidTag())})
+		entries = append(entries, map[string]any{
+			"id": s.ID, "slot": s.Hostname, "time": s.Time, "inherited": !slices.Contains(s.Tags, j.uidTag()),
+			"smallerThan": s.smallerThan, "kept": kept[s.ID], "lacks": s.Lacks,
+		})
 	}
 	return json.NewEncoder(j.Out).Encode(map[string]any{"snapshots": entries, "latest": j.pick(all, latest).ID})
 }
@@ -131,20 +131,16 @@ func (j *Job) forget(ctx context.Context, last record) error {
 	if err != nil {
 		return err
 	}
-	all, err := r.snapshots(ctx, "--tag="+tendedTag)
-	earlier := slices.DeleteFunc(all, func(s snapshot) bool {
+	all, err := r.snapshots(ctx, "--tag="+tendedTag, "--tag="+j.uidTag(), "--tag="+verdictsTag+j.want().Uid)
+	earlier := slices.DeleteFunc(slices.Clone(all), func(s snapshot) bool {
 		order := cmp.Or(cmp.Compare(s.Hostname, j.State.Machine.GetName()), slices.Compare(s.Tags, j.tags()))
-		return order >= 0 || time.Since(s.Time) > j.want().MaxAge.AsDuration()
+		return order >= 0 || !slices.Contains(s.Tags, tendedTag) || time.Since(s.Time) > j.want().MaxAge.AsDuration()
 	})
 	if err != nil || slices.ContainsFunc(earlier, func(s snapshot) bool { return slices.Contains(s.Tags, j.uidTag()) }) {
 		return err
 	}
-	args := []string{"forget", "--tag=" + j.uidTag(), "--group-by=host,paths"}
-	for _, unit := range slices.Sorted(maps.Keys(j.want().Keep)) {
-		args = append(args, fmt.Sprintf("--keep-%s=%d", unit, j.want().Keep[unit]))
-	}
 	due := time.Since(last.Pruned) > pruneEvery || last.SaveError != ""
-	if err := r.run(ctx, nil, nil, args...); err != nil || len(earlier) > 0 || !due {
+	if err := r.expire(ctx, all); err != nil || len(earlier) > 0 || !due {
 		return err
 	}
 	j.say("pruning the repository")

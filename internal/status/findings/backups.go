@@ -32,8 +32,12 @@ func Backups(s *provisionrv1.BackupStatus, now time.Time) string {
 	} else if s.Without > 0 {
 		saved += fmt.Sprintf(", but there is no backup of %d of the %d machines", s.Without, s.Slots)
 	}
+	if s.OnOwnDisk && s.Oldest != nil {
+		saved += ", only to a directory on the machine"
+	}
 	if s.Restored != nil {
 		restored = fmt.Sprintf("last restored successfully %s ago, in a drill of %s", Span(now.Sub(s.Restored.AsTime())), Span(s.Took.AsDuration()))
+		restored += drillScope(s)
 	}
 	if s.FailedDrill != "" {
 		restored += "; a drill has failed, in run " + s.FailedDrill

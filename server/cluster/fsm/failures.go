@@ -31,6 +31,8 @@ func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 			a.failureEvent("DiskLow", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
 		case w.GetSubject() == poolview.BackupFailed:
 			a.failureEvent("DataBackupFailed", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
+		case w.GetSubject() == poolview.BackupSuspect:
+			a.failureEvent("DataBackupSuspect", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
 		case strings.HasPrefix(w.GetSubject(), "certificate/"):
 			a.failureEvent("CertificateOverdue", m.GetSpec().GetSlot()+": "+w.GetCause(), true, m, w)
 		}

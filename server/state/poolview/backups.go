@@ -17,13 +17,18 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/repository"
 )
 
 // The subjects of a [BackupWarning]. The first also names the proof.
 const (
 	BackupOverdue = "backup"
 	BackupFailed  = "job/backup"
+	BackupSuspect = "job/backup-size"
 )
+
+// maxBackupNotes is the number of notes after which a pool's status leaves out those of further slots.
+const maxBackupNotes = 6
 
 // BackedUp yields the slots of a pool that are to be backed up.
 func BackedUp(s *state.Snapshot, p *provisionrv1.Pool) iter.Seq[*provisionrv1.Slot] {
@@ -62,6 +67,10 @@ func BackupWarning(s *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Mach
 	}
 	if maxAge := spec.Backups(p.GetSpec()).MaxAge.AsDuration(); due(cmp.Or(last.Time, last.Since).AsTime().Add(maxAge)) {
 		w.Subject, w.Cause = BackupOverdue, strings.TrimSuffix("none is younger than "+spec.FormatDuration(maxAge)+": "+w.Cause, ": ")
+	}
+	if w.Cause == "" {
+		w.Subject, w.Cause = BackupSuspect, m.GetStatus().GetFacts().GetBackup().GetSuspect()
+		w.Next, w.Command = "no new machine and no drill starts from it", "provisionr backup list "+slot.GetMetadata().GetName()
 	}
 	if w.Cause == "" {
 		return nil
@@ -107,7 +116,7 @@ func backupStatus(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.BackupS
 	if !spec.BackedUp(p.GetSpec()) || p.GetSpec().GetSize() == 0 {
 		return nil
 	}
-	status := &provisionrv1.BackupStatus{}
+	status := &provisionrv1.BackupStatus{OnOwnDisk: OnOwnDisk(s, p)}
 	for slot := range BackedUp(s, p) {
 		status.Slots++
 		if at := slot.GetBackup().GetTime(); at == nil {
@@ -116,8 +125,23 @@ func backupStatus(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.BackupS
 			status.Oldest = at
 		}
 	}
+	status.Notes = backupNotes(s, p)
 	addDrills(status, s, p)
 	return status
+}
+
+// backupNotes returns what a pool's machines say about kept snapshots and about data that is not saved.
+func backupNotes(s *state.Snapshot, p *provisionrv1.Pool) (all []string) {
+	for slot := range BackedUp(s, p) {
+		notes := s.Machine(slot.GetHolder()).GetStatus().GetFacts().GetBackup().GetNotes()
+		if len(notes) > 0 && len(all) >= maxBackupNotes {
+			return append(all, "more machines have such notes, which each of their backups prints")
+		}
+		for _, note := range notes {
+			all = append(all, slot.GetMetadata().GetName()+": "+note)
+		}
+	}
+	return all
 }
 
 // addDrills reads the drills of a pool's latest snapshots from the history, which keeps the last success of each workflow.
@@ -133,6 +157,7 @@ func addDrills(status *provisionrv1.BackupStatus, s *state.Snapshot, p *provisio
 			failed[slot] = r.GetMetadata().GetName()
 		case r.State == runstate.Succeeded && !slices.ContainsFunc(r.Steps, skipped):
 			status.Restored, status.Took = r.Ended, durationpb.New(r.Ended.AsTime().Sub(r.Started.AsTime()))
+			status.Shown, status.NotShown = drillResult(r)
 			failed[slot], failed[""] = "", ""
 		}
 	}
@@ -143,6 +168,10 @@ func addDrills(status *provisionrv1.BackupStatus, s *state.Snapshot, p *provisio
 
 // BackupAges says how old the backups are of slots that are about to lose data. It says nothing of a pool without backups.
 func BackupAges(s *state.Snapshot, p *provisionrv1.Pool, now time.Time, slots ...string) (lines []string) {
+	if spec.BackedUp(p.GetSpec()) && OnOwnDisk(s, p) {
+		const format = "there is no backup of %s that is known to outlast the machine: the repository is its directory %s"
+		return []string{fmt.Sprintf(format, text.Few(slots), spec.Backups(p.GetSpec()).Repository)}
+	}
 	var with, without []string
 	var oldest time.Duration
 	for _, name := range slots {
@@ -156,11 +185,7 @@ func BackupAges(s *state.Snapshot, p *provisionrv1.Pool, now time.Time, slots ..
 		lines = append(lines, fmt.Sprintf("there is no backup of %s: `provisionr backup run %s` makes one", text.Few(without), p.GetMetadata().GetName()))
 	}
 	if with != nil {
-		line := fmt.Sprintf("the last backup of %s is %s old", text.Few(with), findings.Span(oldest))
-		if OnOwnDisk(s, p) {
-			line += ", and is lost with the machine unless its directory is kept or shared"
-		}
-		lines = append(lines, line)
+		lines = append(lines, fmt.Sprintf("the last backup of %s is %s old", text.Few(with), findings.Span(oldest)))
 	}
 	return lines
 }
@@ -176,7 +201,7 @@ func LastSafeBackup(s *state.Snapshot, slot string) *timestamppb.Timestamp {
 
 // OnOwnDisk reports whether a pool's repository is a directory that is not known to be outside its machines.
 func OnOwnDisk(s *state.Snapshot, p *provisionrv1.Pool) bool {
-	dir := spec.Backups(p.GetSpec()).GetRepository()
+	dir := repository.Backups(s, p).GetRepository()
 	elsewhere := func(provider string) bool { return s.Provider(provider).GetSpec().GetLocal() == nil }
 	return strings.HasPrefix(dir, "/") && (dir != spec.LocalRepository || slices.ContainsFunc(spec.Providers(p.GetSpec()), elsewhere))
 }

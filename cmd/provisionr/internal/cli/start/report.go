@@ -52,6 +52,8 @@ type poolLine struct {
 	UpToDate uint32 `json:"upToDate"`
 	Message  string `json:"message,omitempty"`
 	Backups  string `json:"backups,omitempty"`
+
+	BackupNotes []string `json:"backupNotes,omitempty"`
 }
 
 func (s survey) report(now time.Time) report {
@@ -79,7 +81,7 @@ func (s survey) report(now time.Time) report {
 		r.Pools = append(r.Pools, poolLine{
 			Name: name, State: status.GetState(), Size: pool.GetSpec().GetSize(), Ready: findings.Ready(status), UpToDate: findings.UpToDate(status),
 			Message: cmp.Or(status.GetMessage(), strings.Join(status.GetOutlook(), "; ")),
-			Backups: findings.Backups(status.GetBackups(), now),
+			Backups: findings.Backups(status.GetBackups(), now), BackupNotes: status.GetBackups().GetNotes(),
 		})
 	}
 	for _, run := range s.cluster.Runs {

@@ -120,6 +120,9 @@ func (s screen) pools(pools []poolLine, partial bool) {
 	s.section("Backups", len(backedUp), maxPools, func(n int) {
 		for _, p := range backedUp[:n] {
 			fmt.Fprintf(s, "  %s: %s\n", p.Name, p.Backups)
+			for _, note := range p.BackupNotes {
+				fmt.Fprintf(s, "    %s\n", render.Clean(note))
+			}
 		}
 	})
 }

@@ -1,0 +1,92 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+)
+
+// maxLinks bounds the links that are named. The others are counted.
+const maxLinks = 3
+
+// sizes has the bytes that a snapshot holds of each source. A source without any file of data has no entry.
+type sizes map[string]int64
+
+// contents is what a snapshot really holds.
+type contents struct {
+	sizes sizes
+	// links counts those that lead to data outside the snapshot, and linkNotes names the first of them.
+	links     int
+	linkNotes []string
+}
+
+// sources returns the names under which a snapshot has the data.
+func (j *Job) sources() []string {
+	if j.want().Dump != "" {
+		return []string{dumpName}
+	}
+	return j.want().Paths
+}
+
+// contents reads the list of a snapshot's files, which may be too long to keep in memory.
+func (r *repository) contents(ctx context.Context, id string) (contents, error) {
+	listing, out := io.Pipe()
+	ended := make(chan error)
+	go func() {
+		err := r.run(ctx, nil, out, "ls", "--json", "--no-lock", id)
+		out.Close()
+		ended <- err
+	}()
+	c, err := r.readContents(listing)
+	listing.Close()
+	return c, because("cannot list the files of snapshot "+id, cmp.Or(<-ended, err))
+}
+
+func (j *Job) readContents(listing io.Reader) (contents, error) {
+	c := contents{sizes: sizes{}}
+	for entries := json.NewDecoder(listing); ; {
+		var e struct {
+			Type, Path string
+			Size       int64
+		}
+		if err := entries.Decode(&e); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return c, err
+		}
+		for _, source := range j.sources() {
+			switch {
+			case !within(e.Path, source):
+			case e.Type == "file" && j.isData(source, e.Path):
+				c.sizes[source] += e.Size
+			case e.Type == "symlink" && j.leadsOutside(e.Path):
+				if c.links++; c.links <= maxLinks {
+					c.linkNotes = append(c.linkNotes,
+						fmt.Sprintf("%s is a link to %s, which is not saved: add that to backups.paths", e.Path, resolved(e.Path)))
+				}
+			}
+		}
+	}
+	if c.links > maxLinks {
+		c.linkNotes = append(c.linkNotes, fmt.Sprintf("%d links in all lead to data that is not saved", c.links))
+	}
+	return c, nil
+}
+
+// systemDirs hold what every machine gets from its packages or its kernel.
+var systemDirs = []string{"/bin", "/dev", "/lib", "/proc", "/run", "/sbin", "/sys", "/usr/bin", "/usr/lib", "/usr/lib64", "/usr/sbin", "/usr/share"}
+
+// leadsOutside reports whether a link leads to data that is in none of the paths.
+func (j *Job) leadsOutside(link string) bool {
+	target, err := filepath.EvalSymlinks(link)
+	holdsTarget := func(dir string) bool { return within(target, resolved(dir)) }
+	if err != nil || slices.ContainsFunc(j.want().Paths, holdsTarget) || slices.ContainsFunc(systemDirs, holdsTarget) {
+		return false
+	}
+	return j.hasData(target)
+}

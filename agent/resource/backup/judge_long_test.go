@@ -1,0 +1,133 @@
+//go:build machine && long
+
+package backup
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// listed returns the snapshots as the servers read them.
+func (r *rig) listed() []*provisionrv1.Snapshot {
+	var out strings.Builder
+	j, list := *r.Job, &provisionrv1.ListSnapshotsResponse{}
+	j.Out = &out
+	r.must(j.Do(r.t.Context(), "list"))
+	r.must(protojson.Unmarshal([]byte(out.String()), list))
+	return list.Snapshots
+}
+
+// saveAsEarlierRelease makes a snapshot without verdicts and without the tag of its machine.
+func (r *rig) saveAsEarlierRelease(options ...string) {
+	repo, err := r.repository(r.t.Context())
+	r.must(err)
+	r.must(repo.open(r.t.Context()))
+	args := []string{"backup", "--host=db-1", "--tag=pool=db,uid=u1,pruned"}
+	r.must(repo.run(r.t.Context(), nil, nil, slices.Concat(args, options, r.Paths, r.accountFiles())...))
+}
+
+func (r *rig) addExcludedPaths() {
+	r.sh("mkdir -p cache/uploads logs; echo saved | tee cache/uploads/f logs/f.log")
+	r.Paths, r.Exclude = append(r.Paths, r.dir+"/cache/uploads", r.dir+"/logs"), []string{"cache", "*.log"}
+}
+
+func (r *rig) restoresAllButExcludedPaths() {
+	r.sh("echo later | tee data/f cache/uploads/f logs/f.log")
+	r.do("restore")
+	r.prints("cat data/f cache/uploads/f logs/f.log; ls -A cache", "saved\nlater\nlater\nuploads")
+}
+
+func TestPathsThatAreNotSavedAreNamedAndBlockNoOther(t *testing.T) {
+	r := newRig(t)
+	r.addExcludedPaths()
+	r.mount("outer/inner")
+	r.Paths = append(r.Paths, r.dir+"/missing", r.dir+"/outer", "/proc/self/mem")
+	r.fails("save", "has the other paths")
+	for _, path := range r.Paths[1:] {
+		if report := r.Report(); !strings.Contains(report.Error, path) || report.Snapshot != "" {
+			t.Errorf("%s: %v", path, report)
+		}
+	}
+	r.restoresAllButExcludedPaths()
+}
+
+func TestOldSnapshotEmptiesNoPathThatItLacks(t *testing.T) {
+	r := newRig(t)
+	r.addExcludedPaths()
+	r.saveAsEarlierRelease("--exclude=cache", "--exclude=*.log")
+	r.restoresAllButExcludedPaths()
+}
+
+func TestLinkToUnsavedDataIsNamed(t *testing.T) {
+	r := newRig(t)
+	r.sh("mkdir wal; touch wal/1; ln -s ../wal /bin/sh ../nowhere data/; ln -s f data/inside")
+	r.do("save")
+	if notes := r.Report().Notes; len(notes) != 1 || !strings.Contains(notes[0], "data/wal is a link to "+r.dir+"/wal") {
+		t.Error(notes)
+	}
+}
+
+func TestLastSnapshotOfAnEarlierMachineIsKept(t *testing.T) {
+	r := newRig(t)
+	r.saveAsEarlierRelease()
+	r.do("save")
+	r.do("run")
+	all, notes := r.listed(), r.Report().Notes
+	if len(all) != 2 || !strings.Contains(all[0].Kept, "earlier machine") || len(notes) != 1 || !strings.Contains(notes[0], all[0].Id) {
+		t.Error(all, notes)
+	}
+}
+
+func TestShrunkSnapshotIsSuspectUntilItIsAccepted(t *testing.T) {
+	r := newRig(t)
+	r.sh("seq 1000 >data/f")
+	r.do("save")
+	r.sh("echo empty >data/f")
+	r.do("save")
+	r.do("run")
+	if all := r.listed(); len(all) != 2 || all[0].Kept == "" || all[1].SmallerThan != all[0].Id || r.Report().Suspect == "" {
+		t.Fatal(all, r.Report())
+	}
+	r.replace()
+	r.sh("rm data/f")
+	if r.StartFrom = "db"; r.boot() == "" {
+		t.Fatal("a new machine has started from the suspect snapshot")
+	}
+	r.do("accept")
+	r.boot()
+	r.prints("cat data/f", "empty")
+	if r.do("run"); r.Report().Suspect != "" {
+		t.Error(r.Report())
+	}
+	r.hasSnapshots(3) // The large one, the verdict that keeps it, and the latest.
+}
+
+func TestShrunkDumpIsSuspectWhereNothingMayBeRemoved(t *testing.T) {
+	r := newRig(t)
+	r.Keep, r.Dump = nil, "seq 1000"
+	r.do("save")
+	r.replace()
+	r.Dump = "echo no tables"
+	r.do("save")
+	r.fails("restore", "far less data")
+	r.prints("RESTIC_PASSWORD=right restic --no-cache -r repo dump latest /dump", "no tables")
+	r.Dump = "seq 900"
+	if r.do("save"); r.Report().Suspect != "" {
+		t.Error(r.Report())
+	}
+}
+
+func TestSparseFileComesBackSparse(t *testing.T) {
+	r := newRig(t)
+	r.sh("truncate -s 32M data/f; echo end >>data/f; touch -d 2020-02-02 data/f")
+	const describe = "cksum data/f; stat -c '%a %y' data/f; test $(du -k data/f | cut -f1) -lt 2048"
+	was := r.sh(describe)
+	r.do("save")
+	r.do("restore")
+	r.prints(describe, was)
+}

@@ -1,0 +1,170 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// keptFor is how long the last snapshot of an earlier machine, and the last before a sharp shrink, are kept whatever the pool says.
+	keptFor = 30 * 24 * time.Hour
+	// makerTag precedes ID@TIME: the machine that has made a snapshot, and the Unix time of its first. Earlier releases did not set it.
+	makerTag = "machine="
+	// maxKeptNotes bounds the kept snapshots that a machine reports. The list of snapshots shows all.
+	maxKeptNotes = 3
+	// maxForgotten bounds the IDs on one command line.
+	maxForgotten = 5000
+)
+
+// maker returns the value of a snapshot's [makerTag], or "".
+func (s snapshot) maker() string {
+	for _, tag := range s.Tags {
+		if value, ok := strings.CutPrefix(tag, makerTag); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// maker returns the value of the new snapshot's [makerTag].
+func (a *attempt) maker() string {
+	own := a.State.Machine.GetMachineId() + "@"
+	if n := len(a.earlier); n > 0 {
+		switch last := a.earlier[n-1]; {
+		case strings.HasPrefix(last.maker(), own):
+			return last.maker()
+		case last.maker() == "" && last.ID == a.record().Snapshot:
+			return own + "0" // The machine has had this data since before its agent was upgraded.
+		}
+	}
+	return fmt.Sprint(own, time.Now().Unix())
+}
+
+// bySlot returns the pool's own snapshots of each slot, in the same order.
+func (j *Job) bySlot(all []snapshot) map[string][]snapshot {
+	slots := map[string][]snapshot{}
+	for _, s := range all {
+		if slices.Contains(s.Tags, j.uidTag()) {
+			slots[s.Hostname] = append(slots[s.Hostname], s)
+		}
+	}
+	return slots
+}
+
+// holds reports whether a snapshot of paths was given a path, and is not known to lack it.
+func (s snapshot) holds(path string) bool {
+	covers := func(dir string) bool { return within(path, dir) }
+	return slices.ContainsFunc(s.Paths, covers) && !slices.ContainsFunc(s.Lacks, covers)
+}
+
+// kept says, by ID, for how long and why snapshots are kept whatever the pool's retention says.
+func (j *Job) kept(all []snapshot, now time.Time) map[string]string {
+	reasons := map[string]string{}
+	if len(j.want().Keep) == 0 {
+		return reasons
+	}
+	keep := func(s snapshot, from time.Time, why string) {
+		if until := from.Add(keptFor); now.Before(until) {
+			reasons[s.ID] = "kept until " + until.UTC().Format(time.DateOnly) + " as the last " + why
+		}
+	}
+	for _, ofSlot := range j.bySlot(all) {
+		for i, s := range ofSlot {
+			if i+1 < len(ofSlot) && s.maker() != ofSlot[i+1].maker() {
+				_, since, _ := strings.Cut(ofSlot[i+1].maker(), "@")
+				keep(s, unixTime(since), "of an earlier machine")
+			}
+			keep(s, s.shrankAfter, "before the data shrank")
+		}
+		for _, path := range ofSlot[len(ofSlot)-1].Lacks {
+			for _, s := range slices.Backward(ofSlot) {
+				if s.holds(path) {
+					reasons[s.ID] = "kept as long as later ones lack " + path
+					break
+				}
+			}
+		}
+	}
+	return reasons
+}
+
+// keptNotes returns a sentence for each of the newest snapshots that are [Job.kept].
+func (j *Job) keptNotes(all []snapshot) (notes []string) {
+	kept := j.kept(all, time.Now())
+	for _, s := range slices.Backward(all) {
+		if kept[s.ID] != "" && len(notes) < maxKeptNotes {
+			notes = append(notes, "snapshot "+s.ID+" is "+kept[s.ID])
+		}
+	}
+	return notes
+}
+
+// expire forgets those of the listed snapshots that nothing keeps, and the verdicts about snapshots that are gone.
+func (r *repository) expire(ctx context.Context, listing []snapshot) error {
+	outdated, err := r.outdated(ctx)
+	if err != nil {
+		return err
+	}
+	all, judged := annotate(listing), r.record().Judged
+	kept, stays := r.kept(all, time.Now()), map[string]bool{}
+	var ids []string
+	for _, ofSlot := range r.bySlot(all) {
+		// The verdicts about a slot's newest snapshot may be yet to come, and may keep the one before it.
+		newest := ofSlot[len(ofSlot)-1]
+		undecided := newest.ID != judged && time.Since(newest.Time) < r.want().Timeout.AsDuration()
+		for i, s := range ofSlot {
+			needed := s.ID == newest.ID || s.ID == judged || undecided && i == len(ofSlot)-2
+			if stays[s.ID] = needed || kept[s.ID] != "" || !outdated[s.moment()]; !stays[s.ID] {
+				ids = append(ids, s.ID)
+			}
+		}
+	}
+	for _, s := range listing {
+		stillApplies := func(tag string) bool {
+			_, id, _ := parseVerdict(tag)
+			staying, listed := stays[id]
+			return staying || id != "" && !listed && time.Since(s.Time) < keptFor // A listing may miss a snapshot that is being made.
+		}
+		if slices.Contains(s.Tags, verdictsTag+r.want().Uid) && !slices.ContainsFunc(s.Tags, stillApplies) {
+			ids = append(ids, s.ID)
+		}
+	}
+	for some := range slices.Chunk(ids, maxForgotten) {
+		if err := r.run(ctx, nil, nil, append([]string{"forget"}, some...)...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// moment identifies a snapshot in the answer of restic forget, which has no IDs in older releases.
+func (s snapshot) moment() string { return fmt.Sprint(s.Hostname, " ", s.Time.UnixNano()) }
+
+// outdated returns the moments of the snapshots that the pool's retention does not keep.
+func (r *repository) outdated(ctx context.Context) (map[string]bool, error) {
+	args := []string{"forget", "--dry-run", "--no-lock", "--json", "--tag=" + r.uidTag(), "--group-by=host,paths"}
+	for _, unit := range slices.Sorted(maps.Keys(r.want().Keep)) {
+		args = append(args, fmt.Sprintf("--keep-%s=%d", unit, r.want().Keep[unit]))
+	}
+	var answer bytes.Buffer
+	if err := r.run(ctx, nil, &answer, args...); err != nil || answer.Len() == 0 {
+		return nil, err
+	}
+	var groups []struct{ Remove []snapshot }
+	if err := json.Unmarshal(answer.Bytes(), &groups); err != nil {
+		return nil, err
+	}
+	moments := map[string]bool{}
+	for _, group := range groups {
+		for _, s := range group.Remove {
+			moments[s.moment()] = true
+		}
+	}
+	return moments, nil
+}

@@ -1,0 +1,29 @@
+//go:build machine
+
+package backup
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestSnapshotsAreKeptForTheStatedTime(t *testing.T) {
+	r, now := newRig(t), time.Now()
+	first, second := []string{"uid=u1", "machine=m1@0"}, []string{"uid=u1", fmt.Sprint("machine=m2@", now.Unix())}
+	all := []snapshot{
+		{ID: "before-upgrade", Tags: []string{"uid=u1"}},
+		{ID: "replaced", Tags: first},
+		{ID: "large", Tags: second, shrankAfter: now},
+		{ID: "whole", Tags: second, Paths: r.Paths},
+		{ID: "partial", Tags: second, Paths: r.Paths, Lacks: r.Paths},
+	}
+	for later, want := range map[time.Duration]string{keptFor - time.Hour: "large replaced whole", keptFor: "whole"} {
+		if got := strings.Join(slices.Sorted(maps.Keys(r.kept(all, now.Add(later)))), " "); got != want {
+			t.Errorf("after %s, %q are kept, want %q", later, got, want)
+		}
+	}
+}

@@ -1,0 +1,26 @@
+package backup
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/machine"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+)
+
+func newAccept(o *session.Options) *cobra.Command {
+	return target.Verb{Kind: target.Machine, Takes: target.One}.Bind(o, &cobra.Command{
+		Use: "accept MACHINE", Short: "Confirm that a machine's data has shrunk on purpose",
+		Long: `Confirm that a machine's data has shrunk on purpose. Its latest snapshot is then no longer suspect, so restores, drills and
+new machines take it. The last snapshot before the data shrank is still kept for its 30 days.`,
+		Example: "  provisionr backup accept db-1", ValidArgsFunction: object.CompleteNames(o, "machines"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return machine.Exec(ctx, c, o.Streams, args[0], spec.BackupCommand("accept"), time.Hour)
+		}),
+	})
+}
