@@ -28,7 +28,8 @@ const (
 )
 
 // Usage lists the verbs.
-const Usage = "run | save | prune | list | fetch ID [POOL] | restore ID | discard | drill ID | restic ARGUMENTS"
+const Usage = "run | save | last | prune | accept | list | fetch ID [POOL] | stop ID | restore ID [RUN] | put-back RUN | " +
+	"discard | drill ID | restic ARGUMENTS"
 
 // Job does one thing with a machine's backups.
 type Job struct {
@@ -38,6 +39,11 @@ type Job struct {
 	Out io.Writer
 	// Isolate cuts a drill's machine off from all but the servers.
 	Isolate func(context.Context) error
+
+	// runName is the run that has asked for a restore, if any.
+	runName string
+	// unreadable is restic's warning that it has left snapshots out of a list, or "".
+	unreadable string
 }
 
 func (j *Job) want() *agentv1.Backups { return j.State.Pool.GetBackups() }
@@ -69,6 +75,10 @@ func (j *Job) Do(ctx context.Context, verb string, args ...string) error {
 		work = func(ctx context.Context) error { return cmp.Or(j.save(ctx), j.prune(ctx)) }
 	case "save":
 		work = j.save
+	case "accept":
+		work = j.accept
+	case "last":
+		work = j.last
 	case "prune":
 		work = j.prune
 	case "fetch":
@@ -76,7 +86,14 @@ func (j *Job) Do(ctx context.Context, verb string, args ...string) error {
 			return fmt.Errorf("%s is not in pool %s: run `provisionr backup restore %[1]s`", m.Name, args[1])
 		}
 		work = func(ctx context.Context) error { return j.fetchAnew(ctx, id) }
+	case "stop":
+		work = func(ctx context.Context) error { return j.stopForRestore(ctx, id) }
+	case "put-back":
+		work = func(ctx context.Context) error { return j.putBack(ctx, id) }
 	case "restore":
+		if len(args) > 1 {
+			j.runName = args[1]
+		}
 		work = func(ctx context.Context) error { return j.restore(ctx, id) }
 	case "discard":
 		work = func(context.Context) error { return j.discard() }

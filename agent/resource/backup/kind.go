@@ -57,8 +57,12 @@ func (j *Job) starts() bool {
 type survey struct{ *Job }
 
 func newSurvey(s *desired.State, h *host.Host) []converge.Resource {
-	if j := (&Job{Host: h, State: s}); j.starts() || j.lacks() {
-		return []converge.Resource{survey{j}}
+	j := &Job{Host: h, State: s}
+	if j.starts() || j.lacks() {
+		return []converge.Resource{barrier{j}, survey{j}}
+	}
+	if left, _ := j.barred(); len(left) > 0 { // The services report a directory of units that cannot be read.
+		return []converge.Resource{barrier{j}}
 	}
 	return nil
 }
@@ -87,7 +91,15 @@ func (s survey) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (s survey) Apply(context.Context) error { return s.origin().Write(s.finding()) }
+func (s survey) Apply(ctx context.Context) error { return s.decide(ctx, s.finding()) }
+
+// decide writes the note of [Job.origin], and bars or frees the services to match.
+func (j *Job) decide(ctx context.Context, note string) error {
+	if err := j.origin().Write(note); err != nil {
+		return err
+	}
+	return barrier{j}.Apply(ctx)
+}
 
 func (s survey) finding() string {
 	ofSlot := func(path string) bool {
@@ -164,13 +176,17 @@ func (r restorer) Apply(ctx context.Context) error {
 		if n, err := r.journal(); err != nil || n.Stage <= fetched && !r.awaits() {
 			return errors.New(r.unfinished())
 		}
+		r.unreadable = ""
 		switch err := r.restore(ctx, latest); {
 		case !errors.Is(err, errNoSnapshot):
 			return err
+		case r.unreadable != "":
+			return fmt.Errorf("cannot tell whether this slot has a snapshot (%s): run `provisionr backup restic %s -- check`",
+				r.unreadable, r.State.Machine.GetName())
 		case r.State.Machine.GetHadBackup() || r.want().StartFrom != r.State.Machine.GetPool():
 			return fmt.Errorf("the repository has no snapshot of pool %s for this slot: correct backups, or remove startFrom to start empty", r.want().StartFrom)
 		}
-		return r.origin().Write(settled)
+		return r.decide(ctx, settled)
 	})
 	if err == nil || errors.Is(err, errBusy) {
 		// The pool's files within the paths are checked again before the services start.

@@ -17,8 +17,11 @@ func Restoring(h *host.Host) bool {
 	return err == nil && n.Stage > fetched
 }
 
-// leave removes the timer, whose script runs the agent.
+// leave removes the timer, whose script runs the agent, and the bars that only the agent would lift.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
+	if err := (&Job{Host: h}).unbar(ctx); err != nil {
+		return "", err
+	}
 	const timer = job.Backup
 	if !conffile.Exists(h, timer.Script()) {
 		return "", nil

@@ -79,8 +79,28 @@ type resticError struct {
 	stderr tail
 }
 
+// saysMissing matches only a store's answer that it has no repository, because that lets a service start without data. From 0.17 on restic
+// gives a verdict of its own, but not for a missing bucket or container, which 0.18.1 asks for again until it is interrupted.
+var saysMissing = regexp.MustCompile(`Fatal: repository does not exist|unable to open config file: (` + strings.Join([]string{
+	`(Stat: )?stat .*/config: no such file or directory`,                        // a directory
+	`Lstat: file does not exist`,                                                // sftp
+	`<config/\w*> does not exist`,                                               // rest and rclone
+	`Stat: The specified (key|bucket) does not exist`,                           // s3
+	`Stat: b2_\w+: 404`,                                                         // b2
+	`service.Objects.Get: (storage: object doesn't exist|googleapi: Error 404)`, // gs
+	`conn.Object: Object Not Found`,                                             // swift
+	`blob.GetProperties: .*The specified (blob|container) does not exist`,       // azure, up to 0.14
+	`blob.GetProperties: (?s:.*)ERROR CODE: (Blob|Container)NotFound`,           // azure
+}, "|") + `)|(?s:The specified (bucket|container) does not exist.*unable to open config file: context canceled)`)
+
+// saysCredentials matches a store's refusal of a key.
+var saysCredentials = regexp.MustCompile(`(?i)(Fatal: |Stat\(<config/>\)).*(access key id|request signature|access denied|` +
+	`authorization failed|operation forbidden|(response \(|StatusCode=|Error )40[13])|RESPONSE 40[13]`)
+
+// saysUnreadable matches the warnings with which restic leaves snapshots out of a list, and still succeeds.
+var saysUnreadable = regexp.MustCompile(`(could not|failed to) load snapshot.*|Ignoring ".*`)
+
 var (
-	saysMissing  = regexp.MustCompile(`unable to open config file.*(does not exist|no such file or directory)`)
 	saysLocked   = regexp.MustCompile(`repository is already locked`)
 	saysPassword = regexp.MustCompile(`wrong password`)
 	saysFull     = regexp.MustCompile(`(?i)no space left|quota.?exceeded|insufficient.?storage|storage.?full`)
@@ -102,7 +122,9 @@ func (e *resticError) Error() string {
 	}
 	switch exit, _ := errors.AsType[*exec.ExitError](e.error); {
 	case says(e, saysPassword):
-		return "the password is wrong: set the secret that backups.secret names to that of the repository"
+		return "the password is wrong: set the secret that backups.secret names to that of the repository, or see `provisionr backup default`"
+	case says(e, saysCredentials):
+		return "the store refuses the credentials: correct the key in backups.environment or backups.repository, or its permissions (" + line + ")"
 	case exit != nil && exit.Exited() && line != "":
 		return line
 	}
@@ -115,7 +137,11 @@ func (r *repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer,
 	for attempt := 0; ; attempt++ {
 		e, cmd := &resticError{}, command(ctx, r.env, append([]string{"restic"}, args...)...)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, &e.stderr
+		cmd.SysProcAttr.Credential = r.resticCredential()
 		if e.error = wait(ctx, cmd); e.error == nil {
+			if warning := saysUnreadable.Find(e.stderr.data); warning != nil {
+				r.unreadable = string(warning)
+			}
 			return nil
 		}
 		if says(e, saysLocked) && attempt%12 == 1 {

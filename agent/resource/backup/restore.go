@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/once"
@@ -25,7 +26,7 @@ const (
 	fetched
 	settingAside
 	filling
-	// These take a restore back whose script load has failed.
+	// These take a restore back whose script load has failed, or whose run was cancelled.
 	clearing
 	puttingBack
 	// Only the work directories are left to clean up.
@@ -40,9 +41,21 @@ type journal struct {
 	Stage    stage
 	// Failure is why it is taken back.
 	Failure string
+	// Run is the run that may take it back. HadNoData is set if what it replaces is a package's sample data, or half restored.
+	Run       string
+	HadNoData bool
+	Finished  time.Time
 }
 
 func (n *journal) isDump() bool { return slices.Equal(n.Snapshot.Paths, []string{dumpName}) }
+
+// isLive reports whether the snapshot is loaded into running services.
+func (n *journal) isLive() bool { return n.Places[0].Path == "" }
+
+// mark notes beside each path that it is in pieces.
+func (n *journal) mark() error {
+	return n.each(func(p place) error { return os.WriteFile(p.marker(), nil, 0o600) })
+}
 
 func (n *journal) each(do func(place) error) error {
 	for _, p := range n.Places {
@@ -72,20 +85,41 @@ func (j *Job) advance(n *journal, next stage) error {
 // restore replaces the data with a snapshot, or goes on with that. It leaves the services to the agent, which first repairs the pool's
 // files and runs its commands.
 func (j *Job) restore(ctx context.Context, id string) error {
+	if last, err := j.lastFinished(); err == nil && j.runName != "" && last.Run == j.runName && !Restoring(j.Host) {
+		j.say("snapshot %s is restored", last.Snapshot.ID) // The run is retried after a crash, and the agent has finished its work.
+		return nil
+	}
 	n, err := j.fetch(ctx, id)
 	if err != nil {
 		return err
 	}
-	if n.Places[0].Path == "" {
-		return cmp.Or(j.loadLive(ctx, n), j.close(n))
+	if n.Stage == fetched {
+		n.Run, n.HadNoData = j.runName, j.unfinished() != ""
 	}
-	if err := j.stop(ctx, j.want().Services); err != nil {
+	if n.isLive() {
+		if err = j.loadLive(ctx, n); err == nil {
+			err = j.noteFinished(n)
+		}
+		return cmp.Or(err, j.close(n))
+	}
+	if err := cmp.Or(j.stop(ctx, j.want().Services), context.Cause(ctx)); err != nil {
 		return err
 	}
 	if err := j.advance(n, max(n.Stage, settingAside)); err != nil {
 		return err
 	}
-	if err := j.bar(n.Services); err != nil {
+	if err := j.carryOut(ctx, n); err != nil {
+		return err
+	}
+	if n.Failure != "" {
+		return cmp.Or(j.close(n), errors.New("the earlier data is back, because "+n.Failure))
+	}
+	return j.finish(n)
+}
+
+// carryOut does the remaining stages. If the machine reboots meanwhile, the services do not start.
+func (j *Job) carryOut(ctx context.Context, n *journal) error {
+	if err := cmp.Or(conffile.Apply(j.Host, &conffile.File{Path: restoringFlag}), j.bar(ctx, n.Services)); err != nil {
 		return err
 	}
 	for n.Stage != ending {
@@ -97,13 +131,10 @@ func (j *Job) restore(ctx context.Context, id string) error {
 			return because("the restore is unfinished, and the agent goes on with it", err)
 		}
 	}
-	if err := j.unbar(ctx, n.Services); err != nil {
-		return err
+	if n.Failure != "" && j.lacks() { // The services stay barred.
+		return conffile.Remove(j.Host, restoringFlag)
 	}
-	if n.Failure != "" {
-		return cmp.Or(j.close(n), errors.New("the earlier data is back, because "+n.Failure))
-	}
-	return j.finish(n)
+	return j.unbar(ctx)
 }
 
 // step does the work of a stage, and returns the next. Only a script can be cancelled.
@@ -111,7 +142,7 @@ func (j *Job) step(ctx context.Context, n *journal) (stage, error) {
 	anyway := context.WithoutCancel(ctx)
 	switch {
 	case n.Stage == settingAside:
-		if err := n.each(func(p place) error { return os.WriteFile(p.marker(), nil, 0o600) }); err != nil {
+		if err := n.mark(); err != nil {
 			return none, err
 		}
 		return filling, n.each(func(p place) error { return p.move(anyway, p.Path, p.aside()) })
@@ -219,7 +250,7 @@ func (j *Job) finish(n *journal) (err error) {
 			err = cmp.Or(err, os.Remove(marker))
 		}
 	}
-	if err := cmp.Or(err, j.origin().Write(settled)); err != nil {
+	if err := cmp.Or(err, j.origin().Write(settled), j.noteFinished(n)); err != nil {
 		return err
 	}
 	err = j.close(n)

@@ -8,9 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
-	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/internal/times"
 )
 
@@ -58,25 +56,4 @@ func (j *Job) start(ctx context.Context, units []string) (err error) {
 		err = cmp.Or(err, j.Host.Units.Start(ctx, name))
 	}
 	return err
-}
-
-// sameBoot exists in a boot in which a restore has run.
-const sameBoot = "/run/provisionr-agent/restoring"
-
-func barFile(unit string) string { return systemdunit.Dir + unit + ".d/provisionr-restore.conf" }
-
-// bar keeps units from starting after a reboot, whatever asks for them. The script load can still start them.
-func (j *Job) bar(units []string) error {
-	err := conffile.Apply(j.Host, &conffile.File{Path: sameBoot})
-	for _, unit := range units {
-		err = cmp.Or(err, conffile.Apply(j.Host, &conffile.File{Path: barFile(unit), Content: []byte("[Unit]\nConditionPathExists=" + sameBoot + "\n")}))
-	}
-	return err
-}
-
-func (j *Job) unbar(ctx context.Context, units []string) (err error) {
-	for _, unit := range units {
-		err = cmp.Or(err, conffile.Remove(j.Host, barFile(unit)))
-	}
-	return cmp.Or(err, j.Host.Units.DaemonReload(context.WithoutCancel(ctx)))
 }

@@ -1,0 +1,27 @@
+package backup
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestMissingRepositoryIsToldFromRefusedKey(t *testing.T) {
+	recorded, err := os.ReadFile("testdata/stores.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, answer := range strings.Split(string(recorded), "\n== ")[1:] {
+		heading, stderr, _ := strings.Cut(answer, "\n")
+		// Releases before 0.17 print the same without their own verdict.
+		if strings.Contains(heading, "azure") {
+			stderr = strings.Replace(stderr, "repository does not exist: ", "", 1)
+		}
+		err := &resticError{errors.New("failed"), tail{data: []byte(stderr)}}
+		missing := strings.HasPrefix(heading, "missing")
+		if says(err, saysMissing) != missing || strings.Contains(err.Error(), "refuses the credentials") == missing {
+			t.Errorf("%s: taken for missing: %v; %v", heading, says(err, saysMissing), err)
+		}
+	}
+}
