@@ -138,7 +138,7 @@ func (f backupFlows) restore() *provisionrv1.WorkflowSpec {
 		},
 		Steps: []*provisionrv1.WorkflowStep{
 			{Name: "fetch", Machines: &provisionrv1.MachineWork{Names: machine, Steps: f.run("fetch", chosenSnapshot, f.name), Undo: f.run("discard")}},
-			{Name: "restore", Machines: &provisionrv1.MachineWork{Names: machine, Waves: []string{"1"}, Steps: f.run("restore", chosenSnapshot)}},
+			{Name: "restore", Machines: f.replaceData(machine)},
 		},
 	}
 }

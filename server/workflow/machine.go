@@ -158,6 +158,8 @@ func (p *machinePlanner) advanceIdle() {
 		p.setReason("for run " + holder + " to finish with the machine; `provisionr workflow cancel " + holder + "` ends it")
 	case findings.Leaves(p.record) && !p.due(poolview.DrainedAt(p.snapshot, p.record, status.GetSince().AsTime())):
 		p.setReason("for its load balancers to drain it") // The command may stop its services.
+	case poolview.StaysForLastBackup(p.snapshot, p.record) && len(p.snapshot.BeforeLeaving(p.record.GetSpec().GetPool())) > 0:
+		p.setReason("for its last backup")
 	case !p.inTurns() || state.MayInterrupt(p.record):
 		p.start(0)
 	default:
@@ -186,7 +188,7 @@ func (p *machinePlanner) succeed() {
 	m := p.edit()
 	m.Step, m.Attempt = m.GetStep()+1, 1
 	switch left := len(p.steps) - int(m.GetStep()); {
-	case left == 0 && !p.inTurns():
+	case left == 0 && (!p.inTurns() || p.putsBack()):
 		p.end(runstate.Succeeded, "")
 	case p.stop != "":
 		p.end(runstate.Failed, p.stop)
@@ -216,6 +218,8 @@ func (p *machinePlanner) advanceRunning() {
 	s := p.current()
 	switch {
 	case p.stop == "" && p.m.GetAttempt() > 1 && !p.due(p.attemptStart()):
+	case p.skipsStop():
+		p.succeed()
 	case isCommand(s):
 		p.advanceCommand()
 	case p.stop != "":

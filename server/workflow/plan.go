@@ -195,7 +195,7 @@ func (p *planner) beginUndo() {
 		}
 		var touched []*provisionrv1.MachineRun
 		for _, m := range s.GetMachines() {
-			if m.GetStarted() != nil {
+			if p.needsUndo(s, m) {
 				touched = append(touched, p.undoOf(m))
 			}
 		}
@@ -205,7 +205,7 @@ func (p *planner) beginUndo() {
 			return
 		}
 	}
-	p.setState(p.run.GetOutcome(), reason)
+	p.setState(p.run.GetOutcome(), reason+p.fateOfData())
 }
 
 // advanceStep plans the current step, which has not ended.
