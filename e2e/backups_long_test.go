@@ -196,7 +196,6 @@ func TestBackupsFollowAMove(t *testing.T) {
 	manifest := fmt.Sprintf(notes, "notes", "    startFrom: self")
 	d.applyRecipe(manifest)
 	d.pv(inShell("notes-1", "echo saved >/var/lib/notes/f")...)
-	d.pv("backup", "run", "notes")
 	d.secondPlace()
 	moved := at("far", manifest)
 	d.applyRecipe(moved)

@@ -24,12 +24,15 @@ func (s *Snapshot) CanHold(m *provisionrv1.Machine) bool {
 	return s.FeatureLevel() >= LevelHolds && m.GetStatus().GetAgent().GetLevel() >= LevelHolds
 }
 
-// HoldOf returns a person's hold of a machine, or else a run's, or nil.
+// HoldOf returns a person's hold of a machine, or else that of a run or of its last backup, or nil.
 func (s *Snapshot) HoldOf(m *provisionrv1.Machine) *provisionrv1.Hold {
 	if h := m.GetStatus().GetHold(); h != nil {
 		return h
 	}
-	return s.RunHold(m)
+	if h := s.RunHold(m); h != nil {
+		return h
+	}
+	return s.LastBackupHold(m)
 }
 
 // WithHold returns a machine as it is shown: a run's hold, which is not stored, is in its status.

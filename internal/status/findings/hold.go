@@ -32,10 +32,16 @@ func Held(h *provisionrv1.Hold) string {
 	return fmt.Sprintf("held by %s until %s: %s", h.GetBy(), h.GetUntil().AsTime().UTC().Format("2006-01-02 15:04:05 MST"), h.GetReason())
 }
 
+// ServersAsHolder is who holds a machine during its last backup.
+const ServersAsHolder = "the servers"
+
 // HoldRemedy returns the command that ends a person's hold, or that shows the run which has it.
 func HoldRemedy(slot string, h *provisionrv1.Hold) *provisionrv1.Remedy {
 	if run := HoldingRun(h); run != "" {
 		return &provisionrv1.Remedy{Command: "provisionr workflow show " + run, Effect: "shows the run"}
+	}
+	if h.GetBy() == ServersAsHolder {
+		return &provisionrv1.Remedy{Command: "provisionr why " + slot, Effect: "shows what it waits for"}
 	}
 	return &provisionrv1.Remedy{Command: "provisionr machine release " + slot, Effect: "ends the hold"}
 }

@@ -186,12 +186,16 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.deleteDisk(kind.DeleteDisk)
 	case *raftlogv1.Command_RecordRestart:
 		return a.recordRestart(kind.RecordRestart)
+	case *raftlogv1.Command_RecordLastBackup:
+		return a.recordLastBackup(kind.RecordLastBackup)
 	case *raftlogv1.Command_RecordStart:
 		return a.recordStart(kind.RecordStart)
 	case *raftlogv1.Command_RecordNotice:
 		return a.recordNotice(kind.RecordNotice)
 	case *raftlogv1.Command_AdoptMachine:
 		return a.adoptMachine(kind.AdoptMachine)
+	case *raftlogv1.Command_SetDefaultRepository:
+		return a.setDefaultRepository(kind.SetDefaultRepository)
 	case *raftlogv1.Command_PutSecret:
 		return a.putSecret(kind.PutSecret)
 	case *raftlogv1.Command_BeginReboot:

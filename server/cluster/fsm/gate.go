@@ -33,6 +33,7 @@ func (a *applier) permitLeaving(m *provisionrv1.Machine) *errs.Error {
 	if err := a.refuseIfHeld(m); err != nil || findings.Leaves(m) || a.FeatureLevel() < state.LevelLosses {
 		return err
 	}
+	a.resetLastBackup(m)
 	l := loss.Recorded(&a.Snapshot, m, a.now.AsTime())
 	m.Status.DeletedBy = l.Permission(&a.Snapshot, a.now.AsTime())
 	return a.permit(l, m.Status.DeletedBy)

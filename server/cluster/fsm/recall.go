@@ -41,7 +41,7 @@ func (a *applier) isWantedAgain(pool *provisionrv1.Pool, m *provisionrv1.Machine
 func (a *applier) returnToService(m *provisionrv1.Machine, why string) {
 	s := m.Status
 	s.Phase, s.Reason, s.Since, s.Deadline = provisionrv1.Phase_PHASE_CONVERGING, why, a.now, nil
-	s.Standby, s.DeletedBy = nil, loss.None
+	s.Standby, s.DeletedBy, s.LastBackup = nil, loss.None, nil
 	a.Put(m)
 	a.phaseEvent(m)
 }

@@ -50,7 +50,8 @@ func (v *view) otherAddresses(slot *provisionrv1.Slot, holder *provisionrv1.Mach
 			continue
 		}
 		moves := holder != nil && state.PlaceOf(m) != state.PlaceOf(holder)
-		if moves || drains(m) && v.s.Pool(slot.GetPool()).GetSpec().GetRollout().GetMustDrain() {
+		backsUp := m.GetStatus().GetLastBackup().GetDraining() // Its repository may be in another pool.
+		if moves || drains(m) && (backsUp || v.s.Pool(slot.GetPool()).GetSpec().GetRollout().GetMustDrain()) {
 			for _, address := range dnszone.Addresses(v.s, m) {
 				all = append(all, address.String())
 			}

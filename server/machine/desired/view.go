@@ -213,7 +213,7 @@ func (v *view) waits(m *provisionrv1.Machine) bool {
 // hold returns what a machine's agent must know of its holds, or nil. A person's and a run's together last as long as either.
 func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
 	run := v.s.RunHold(m)
-	h := cmp.Or(m.GetStatus().GetHold(), run)
+	h := cmp.Or(m.GetStatus().GetHold(), run, v.s.LastBackupHold(m))
 	if h == nil {
 		return nil
 	}

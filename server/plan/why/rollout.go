@@ -160,7 +160,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		out.State, out.Reason = machineFailing, s.GetReason()
 	case s.GetPhase() == provisionrv1.Phase_PHASE_DRAINING && s.GetAgent().GetFailed():
 		// A drain stops services on purpose, and may keep the agent from starting them again.
-		out.State, out.Reason = machineChanging, "it is draining: "+cmp.Or(snapshot.DrainHint(m), s.GetReason())
+		out.State, out.Reason = machineChanging, "it is draining: "+cmp.Or(poolview.LastBackupHint(snapshot, m), snapshot.DrainHint(m), s.GetReason())
 	case s.GetAgent().GetFailed(), poolview.SeverityOf(slot.Failure) == poolview.Final:
 		out.State, out.Reason, out.Since = machineFailing, said, slot.Failure.GetSince()
 	case slot.Turn != nil:
@@ -171,7 +171,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		out.State, out.Reason, out.Since, out.Deadline = machineTurn, "rebooting: "+s.GetReboot().GetReason(), s.GetReboot().GetSince(), s.GetReboot().GetDeadline()
 	case !slot.Ready:
 		out.State, out.Reason, out.Deadline = machineChanging, "it is "+state.PhaseName(s.GetPhase()), s.GetDeadline()
-		if said := cmp.Or(snapshot.DrainHint(m), said, s.GetReason()); said != "" {
+		if said := cmp.Or(poolview.LastBackupHint(snapshot, m), snapshot.DrainHint(m), said, s.GetReason()); said != "" {
 			out.Reason += ": " + said
 		}
 	case interrupts != "":

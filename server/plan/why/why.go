@@ -55,6 +55,8 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 	switch agent := status.GetAgent(); {
 	case status.GetQuarantined() != "":
 		text += "; it is quarantined: " + status.GetQuarantined()
+	case poolview.LastBackupHint(s, m) != "":
+		text += "; " + poolview.LastBackupHint(s, m)
 	case s.DrainHint(m) != "":
 		text += "; " + s.DrainHint(m)
 	case status.GetFailure() != nil:

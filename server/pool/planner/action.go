@@ -91,6 +91,8 @@ const (
 	Expire Op = "expire"
 	// Leave runs the beforeLeaving command: Pool, Machine, Since, Deadline.
 	Leave Op = "leave"
+	// BackUp runs a machine's last backup: Machine, Since of its latest attempt, and Deadline if a new attempt is to begin.
+	BackUp Op = "back up"
 	// UpgradeAgent upgrades an agent to the servers' agent binary: Pool, Machine.
 	UpgradeAgent Op = "upgrade agent"
 	// Reap deletes an orphaned instance: Machine, Provider, ProviderID.
@@ -149,7 +151,7 @@ func (a Action) Key() string {
 		return fmt.Sprintf("slot/%s-%d", a.Pool, a.Index)
 	case RecordProven:
 		return fmt.Sprintf("proven/%s/%d/%d", a.Pool, a.Generation, a.Index)
-	case Notice, Identify, Knock, ProveRoutes, Grow, EndHold:
+	case Notice, Identify, Knock, ProveRoutes, Grow, EndHold, BackUp:
 		return string(a.Op) + "/" + a.Machine
 	case CheckInstall:
 		return string(a.Op) + "/" + cmp.Or(a.Pool, a.Machine)

@@ -105,6 +105,9 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 	if w := p.startsWarning(m); w != nil {
 		add(w, status.GetStart().GetSince())
 	}
+	if w := p.lastBackupWarning(m); w != nil {
+		add(w, timestamppb.New(p.now))
+	}
 	if w := p.routeWarning(ps, m); w != nil {
 		add(w, w.GetSince())
 	}

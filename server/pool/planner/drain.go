@@ -61,9 +61,12 @@ func (ps *poolState) needsReconfiguration(m *provisionrv1.Machine) bool {
 
 // advanceDrain reports whether a machine has drained, and plans the beforeLeaving command when it is due.
 func (p *planner) advanceDrain(ps *poolState, m *provisionrv1.Machine, since time.Time) bool {
+	if p.staysForLastBackup(ps, m) && p.due(p.readyToLeave(m, since)) {
+		p.beginLastBackup(ps, m)
+	}
 	done, ask := p.drained(ps, m, since)
 	if ask {
-		deadline := later(p.cachesExpire(m, since), poolview.DrainedAt(p.Snapshot, m, since)).Add(leaveWithin(ps.pool.GetSpec().GetRollout()))
+		deadline := p.readyToLeave(m, since).Add(leaveWithin(ps.pool.GetSpec().GetRollout()))
 		p.add(Action{Op: Leave, Pool: ps.name, Machine: m.GetMetadata().GetName(), Since: timestamppb.New(since), Deadline: deadline})
 	}
 	return done
@@ -73,11 +76,10 @@ func (p *planner) advanceDrain(ps *poolState, m *provisionrv1.Machine, since tim
 // expired, and its beforeLeaving command and workflows have finished or timed out. ask is set if the command should run now: after the
 // records have expired, or without that on a reclaimed machine, which may not live that long.
 func (p *planner) drained(ps *poolState, m *provisionrv1.Machine, since time.Time) (done, ask bool) {
-	left := poolview.DrainedAt(p.Snapshot, m, since)
-	if !p.due(left) {
+	if !p.due(poolview.DrainedAt(p.Snapshot, m, since)) || p.staysForLastBackup(ps, m) {
 		return false, false
 	}
-	forgotten := later(p.cachesExpire(m, since), left)
+	forgotten := p.readyToLeave(m, since)
 	expired := p.due(forgotten)
 	if !expired && !p.reclaimed(m) {
 		return false, false
@@ -90,6 +92,13 @@ func (p *planner) drained(ps *poolState, m *provisionrv1.Machine, since time.Tim
 		}
 	}
 	return expired && !ask, ask
+}
+
+// readyToLeave returns when the clients of a machine that began draining at since have left it, or when its last backup ended if that is
+// later. rollout.leaveWithin counts from then.
+func (p *planner) readyToLeave(m *provisionrv1.Machine, since time.Time) time.Time {
+	unused := later(p.cachesExpire(m, since), poolview.DrainedAt(p.Snapshot, m, since))
+	return later(unused, m.GetStatus().GetLastBackup().GetEnded().AsTime())
 }
 
 // cachesExpire returns when the last cached DNS answer expires for a machine that left its pool's names at since.

@@ -28,8 +28,11 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		p.terminate(m)
 		return
 	}
+	p.followLastBackup(m)
 	if why := deleted(ps, m); why != "" {
-		p.move(m, terminating, why, time.Time{})
+		if !p.awaitsBackupOfDeletedPool(ps, m) {
+			p.move(m, terminating, why, time.Time{})
+		}
 		return
 	}
 	id := m.GetMetadata().GetName()
@@ -87,7 +90,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 	}
 }
 
-// deleted returns why the machine must be terminated immediately, or "".
+// deleted returns why the machine must be terminated without draining, or "".
 func deleted(ps *poolState, m *provisionrv1.Machine) string {
 	switch {
 	case ps.pool == nil || ps.pool.GetMetadata().GetDeleted() != nil:

@@ -208,6 +208,9 @@ func (ps *poolState) planReplacements(p *planner) {
 }
 
 func (ps *poolState) makeReplacement(p *planner, index uint32) {
+	if p.awaitsBackupForSuccessor(ps, ps.slots[index]) {
+		return
+	}
 	p.add(Action{
 		Op: Create, Pool: ps.name, Index: index, Generation: state.Wanted(ps.pool, ps.slots[index].holder), AsReplacement: true,
 	})

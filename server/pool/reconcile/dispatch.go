@@ -76,6 +76,9 @@ func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
 	if a.Op == planner.Knock || a.Op == planner.ProveRoutes {
 		return t.knocks, time.Time{}
 	}
+	if a.Op == planner.BackUp {
+		return t.lastBackups, time.Time{}
+	}
 	account := t.accounts[a.Provider]
 	if account == nil && mayWait(a) {
 		return t.commits, time.Time{}

@@ -77,6 +77,8 @@ func (c caller) execute(ctx context.Context, a planner.Action) result {
 		return c.checkInstall(ctx, a)
 	case planner.Knock:
 		return c.knock(ctx, a)
+	case planner.BackUp:
+		return result{err: c.backUp(ctx, a)}
 	case planner.Leave:
 		return c.leave(ctx, a)
 	case planner.UpgradeAgent:

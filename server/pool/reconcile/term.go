@@ -37,9 +37,11 @@ type term struct {
 
 	// knocks limits the Knock and ProveRoutes actions in flight, and commits those that may wait and call no provider.
 	knocks, commits chan struct{}
-	accounts        map[string]*account
-	queue           *queue
-	inFlight        map[string]work
+	// lastBackups limits the BackUp actions in flight.
+	lastBackups chan struct{}
+	accounts    map[string]*account
+	queue       *queue
+	inFlight    map[string]work
 	// unqueued counts the actions in flight that need a fresh plan. They have a limit of their own, so that the queue cannot starve them.
 	unqueued int
 	retries  map[string]retry
@@ -77,7 +79,7 @@ func newTerm(l *Loop) *term {
 	tracker.Audit = l.Audit
 	return &term{
 		Loop: l, Tracker: tracker, market: newMarket(), results: make(chan result, 2*maxInFlight+16),
-		knocks: make(chan struct{}, maxKnocks), commits: make(chan struct{}, maxInFlight),
+		knocks: make(chan struct{}, maxKnocks), commits: make(chan struct{}, maxInFlight), lastBackups: make(chan struct{}, maxLastBackups),
 		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
 	}
 }

@@ -1,0 +1,137 @@
+package planner
+
+// A machine that is replaced is backed up twice. The first backup comes before its turn, so that a failure leaves it in service. The second
+// comes when its clients have left, and has all that they wrote. A machine without a successor makes only the second, and one whose data
+// passes to its successor only the first.
+
+import (
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+const (
+	// backUpAgainAfter is the pause after a failed attempt. stopAgainAfter replaces it if each attempt interrupts a machine in service.
+	backUpAgainAfter, stopAgainAfter = 5 * time.Minute, time.Hour
+	// restoreWithin is how long after a backup a machine that starts from it may be launched.
+	restoreWithin = time.Minute
+)
+
+// awaitsBackupBeforeTurn reports whether a machine whose turn to be replaced has come must be backed up first, and plans that. The backup
+// counts for as long as any other does, because it may have used up a maintenance window.
+func (p *planner) awaitsBackupBeforeTurn(ps *poolState, m *provisionrv1.Machine) bool {
+	if p.downForBackup(m) {
+		return true
+	}
+	if !poolview.GetsLastBackup(p.Snapshot, m) || p.backedUpWithin(m, p.backupsOf(m).GetMaxAge().AsDuration()) {
+		return false
+	}
+	p.beginLastBackup(ps, m)
+	return true
+}
+
+// awaitsBackupForSuccessor reports whether a slot's holder must be backed up before a replacement is launched beside it, and plans that.
+func (p *planner) awaitsBackupForSuccessor(ps *poolState, s *slot) bool {
+	m := s.holder
+	if s.Announced != "" || !poolview.RestoresEarly(ps.pool, s.Decision) {
+		return false
+	}
+	if p.downForBackup(m) {
+		return true
+	}
+	if !poolview.GetsLastBackup(p.Snapshot, m) || p.backedUpWithin(m, restoreWithin) {
+		return false
+	}
+	if len(p.backupsOf(m).GetStop()) > 0 { // The backup interrupts the slot, so it needs the same room as a hand-over.
+		if !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() || !ps.mayHandOver(p, s) {
+			return true
+		}
+		ps.change(s.index, func(s *poolview.Slot) { s.Interrupting = true })
+	}
+	p.beginLastBackup(ps, m)
+	return true
+}
+
+// awaitsBackupOfDeletedPool reports whether a machine of a deleted pool stays for a last backup, and plans its own. Replicas stay for the
+// first attempt of the machine that is backed up for them all, because its dump may need a quorum.
+func (p *planner) awaitsBackupOfDeletedPool(ps *poolState, m *provisionrv1.Machine) bool {
+	if p.staysForLastBackup(ps, m) {
+		p.beginLastBackup(ps, m)
+		return true
+	}
+	if ps.pool.GetSpec().GetBackups().GetOncePer() != "pool" || m.GetMetadata().GetDeleted() != nil || !poolview.Works(m) {
+		return false
+	}
+	ps.slots[m.GetSpec().GetIndex()].restless = true
+	return slices.ContainsFunc(ps.ordered, func(s *slot) bool {
+		return p.staysForLastBackup(ps, s.holder) && s.holder.GetStatus().GetLastBackup().GetError() == ""
+	})
+}
+
+// staysForLastBackup reports whether a machine that is leaving has yet to be backed up, and has not died meanwhile.
+func (p *planner) staysForLastBackup(ps *poolState, m *provisionrv1.Machine) bool {
+	return poolview.StaysForLastBackup(p.Snapshot, m) && !p.diedDraining(ps, m)
+}
+
+// downForBackup reports whether a machine may be degraded only because its last backup has stopped its services.
+func (p *planner) downForBackup(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetLastBackup() != nil && m.GetStatus().GetPhase() == degraded && !poolview.Works(m) && p.spared(m)
+}
+
+func (p *planner) backedUpWithin(m *provisionrv1.Machine, age time.Duration) bool {
+	return poolview.LastBackupSuffices(p.Snapshot, m) && !p.due(m.GetStatus().GetLastBackup().GetEnded().AsTime().Add(age))
+}
+
+func (p *planner) backupsOf(m *provisionrv1.Machine) *provisionrv1.Backups {
+	return spec.Backups(p.Snapshot.PoolOf(m).GetSpec())
+}
+
+// beginLastBackup plans a new attempt, unless one is under way or has just failed.
+func (p *planner) beginLastBackup(ps *poolState, m *provisionrv1.Machine) {
+	ps.slots[m.GetSpec().GetIndex()].restless = true
+	if !state.LastBackupRuns(m) && (m.GetStatus().GetLastBackup().GetError() == "" || p.due(p.nextBackupAttempt(m))) {
+		p.addBackUp(m, p.now.Add(p.backupsOf(m).GetTimeout().AsDuration()))
+	}
+}
+
+// followLastBackup plans to collect the result of an attempt that is under way, which an earlier leader may have begun.
+func (p *planner) followLastBackup(m *provisionrv1.Machine) {
+	if state.LastBackupRuns(m) {
+		p.addBackUp(m, time.Time{})
+	}
+}
+
+// addBackUp does not mark the machine as busy, because the rollout would then pass its turn to the next one.
+func (p *planner) addBackUp(m *provisionrv1.Machine, deadline time.Time) {
+	p.actions = append(p.actions, Action{
+		Op: BackUp, Machine: m.GetMetadata().GetName(), Since: m.GetStatus().GetLastBackup().GetStarted(), Deadline: deadline,
+	})
+}
+
+// nextBackupAttempt returns when an attempt that has failed may be repeated.
+func (p *planner) nextBackupAttempt(m *provisionrv1.Machine) time.Time {
+	ended := m.GetStatus().GetLastBackup().GetEnded().AsTime()
+	if len(p.backupsOf(m).GetStop()) > 0 && !poolview.StaysForLastBackup(p.Snapshot, m) {
+		return ended.Add(stopAgainAfter)
+	}
+	return ended.Add(backUpAgainAfter)
+}
+
+// lastBackupWarning returns why a machine in service is not replaced, or nil. It ends when the attempts do, as after an undo.
+func (p *planner) lastBackupWarning(m *provisionrv1.Machine) *provisionrv1.Failure {
+	cause := m.GetStatus().GetLastBackup().GetError()
+	if cause == "" || !poolview.GetsLastBackup(p.Snapshot, m) || poolview.DataOutlives(p.Snapshot, m) {
+		return nil
+	}
+	if !state.LastBackupRuns(m) && p.due(p.nextBackupAttempt(m).Add(backUpAgainAfter)) {
+		return nil
+	}
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_JOB, Subject: "job/last-backup",
+		Cause: "the machine is not replaced until it is backed up: " + cause, Next: poolview.LastBackupAdvice(m),
+	}
+}

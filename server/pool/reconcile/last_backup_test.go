@@ -1,0 +1,213 @@
+package reconcile_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/reconcile"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// backupWorld has the providers a and b, and a pool db whose one machine makes backups. Each task of its agent takes 20 seconds.
+type backupWorld struct {
+	*world
+	t        *testing.T
+	id       string
+	base     specChange
+	failOver func()
+	failing  atomic.Bool
+
+	mu      sync.Mutex
+	started map[string]time.Time
+	// tasks describes each task by its last argument, its machine's phase, and the number of machines in the pool.
+	tasks []string
+}
+
+func withBackups(t *testing.T, base specChange, f func(*backupWorld)) {
+	b := &backupWorld{world: &world{}, t: t, base: base, started: map[string]time.Time{}}
+	config := reconciletest.Config{
+		Providers: map[string]provider.Provider{}, Tick: time.Second, Patience: 20 * time.Minute, Loop: func(c *reconcile.Config) { c.Agents = b },
+	}
+	var clouds []*world
+	for _, name := range []string{"a", "b"} {
+		cloud := &providertest.Cloud{Capabilities: provider.Capabilities{ManagedAddresses: true}}
+		clouds, config.Providers[name] = append(clouds, &world{cloud: cloud}), cloud.Provider(reconciletest.ClusterID)
+	}
+	config.Instances = func() []reconciletest.Instance { return append(clouds[0].instances(), clouds[1].instances()...) }
+	reconciletest.Run(t, config, func(ctx context.Context, w *reconciletest.World) {
+		b.World = w
+		leader := w.Start(ctx, nil)
+		b.failOver = func() {
+			leader.Kill()
+			<-leader.Done()
+			leader = w.Start(ctx, nil)
+		}
+		b.change(1, plain)
+		w.Until("the pool is ready", w.PoolReady("db", 1))
+		b.id = w.Read().Slot("db-1").GetHolder()
+		report := &raftlogv1.ReportMachine{Id: b.id, Facts: &provisionrv1.Facts{Backup: &provisionrv1.BackupReport{Repository: "r"}}}
+		if err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}}); err != nil {
+			t.Fatal(err)
+		}
+		f(b)
+	})
+}
+
+func (b *backupWorld) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+	task := ask.GetTask()
+	if task == nil {
+		return b.World.Ask(ctx, id, ask)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.started[task.Id].IsZero() {
+		line := fmt.Sprint(task.Command[len(task.Command)-1], " ", b.phase(), " ", len(b.Machines("db")))
+		if task.Held {
+			line += " held"
+		}
+		b.started[task.Id], b.tasks = time.Now(), append(b.tasks, line)
+	}
+	result := &agentv1.TaskResult{State: "ended"}
+	if time.Since(b.started[task.Id]) < 20*time.Second {
+		result.State = "running"
+	} else if b.failing.Load() {
+		result.Exit, result.Output = 1, []byte("the repository is full\n")
+	}
+	return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: result}}, nil
+}
+
+func (b *backupWorld) change(size uint32, change specChange) {
+	b.Pool("db", size, func(s *provisionrv1.PoolSpec) {
+		s.Provider, s.Backups = "a", &provisionrv1.Backups{Paths: []string{"/data/db"}, Repository: "rest:http://backups.example.com"}
+	}, b.base, change)
+}
+
+func (b *backupWorld) shrink()     { b.change(0, plain) }
+func (b *backupWorld) move()       { b.change(1, func(s *provisionrv1.PoolSpec) { s.Provider = "b" }) }
+func (b *backupWorld) deletePool() { b.Remove("pools", "db") }
+
+func (b *backupWorld) replace() {
+	request := &raftlogv1.ReplaceMachine{Id: b.id, Reason: "a test"}
+	if err := b.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{ReplaceMachine: request}}); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+func (b *backupWorld) phase() string {
+	return state.PhaseName(b.Read().Machine(b.id).GetStatus().GetPhase())
+}
+
+func (b *backupWorld) untilStatusSays(want string) {
+	b.Until("the status says "+want, func(s *state.Snapshot) bool {
+		status := poolview.Of(s, s.Pool("db")).Status()
+		return strings.Contains(fmt.Sprint(status.GetMessage(), status.GetFailures()), want)
+	})
+}
+
+func (b *backupWorld) goesAfter(tasks ...string) {
+	b.t.Helper()
+	b.Until("the machine is gone", func(*state.Snapshot) bool { return b.phase() == "gone" })
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !slices.Equal(b.tasks, tasks) {
+		b.t.Errorf("the machine ran %q, want %q", b.tasks, tasks)
+	}
+}
+
+// Safeguard: A working machine is backed up before a planned replacement, move or deletion.
+func TestLastBackup(t *testing.T) {
+	const inService, drained, besideSuccessor = "last ready 1", "last draining 1", "last draining 2"
+	restores := func(s *provisionrv1.PoolSpec) { s.Backups.StartFrom, s.Safety.MaxSurge = "self", new(uint32(1)) }
+	stops := func(s *provisionrv1.PoolSpec) { s.Backups.Stop = []string{"db"} }
+	ownDisk := func(s *provisionrv1.PoolSpec) { s.Backups.Repository = "/backups" }
+	retires := func(s *provisionrv1.PoolSpec) {
+		s.Rollout = &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"retire"}, LeaveWithin: durationpb.New(10 * time.Second)}
+	}
+	for name, c := range map[string]struct {
+		pool   specChange
+		action func(*backupWorld)
+		want   []string
+	}{
+		"shrink":               {plain, (*backupWorld).shrink, []string{drained}},
+		"deleted pool":         {plain, (*backupWorld).deletePool, []string{inService}},
+		"replacement":          {plain, (*backupWorld).replace, []string{inService, drained}},
+		"early successor":      {restores, (*backupWorld).replace, []string{inService, besideSuccessor}},
+		"move":                 {restores, (*backupWorld).move, []string{inService, besideSuccessor}},
+		"move with a copy":     {withData, (*backupWorld).move, []string{"last ready 2"}},
+		"stopped services":     {stops, (*backupWorld).replace, []string{inService + " held", drained + " held"}},
+		"command when leaving": {retires, (*backupWorld).shrink, []string{drained, "retire draining 1"}},
+		"own disk":             {ownDisk, (*backupWorld).replace, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBackups(t, c.pool, func(b *backupWorld) {
+				c.action(b)
+				b.goesAfter(c.want...)
+			})
+		})
+	}
+}
+
+func TestLastBackupOutlivesItsLeader(t *testing.T) {
+	withBackups(t, plain, func(b *backupWorld) {
+		b.shrink()
+		b.untilStatusSays("db-1 is making its last backup")
+		b.failOver()
+		b.goesAfter("last draining 1")
+	})
+}
+
+// Safeguard: A machine whose data exists nowhere else stays until its last backup succeeds or a person deletes it.
+func TestFailedLastBackupKeepsTheMachineInService(t *testing.T) {
+	withBackups(t, plain, func(b *backupWorld) {
+		b.failing.Store(true)
+		b.replace()
+		b.untilStatusSays("the repository is full")
+		b.failing.Store(false)
+		b.goesAfter("last ready 1", "last ready 1", "last draining 1")
+	})
+}
+
+func TestDeletingTheMachineGoesOnWithoutALateLastBackup(t *testing.T) {
+	withBackups(t, func(s *provisionrv1.PoolSpec) { s.Backups.Timeout = durationpb.New(5 * time.Second) }, func(b *backupWorld) {
+		b.deletePool()
+		b.untilStatusSays("backups.timeout; the servers keep trying, and `provisionr delete machine " + b.id)
+		b.Remove("machines", b.id)
+		b.goesAfter("last ready 1")
+	})
+}
+
+func TestFailedLastBackupOfAKeptDiskHoldsNothingUp(t *testing.T) {
+	withBackups(t, withData, func(b *backupWorld) {
+		b.failing.Store(true)
+		b.replace()
+		b.goesAfter("last ready 1")
+		if n := b.events("LastBackupFailed"); n != 1 {
+			t.Errorf("%d warnings, want one", n)
+		}
+	})
+}
+
+func TestDeadMachineMakesNoLastBackup(t *testing.T) {
+	withBackups(t, plain, func(b *backupWorld) {
+		b.Break(func(string) bool { return true })
+		b.Connect(b.id, false)
+		b.Until("it is down", func(*state.Snapshot) bool { return b.phase() != "ready" })
+		b.deletePool()
+		b.goesAfter()
+	})
+}
