@@ -29,6 +29,7 @@ import (
 	"github.com/provisionr/provisionr/server/pool/bake"
 	"github.com/provisionr/provisionr/server/pool/lock"
 	"github.com/provisionr/provisionr/server/pool/reconcile"
+	"github.com/provisionr/provisionr/server/provider/local"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
 	"github.com/provisionr/provisionr/server/workflow/runlog"
@@ -139,8 +140,8 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node, Files: s.files, Locks: s.lockResolver(),
 		Agents: s.router, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Future: cluster.Future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview,
-		AgentProgram: s.agents.Agent,
-		SignInLink:   sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
+		AgentProgram: s.agents.Agent, LocalBackups: local.BackupsDir(s.config.DataDir),
+		SignInLink: sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {

@@ -29,6 +29,9 @@ var exempt = map[string][]string{
 	"it needs real servers, with Raft and keys": {
 		"CreateJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreSnapshot", "RestoreLockFiles", "SetLogLevel",
 	},
+	"it concerns the storage of backups, which only real agents reach": {
+		"SetDefaultRepository", "RevealRepository",
+	},
 	"it needs signed indexes and files on disk; the walk's locks have no packages": {
 		"UpdateLock", "ExportLock", "ImportLock", "SaveLockFiles", "RestoreLockFiles",
 	},

@@ -141,6 +141,8 @@ type Config struct {
 	Preview func(s *state.Snapshot, machineID string) (*agentv1.Preview, error)
 	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil.
 	AgentProgram func(goarch string) []byte
+	// LocalBackups is the directory in which local providers keep their pools' repositories. Default: the working directory.
+	LocalBackups string
 	// ZoneKeys has the DNSSEC keys of zones. Default: there are none.
 	ZoneKeys ZoneKeys
 	// Fault returns what keeps this server from writing, or nil. Default: nothing does.

@@ -41,10 +41,14 @@ func (s *clusterService) GetCluster(ctx context.Context, req *provisionrv1.GetCl
 
 // visibleCluster returns the cluster's record with only the recent deletions, and only those in pools that the caller may see.
 func visibleCluster(ctx context.Context, cluster *provisionrv1.Cluster) *provisionrv1.Cluster {
-	if len(cluster.GetAutomaticDeletions()) == 0 {
-		return cluster
+	if cluster == nil {
+		return nil
 	}
 	cluster = state.ShallowCopy(cluster)
+	cluster.DeletedPools = nil
+	if auth.FromContext(ctx).RoleOn("") < provisionrv1.Role_ROLE_VIEWER {
+		cluster.DefaultRepository = nil
+	}
 	hidden := func(d *provisionrv1.AutomaticDeletion) bool { return !auth.Sees(ctx, d.GetPool()) }
 	cluster.AutomaticDeletions = slices.DeleteFunc(loss.RecentDeletions(cluster, time.Now()), hidden)
 	return cluster

@@ -34,6 +34,7 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 		fmt.Sprintf("name %s is removed", m.GetSpec().GetFqdn()),
 	}}
 	out.Losses = append(out.Losses, poolview.BackupAges(s.State.Read(), pool, time.Now(), slot)...)
+	out.Losses = append(out.Losses, poolview.LastBackups(s.State.Read(), slot)...)
 	if req.DryRun {
 		if err := state.RefuseIfProtected(pool, "remove machine "+slot); err != nil {
 			return nil, err

@@ -44,7 +44,8 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	message := slot + " stays"
 	if !req.Cancel {
 		message = effect
-		for _, age := range poolview.BackupAges(s.State.Read(), s.State.Read().PoolOf(m), time.Now(), slot) {
+		ages := poolview.BackupAges(s.State.Read(), s.State.Read().PoolOf(m), time.Now(), slot)
+		for _, age := range append(ages, poolview.LastBackups(s.State.Read(), slot)...) {
 			message += "; " + age
 		}
 		if warning := findings.ReplaceWarning(m); warning != "" {

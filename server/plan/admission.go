@@ -151,7 +151,7 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 		}
 		if p := o.GetPool(); p != nil {
 			p.Status, p.Rollout, p.Initializations, p.Fleet, p.Images, p.Origin = nil, nil, nil, nil, nil, nil
-			p.SlotProviders, p.StartsByDefault = nil, false
+			p.SlotProviders, p.StartsByDefault, p.DefaultRepository = nil, false, nil
 		}
 		if z := o.GetZone(); z != nil {
 			z.AddedRecords = nil

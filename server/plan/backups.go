@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/repository"
 )
 
 // describeBackups says what a pool's backups have of the data that it loses, and what a new repository is worth.
@@ -21,15 +22,22 @@ func (r *Plan) describeBackups(c *provisionrv1.Change) {
 	before, after, slots := r.Before.Pool(c.Name), r.After.Pool(c.Name), distinct(r.wiped[c.Name])
 	if len(slots) > 0 {
 		ages := poolview.BackupAges(r.Before, before, r.Now, slots...)
+		ages = append(ages, poolview.LastBackups(r.After, slots...)...)
 		c.Warnings = append(c.Warnings, ages...)
 		OverviewOf(c).Backups = append(ages, backupScope(before))
 	}
-	if host := repositoryHost(r.Before, before); host != "" && len(slots) > 0 && after != nil && host != repositoryHost(r.After, after) {
+	if host := repository.Host(r.Before, before); host != "" && len(slots) > 0 && after != nil && host != repository.Host(r.After, after) {
 		c.Warnings = append(c.Warnings, "the snapshots stay on server "+host+", where new machines cannot restore them")
 	}
 	if poolview.OnOwnDisk(r.After, after) && !poolview.OnOwnDisk(r.Before, before) {
 		c.Warnings = append(c.Warnings, "backups go to a directory: unless that is shared, they are lost with their machine, and drills fail; "+
-			"set backups.repository")
+			"set backups.repository, or see `provisionr backup default --help`")
+	}
+	if own := repository.Own(r.After, after); own != nil && repository.Own(r.Before, before) == nil {
+		c.Warnings = append(c.Warnings, "backups go to "+own.URL()+", because the manifest names no repository")
+	}
+	if start := repository.Start(r.After, after); start != nil && start.Pool != before.GetSpec().GetBackups().GetStartFrom() {
+		c.Warnings = append(c.Warnings, "backups.startFrom gives the machines the password for the snapshots of pool "+start.Pool)
 	}
 }
 
@@ -43,14 +51,6 @@ func backupScope(p *provisionrv1.Pool) string {
 		saved = append(saved, "the output of backups.dump")
 	}
 	return "the pool backs up only " + text.Few(saved)
-}
-
-// repositoryHost returns the server that has a pool's repository, or "".
-func repositoryHost(s *state.Snapshot, p *provisionrv1.Pool) string {
-	if spec.Backups(p.GetSpec()).GetRepository() != spec.LocalRepository {
-		return ""
-	}
-	return s.Provider(spec.Providers(p.GetSpec())[0]).GetSpec().GetLocal().GetOwner()
 }
 
 // backups lists what is no longer saved or kept. Either may be nil.

@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/repository"
 )
 
 // listing collects the lines of a plan.
@@ -69,7 +70,7 @@ func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object
 		lost.safeguards(was.GetSpec(), is.GetSpec())
 		lost.software(was.GetSpec(), is.GetSpec())
 		lost.kernel(was.GetSpec(), is.GetSpec())
-		lost.backups(spec.Backups(was.GetSpec()), spec.Backups(is.GetSpec()))
+		lost.backups(repository.Backups(snapshot, was), repository.Backups(after, is))
 		lost = append(lost, spec.Removals(was.GetSpec(), is.GetSpec())...)
 	case before.GetZone() != nil:
 		lost.zone(snapshot, after, before.GetZone(), object.GetZone())

@@ -108,6 +108,8 @@ const (
 	LevelHaltFailures = 8
 	// LevelLosses makes every deletion of a machine or disk need a permission.
 	LevelLosses = 8
+	// LevelDefaultRepository is the level from which the cluster remembers where deleted pools kept their backups.
+	LevelDefaultRepository = 8
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

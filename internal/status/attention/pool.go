@@ -39,6 +39,9 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 			URL: "/runs/" + run, Command: "provisionr workflow show " + run,
 		})
 	}
+	if status.GetBackups().GetOnOwnDisk() {
+		concerns = append(concerns, ofOwnDisk(pool))
+	}
 	if end := pool.GetFleet().GetExpires(); findings.Expiring(pool) && end.AsTime().Before(now) {
 		concerns = slices.Insert(concerns, 0, Concern{
 			State: Warning, Title: "The ttl of pool " + name + " has passed", Since: end,
@@ -75,6 +78,20 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 		})
 	}
 	return concerns
+}
+
+// ofOwnDisk returns the warning for a pool whose repository is a directory on its machines.
+func ofOwnDisk(pool *provisionrv1.Pool) Concern {
+	name := pool.GetMetadata().GetName()
+	c := Concern{
+		State: Warning, Title: "The backups of pool " + name + " are in a directory on its machines",
+		Detail: "Unless other storage is mounted there, they are lost with the machines. Use a repository elsewhere.",
+		URL:    "/pools/" + name, Command: "provisionr backup default --move " + name,
+	}
+	if b := pool.GetSpec().GetBackups(); b.GetRepository() != "" || b.GetSecret() != "" {
+		c.Command = "provisionr edit pool " + name
+	}
+	return c
 }
 
 // ofDifferences returns a warning for each difference between a pool's machines that a person can remove.

@@ -68,6 +68,9 @@ var words = map[string]string{
 	"AnswerApproval approve=false": "reject run {name}",
 	"GetWorkflowFiles":             "download the files of run {name}",
 
+	"SetDefaultRepository": "set the default repository of backups",
+	"RevealRepository":     "read the password for the backups of pool {pool}",
+
 	"CreateJoinToken":    "create a token for a new server",
 	"RemoveMember":       "remove server {name}",
 	"TransferLeadership": "transfer the leadership[ to server {to}]",

@@ -82,6 +82,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 	}
 	pool.Initializations, pool.Images, pool.Origin = present.GetInitializations(), present.GetImages(), present.GetOrigin()
 	pool.StartsByDefault = a.startsByDefault(present, pool)
+	pool.DefaultRepository = a.defaultRepository(pool)
 	a.startRollout(present, pool, leaver)
 	a.Put(pool)
 	for n := range a.PoolNames(pool) {
@@ -215,6 +216,7 @@ func (a *applier) removeIfEmpty(pool *provisionrv1.Pool) {
 	for r := range a.Revisions(name) {
 		a.deleteRevision(r)
 	}
+	a.rememberRepository(pool)
 	a.Delete(pool)
 	a.names = true
 	a.event("PoolDeleted", fmt.Sprintf("pool %s is gone", name), false, name, nil)

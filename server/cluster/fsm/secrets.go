@@ -42,6 +42,9 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	if c.GetSameValue() && present != nil {
 		return a.rollOutSecret(name)
 	}
+	if err := a.keepRepositoryKey(name); err != nil {
+		return err
+	}
 	earlier, err := a.earlierValues(present)
 	if err != nil {
 		return err
@@ -80,6 +83,9 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 	}
 	for z := range a.ZonesWithSecret(name) {
 		return inUse("secret", name, "zone "+z.GetMetadata().GetName()).WithHint("take it out of the zone's transfer keys first")
+	}
+	if err := a.keepRepositorySecret(name); err != nil {
+		return err
 	}
 	a.pinSecret(secret) // What was proven with this value is not proven with that of a later secret of the same name.
 	a.Delete(secret)

@@ -95,6 +95,7 @@ func (d *comparison) write(w state.Write) {
 	case state.TableCluster:
 		// The record is also written with each change of DNS.
 		d.all = d.all || before.FeatureLevel() != after.FeatureLevel() || before.Paused(nil) != after.Paused(nil)
+		d.all = d.all || !proto.Equal(before.Cluster().GetDefaultRepository(), after.Cluster().GetDefaultRepository())
 	default:
 		d.row(w.Row(before))
 		d.row(w.Row(after))

@@ -68,21 +68,25 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 	} else {
 		refers = referencesOf(p)
 	}
-	secrets := v.secretRefs(p, refers.secrets)
+	secrets, storage := v.withRepositorySecrets(p, v.secretRefs(p, refers.secrets))
 	in := v.networks(p, key.cidr)
 	uid, creates := v.repositoryRole(p)
-	context := v.context(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" level ", v.s.FeatureLevel(), uid, creates)
+	context := v.context(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" level ", v.s.FeatureLevel(), uid, creates, storage)
+	source := v.drillSource(p)
+	context += fmt.Sprint(" drill of ", source.GetMetadata().GetGeneration())
 	if !ok || known.context != context {
 		component, err := poolComponent(p, in, v.poolsOf)
 		if err != nil {
 			return nil, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
 		}
 		component.Secrets = secrets
+		addDrill(component, p, source.GetSpec())
 		if state.Locked(p.GetSpec()) {
 			component.PackageLock = PackageLock(v.s.Lock(key.lock))
 		}
 		if b := component.Backups; b != nil {
 			b.Uid, b.Creates = uid, creates
+			v.setRepository(b, p)
 		}
 		if v.s.FeatureLevel() < state.LevelWatched {
 			watchAsBefore(component)

@@ -13,6 +13,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/repository"
 )
 
 const (
@@ -96,10 +97,14 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 		if !refers {
 			return nil, errs.New(errs.Denied, "the desired state of machine %s does not refer to the secret %q", machineID, name)
 		}
-		if s.Secret(ref.GetName()) == nil {
+		stored, derived := ref.GetName(), derivedPassword(s, machineID, ref.GetName())
+		if derived != nil {
+			stored, name = derived.Default.Secret, derived.Default.Secret
+		}
+		if s.Secret(stored) == nil {
 			return nil, errs.New(errs.NotFound, "the secret %q is not set", name).WithHint("set it with `provisionr secret set %s`", name)
 		}
-		record := s.SecretAt(ref.GetName(), ref.GetRevision())
+		record := s.SecretAt(stored, ref.GetRevision())
 		if record == nil || ref.GetRevision() != revision && !poolUses(s, s.Machine(machineID).GetSpec().GetPool(), ref) {
 			return nil, errs.New(errs.Conflict, "the secret %q has revision %d now, not %d", name, revision, ref.GetRevision())
 		}
@@ -107,12 +112,25 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 		if err != nil {
 			return nil, errs.New(errs.KindOf(err), "cannot open the secret %q: %w", name, err)
 		}
+		if derived != nil {
+			value = derived.Password(value)
+		}
 		if size += len(value); size > maxValues {
 			return nil, errs.New(errs.Exhausted, "the values of these secrets are larger than %d bytes together: ask for fewer at a time", maxValues)
 		}
 		values = append(values, value)
 	}
 	return values, nil
+}
+
+// derivedPassword returns the repository whose password a machine knows by the name of a secret, or nil for an ordinary secret.
+func derivedPassword(s *state.Snapshot, machineID, secret string) *repository.Derived {
+	for _, r := range repository.Readable(s, s.PoolOf(s.Machine(machineID))) {
+		if r.SecretName() == secret {
+			return r
+		}
+	}
+	return nil
 }
 
 // poolUses reports whether any kept generation of a pool has a value. A machine needs those of others to preview a rollout or an undo.

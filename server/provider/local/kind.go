@@ -16,6 +16,11 @@ import (
 // Dir is where the local provider of a member keeps its machines.
 func Dir(dataDir string) string { return filepath.Join(dataDir, "local") }
 
+const backupsName = "backups"
+
+// BackupsDir is where the local providers of a member keep a repository for each pool.
+func BackupsDir(dataDir string) string { return filepath.Join(Dir(dataDir), backupsName) }
+
 // FurtherDir has a directory for each further local provider of a member, by name.
 func FurtherDir(dataDir string) string { return filepath.Join(dataDir, "locals") }
 

@@ -104,7 +104,7 @@ func (p *Provider) spec(request *provisionrv1.LaunchRequest, lower string) (cont
 
 // backupsDir is the same for all local providers of a member, so that backups follow a move.
 func (p *Provider) backupsDir() string {
-	return filepath.Join(cmp.Or(p.first, p.config.DataDir), "backups")
+	return filepath.Join(cmp.Or(p.first, p.config.DataDir), backupsName)
 }
 
 // backupsOf returns the directory that the machines of a pool share with those of its drills. A baking machine has none.

@@ -33,7 +33,8 @@ earlier values are stored for that, until the secret is deleted. A secret's firs
 generation, and a pool whose rollout was aborted stays halted.
 
 The value comes from --from-file, from standard input with -, or from a prompt. It is stored
-encrypted and is never shown again. Use it in a manifest with spec.files[].secret, or in a template
+encrypted and is never shown again, except for what "provisionr backup env" prints.
+Use it in a manifest with spec.files[].secret, or in a template
 with {{ secret "NAME" }}.`,
 		Example: `  provisionr secret set db-password
   openssl rand -hex 32 | provisionr secret set session-key - --trim-newline`,

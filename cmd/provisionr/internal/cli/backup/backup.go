@@ -20,7 +20,9 @@ import (
 
 // New returns the command `backup`.
 func New(o *session.Options) *cobra.Command {
-	c := session.Group("backup", "Back up, restore and drill the data of pools", newRun(o), newList(o), newRestore(o), newDrill(o), newRestic(o))
+	c := session.Group("backup", "Back up, restore and drill the data of pools",
+		newRun(o), newList(o), newRestore(o), newDrill(o), newRestic(o), newDefault(o), newEnv(o))
+	c.AddCommand(newAccept(o))
 	c.Long = `Back up, restore and drill the data of pools, as their field backups says. These are runs of workflows, which go on
 after Ctrl-C. For the state of the cluster itself, see "provisionr cluster snapshot".`
 	return c
@@ -56,13 +58,12 @@ func newDrill(o *session.Options) *cobra.Command {
 	var slot, snapshot string
 	cmd := &cobra.Command{
 		Use: "drill POOL...", Short: "Prove that a backup can be restored, on a temporary machine",
-		Long: `Launch a temporary machine like those of the pool, restore a snapshot onto it, start the services, run
-backups.drill.check, and delete the machine. It has none of the pool's names, cannot reach its machines, and makes no backup.
+		Long: `Launch a temporary machine like those of the pool, restore a snapshot onto it, start the services, and delete the machine.
+The services must stay up, backups.drill.check must succeed, and the pool's checks are run. The result says what was shown and what was not.
 
-It gets the secrets' newest values, but no pool roles, labels, VPN, timers or load balancers, and
-triggers no workflow. It skips initialize, and commands with after or oncePer: pool. Once it has the
-snapshot, it reaches only the servers, DNS and NTP. A drill with --snapshot does not count in
-status.`,
+The machine is cut off once it has its packages and downloads: the pool's commands and services reach only the servers, DNS and NTP.
+It gets the secrets' newest values, but none of the pool's names, roles, labels, VPN, timers or load balancers. It makes no backup and
+triggers no workflow. It skips initialize, and commands with after or oncePer: pool. A drill with --snapshot does not count in status.`,
 		Example:           "  provisionr backup drill db\n  provisionr backup drill db --slot db-2 --snapshot 4f2a91c0",
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {

@@ -29,26 +29,54 @@ func newList(o *session.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list TARGET...", Short: "List the snapshots that machines can be restored to",
 		Long: `List the snapshots that machines can be restored to, oldest first. An inherited one comes from another pool, or from one
-of the same name that was deleted or is in another cluster. It is never deleted.`,
+of the same name that was deleted or is in another cluster. It is never deleted.
+
+If you name one pool whose machines are gone or do not answer, or a deleted pool, the command reads the repository with the restic on
+this computer. That needs the role admin.`,
 		Example: "  provisionr backup list db", ValidArgsFunction: object.CompleteSelector(o),
-		RunE: o.Run(func(ctx context.Context, c *session.Client, machines []string) error {
-			all, seen := &provisionrv1.ListSnapshotsResponse{}, map[string]bool{}
-			t := render.Table{Header: []string{"SNAPSHOT", "SLOT", "TIME", "AGE", "NOTE"}}
-			for _, name := range machines {
-				list, err := c.Machines.ListSnapshots(ctx, &provisionrv1.GetMachineRequest{Name: name})
-				if err != nil {
-					return err
-				}
-				for _, s := range slices.DeleteFunc(list.Snapshots, func(s *provisionrv1.Snapshot) bool { return seen[s.Id] }) {
-					all.Snapshots, seen[s.Id] = append(all.Snapshots, s), true
-					t.Add(s.Id, s.Slot, moment(s), render.Age(s.Time), note(s, list.Latest))
-				}
+		Args: func(cmd *cobra.Command, args []string) error {
+			if target.Selects(cmd) {
+				return nil
 			}
-			return f.Message(o.Streams.Out, all, func() { t.Write(o.Streams.Out) })
-		}),
+			return cobra.MinimumNArgs(1)(cmd, args)
+		},
 	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		lists, err := listings(ctx, c, cmd, args)
+		if err != nil {
+			return err
+		}
+		all, seen := &provisionrv1.ListSnapshotsResponse{}, map[string]bool{}
+		t := render.Table{Header: []string{"SNAPSHOT", "SLOT", "TIME", "AGE", "NOTE"}}
+		for _, list := range lists {
+			for _, s := range slices.DeleteFunc(list.Snapshots, func(s *provisionrv1.Snapshot) bool { return seen[s.Id] }) {
+				all.Snapshots, seen[s.Id] = append(all.Snapshots, s), true
+				t.Add(s.Id, s.Slot, moment(s), render.Age(s.Time), note(s, list.Latest))
+			}
+		}
+		return f.Message(o.Streams.Out, all, func() { t.Write(o.Streams.Out) })
+	})
 	f.Register(cmd, "text", "json", "yaml")
-	return target.Verb{Kind: target.Machine, Takes: target.Several}.Bind(o, cmd)
+	listTargets.Register(cmd)
+	return cmd
+}
+
+var listTargets = target.Verb{Kind: target.Machine, Takes: target.Several}
+
+// listings asks each machine for its snapshots. If that fails for a single target, it reads the repository itself.
+func listings(ctx context.Context, c *session.Client, cmd *cobra.Command, args []string) ([]*provisionrv1.ListSnapshotsResponse, error) {
+	r := target.NewResolver(c, cmd)
+	machines, err := listTargets.Resolve(ctx, r, args)
+	lists := make([]*provisionrv1.ListSnapshotsResponse, len(machines))
+	for i := 0; i < len(machines) && err == nil; i++ {
+		lists[i], err = c.Machines.ListSnapshots(ctx, &provisionrv1.GetMachineRequest{Name: machines[i]})
+	}
+	targets, _ := r.Read(ctx, args) // Resolve has returned the same error.
+	if err != nil && len(targets) == 1 && targets[0].Name != target.All && !target.Selects(cmd) {
+		lists = make([]*provisionrv1.ListSnapshotsResponse, 1)
+		lists[0], err = listDirectly(ctx, c, targets[0], err)
+	}
+	return lists, r.Hint(ctx, target.Machine, machines, err)
 }
 
 func note(s *provisionrv1.Snapshot, latestID string) string {
@@ -59,7 +87,21 @@ func note(s *provisionrv1.Snapshot, latestID string) string {
 	if s.Inherited {
 		words = append(words, "inherited")
 	}
+	if words = append(words, shortfalls(s)...); s.Kept != "" {
+		words = append(words, s.Kept)
+	}
 	return strings.Join(words, ", ")
+}
+
+// shortfalls returns what a person should know before restoring a snapshot.
+func shortfalls(s *provisionrv1.Snapshot) (all []string) {
+	if s.SmallerThan != "" {
+		all = append(all, "suspect: far less data than "+s.SmallerThan)
+	}
+	for _, path := range s.Lacks {
+		all = append(all, "lacks "+path)
+	}
+	return all
 }
 
 func newRestore(o *session.Options) *cobra.Command {
@@ -86,7 +128,14 @@ both. In the machine's turn its services stop, and the present data is set aside
 				return err
 			}
 			fmt.Fprintln(o.Streams.Err, render.Clean(fmt.Sprintf("snapshot %s of %s is from %s, %s ago", s.Id, s.Slot, moment(s), render.Age(s.Time))))
-			fmt.Fprintf(o.Streams.Err, "! %s\n", render.Clean(effect(backups, slot)))
+			if id == latest && s.SmallerThan != "" {
+				return errs.New(errs.Conflict, "the latest snapshot has far less data than %s", s.SmallerThan).
+					WithHint("choose one with `--snapshot %s` or `--snapshot %s`", s.SmallerThan, s.Id)
+			}
+			backups.Paths = slices.DeleteFunc(backups.Paths, func(path string) bool { return slices.Contains(s.Lacks, path) })
+			for _, line := range append(shortfalls(s), effect(backups, slot)) {
+				fmt.Fprintf(o.Streams.Err, "! %s\n", render.Clean(line))
+			}
 			if err := session.Confirm(ctx, o.Streams, yes, "restore "+slot+"?"); err != nil {
 				return err
 			}

@@ -5,8 +5,34 @@ import (
 	"context"
 	"slices"
 
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/backup"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/api/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
+
+// offerRepository says so if the cluster has no default repository, and asks the person who has just created it for one.
+func (d *deployment) offerRepository(ctx context.Context, isNew bool) error {
+	_, file, err := session.LoadContexts()
+	if err != nil {
+		return err
+	}
+	c, err := session.Dial(file.Find(d.name), contexts.Learned{})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+	if err != nil || info.GetCluster().GetDefaultRepository() != nil {
+		return c.Explain(err)
+	}
+	d.say("the cluster has no default repository, so pools that name none back up to their own disks: see `provisionr backup default --help`")
+	if !isNew || d.yes {
+		return nil
+	}
+	return c.Explain(backup.OfferDefault(ctx, c, d.streams))
+}
 
 // awaitBackups waits until every server that is to take backups has one. A server tries again every minute, so a failure counts only
 // when patience ends: its cause may be mended already.

@@ -30,7 +30,8 @@ func NewUp(o *session.Options) *cobra.Command {
     - {name: s3, ssh: root@s3.example.com}
 
 The command checks the hosts, shows what it will do and asks. It leaves a context with the cluster's name. You can interrupt and
-repeat it. Change the list to add, replace or remove a server.
+repeat it. Change the list to add, replace or remove a server. For a new cluster, it offers to set a default repository for the
+backups of pools' data.
 
 It keeps no state, so it works from any computer. The hosts' clocks must be within 20 s of yours.
 Programs go to /opt/provisionr and data to /var/lib/provisionr. If you reach the hosts only by SSH,
@@ -55,6 +56,7 @@ func (d *deployment) up(ctx context.Context) error {
 	if err := d.revive(ctx, d.hosts.where(func(h *host) bool { return h.member() && !h.serving }), (*host).service); err != nil {
 		return err
 	}
+	isNew := d.hosts.cluster() == ""
 	steps, err := d.planUp(ctx)
 	if err != nil {
 		return err
@@ -71,6 +73,9 @@ func (d *deployment) up(ctx context.Context) error {
 	d.say("cluster %s has %s and is your current context", d.name, text.Count(len(d.hosts), "healthy server"))
 	if len(d.hosts.where((*host).held)) > 0 {
 		d.say(unfinished)
+	}
+	if err := d.offerRepository(ctx, isNew); err != nil {
+		return fmt.Errorf("the cluster runs, but `provisionr backup default` has yet to set its default repository: %w", err)
 	}
 	return d.awaitBackups(ctx)
 }

@@ -36,7 +36,10 @@ func Backups(ctx context.Context, c *session.Client, w io.Writer, machines []str
 		m, _ := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
 		if pool := m.GetSpec().GetPool(); !seen[pool] {
 			seen[pool] = true
-			if p, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: pool}); p.GetStatus().GetBackups() != nil {
+			p, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: pool})
+			if p.GetStatus().GetBackups().GetOnOwnDisk() {
+				fmt.Fprintf(w, "pool %s: there is no backup that is known to outlast the machine: the repository is a directory on it\n", pool)
+			} else if p.GetStatus().GetBackups() != nil {
 				fmt.Fprintf(w, "pool %s: %s\n", pool, findings.Backups(p.Status.Backups, time.Now()))
 			}
 		}

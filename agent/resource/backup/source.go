@@ -1,0 +1,42 @@
+package backup
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+)
+
+// candidates returns the snapshots that this machine can be restored to, including those of the pool that it starts from.
+func (j *Job) candidates(ctx context.Context) ([]snapshot, error) {
+	own, err := j.candidatesInRepository(ctx)
+	if err != nil || j.want().StartRepository == "" {
+		return own, err
+	}
+	inherited, err := j.inStartRepository().candidatesInRepository(ctx)
+	if err != nil && len(own) == 0 { // A pool that has snapshots of its own no longer depends on the other repository.
+		return nil, because("cannot read the snapshots of pool "+j.want().StartFrom, err)
+	}
+	for i := range inherited {
+		inherited[i].InStartRepository = true
+	}
+	all := append(inherited, own...)
+	slices.SortStableFunc(all, func(a, b snapshot) int { return a.Time.Compare(b.Time) })
+	return all, nil
+}
+
+// repositoryOf returns the repository that has one of the candidates.
+func (j *Job) repositoryOf(ctx context.Context, s snapshot) (*repository, error) {
+	if s.InStartRepository {
+		return j.inStartRepository().repository(ctx)
+	}
+	return j.repository(ctx)
+}
+
+// inStartRepository returns a job for reading the repository of the pool that this one starts from.
+func (j *Job) inStartRepository() *Job {
+	other, state := *j, *j.State
+	other.State, state.Pool = &state, proto.CloneOf(state.Pool)
+	other.want().Repository, other.want().Secret = j.want().StartRepository, j.want().StartSecret
+	return &other
+}

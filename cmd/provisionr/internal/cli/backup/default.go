@@ -1,0 +1,227 @@
+package backup
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// defaultKey names the secret from which passwords are derived, unless a person chooses another.
+const defaultKey = "backup-key"
+
+// defaultChange is what a person asks of `backup default`.
+type defaultChange struct {
+	url, secret string
+	env, move   []string
+	unset, yes  bool
+}
+
+func newDefault(o *session.Options) *cobra.Command {
+	var change defaultChange
+	cmd := &cobra.Command{
+		Use: "default [REPOSITORY]", Short: "Show or set where pools keep their backups unless they name a repository",
+		Long: `Show or set the cluster's default repository. Each pool gets a restic repository of its own below it, with a password
+that is derived from a secret. Keep a copy of that secret outside the cluster. In a terminal, the command asks for missing secrets.
+
+Nothing restarts. A pool that already has backups keeps its repository and password until you name it in --move. Its earlier
+snapshots are not copied. The pools share the storage's credentials, so one can delete another's snapshots, but cannot read them.`,
+		Example: `  provisionr backup default s3:s3.eu-west-1.amazonaws.com/acme-backups/prod \
+    --env AWS_ACCESS_KEY_ID=AKIAEXAMPLE --env 'AWS_SECRET_ACCESS_KEY={{ secret "s3" }}'
+  provisionr backup default --move db`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			change.url = cmp.Or(args...)
+			if len(args)+len(change.env)+len(change.move) > 0 || change.secret != "" || change.unset {
+				if err := change.apply(ctx, c, o.Streams); err != nil {
+					return err
+				}
+			}
+			return showDefault(ctx, c, o.Streams)
+		}),
+	}
+	cmd.Flags().StringVar(&change.secret, "secret", "", "the secret from which passwords are derived (default: the present one, or "+defaultKey+")")
+	cmd.Flags().StringArrayVar(&change.env, "env", nil, "set a variable for restic as NAME=VALUE, or remove it with NAME=")
+	cmd.Flags().StringSliceVar(&change.move, "move", nil, "pools that make their next backups in the default repository")
+	cmd.Flags().BoolVar(&change.unset, "unset", false, "leave the cluster without a default")
+	session.RegisterYes(cmd, &change.yes)
+	return cmd
+}
+
+// wanted returns the default after the change. Other storage does not inherit the present credentials.
+func (d defaultChange) wanted(present *provisionrv1.DefaultRepository) (*provisionrv1.DefaultRepository, error) {
+	if d.unset {
+		if d.url != "" || d.secret != "" || len(d.env) > 0 {
+			return nil, errs.New(errs.Invalid, "cannot both set and unset the default repository").WithHint("leave out --unset")
+		}
+		return nil, nil
+	}
+	wanted := &provisionrv1.DefaultRepository{
+		Url: cmp.Or(d.url, present.GetUrl()), Secret: cmp.Or(d.secret, present.GetSecret(), defaultKey), Environment: map[string]string{},
+	}
+	if wanted.Url == "" {
+		return nil, errs.New(errs.Invalid, "the cluster has no default repository yet").WithHint("name one: see `provisionr backup default --help`")
+	}
+	if spec.RepositoryBelow(wanted, "") == spec.RepositoryBelow(present, "") {
+		maps.Copy(wanted.Environment, present.GetEnvironment())
+	}
+	for _, pair := range d.env {
+		switch name, value, ok := strings.Cut(pair, "="); {
+		case !ok:
+			return nil, errs.New(errs.Invalid, "cannot use --env without an equals sign").WithHint("write NAME=VALUE")
+		case value == "":
+			delete(wanted.Environment, name)
+		default:
+			wanted.Environment[name] = value
+		}
+	}
+	return wanted, spec.CheckDefaultRepository(wanted)
+}
+
+func (d defaultChange) apply(ctx context.Context, c *session.Client, s render.Streams) error {
+	info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+	if err != nil {
+		return err
+	}
+	wanted, err := d.wanted(info.GetCluster().GetDefaultRepository())
+	if err != nil {
+		return err
+	}
+	if err := d.confirmMoves(ctx, c, s, wanted); err != nil {
+		return err
+	}
+	if wanted != nil && render.IsTerminal(s.In) {
+		if err := askSecrets(ctx, c, s, wanted); err != nil {
+			return err
+		}
+	}
+	request := &provisionrv1.SetDefaultRepositoryRequest{Repository: wanted, Move: d.move, RequestId: session.RequestID()}
+	if _, err = c.Cluster.SetDefaultRepository(ctx, request); err == nil && len(d.move) > 0 {
+		fmt.Fprintf(s.Err, "make the first backups there now: provisionr backup run %s\n", strings.Join(d.move, " "))
+	}
+	return err
+}
+
+func (d defaultChange) confirmMoves(ctx context.Context, c *session.Client, s render.Streams, to *provisionrv1.DefaultRepository) error {
+	var losses []string
+	for _, name := range d.move {
+		p, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
+		if err != nil {
+			return err
+		}
+		switch was := spec.RepositoryBelow(p.DefaultRepository, name); {
+		case !spec.TakesDefaultRepository(p.Spec): // The servers refuse it.
+		case was != spec.RepositoryBelow(to, name):
+			losses = append(losses, fmt.Sprintf("the snapshots of pool %s stay in %s, where restores no longer look", name, was))
+		case p.DefaultRepository.GetSecret() != to.GetSecret():
+			losses = append(losses, fmt.Sprintf("pool %s gets another password: its backups and restores fail unless %s has that one", name, was))
+		}
+	}
+	for _, loss := range losses {
+		fmt.Fprintf(s.Err, "! %s\n", render.Clean(loss))
+	}
+	return session.Confirm(ctx, s, d.yes || losses == nil, "move the backups?")
+}
+
+// askSecrets asks for the values of a default's secrets that the cluster does not have.
+func askSecrets(ctx context.Context, c *session.Client, s render.Streams, d *provisionrv1.DefaultRepository) error {
+	list, err := c.Secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{})
+	if err != nil {
+		return err
+	}
+	for _, name := range append(spec.StorageSecrets(d), d.Secret) {
+		if slices.ContainsFunc(list.Secrets, func(i *provisionrv1.SecretInfo) bool { return i.GetMetadata().GetName() == name }) {
+			continue
+		}
+		if name == d.Secret {
+			fmt.Fprintln(s.Err, "The pools' passwords are derived from the next secret. Make one with `openssl rand -hex 32`, and keep a copy.\n"+
+				"To read the backups of an earlier cluster, enter that cluster's value.")
+		}
+		value, err := session.AskSecret(ctx, s, name)
+		if err == nil {
+			_, err = c.Secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: name, Value: value, RequestId: session.RequestID()})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// showDefault prints the default, and where each pool keeps its backups.
+func showDefault(ctx context.Context, c *session.Client, s render.Streams) error {
+	info, errCluster := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+	pools, errPools := c.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+	if err := cmp.Or(errCluster, errPools); err != nil {
+		return err
+	}
+	d := info.GetCluster().GetDefaultRepository()
+	switch {
+	case info.GetCaller().GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED:
+		fmt.Fprintln(s.Out, "only users with a role on the whole cluster see its default repository")
+	case d == nil:
+		fmt.Fprintln(s.Out, "the cluster has no default repository")
+	default:
+		fmt.Fprintf(s.Out, "the default repository is %s\n", render.Clean(d.Url))
+		fmt.Fprintf(s.Out, "keep a copy of secret %s outside the cluster: the pools' passwords are derived from it\n", d.Secret)
+	}
+	t, found := render.Table{Header: []string{"POOL", "REPOSITORY", "NOTE"}}, false
+	for _, p := range pools.Pools {
+		name := p.GetMetadata().GetName()
+		switch has := spec.RepositoryBelow(p.DefaultRepository, name); {
+		case !spec.BackedUp(p.Spec):
+			continue
+		case !spec.TakesDefaultRepository(p.Spec):
+			t.Add(name, spec.Backups(p.Spec).Repository, "its manifest decides")
+		case d != nil && (has != spec.RepositoryBelow(d, name) || p.DefaultRepository.GetSecret() != d.Secret):
+			t.Add(name, has, "unchanged until `provisionr backup default --move "+name+"`")
+		default:
+			t.Add(name, has, "")
+		}
+		found = true
+	}
+	if found {
+		t.Write(s.Out)
+	}
+	return nil
+}
+
+// OfferDefault asks a person for a default repository and its credentials, and sets it unless the first answer is empty.
+func OfferDefault(ctx context.Context, c *session.Client, s render.Streams) error {
+	in := bufio.NewScanner(s.In)
+	ask := func(question string) (string, error) {
+		fmt.Fprint(s.Err, question)
+		return session.Interruptible(ctx, func() (string, error) {
+			in.Scan()
+			return strings.TrimSpace(in.Text()), in.Err()
+		})
+	}
+	url, err := ask("To set one now, enter it, such as s3:HOST/BUCKET/PREFIX (or nothing to skip): ")
+	if url == "" || err != nil {
+		return err
+	}
+	names, err := ask("Enter the names of the variables that restic needs for it, such as AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY: ")
+	if err != nil {
+		return err
+	}
+	change := defaultChange{url: url}
+	for name := range strings.FieldsSeq(strings.ReplaceAll(names, ",", " ")) {
+		secret := "backup-" + strings.ToLower(strings.ReplaceAll(name, "_", "-"))
+		change.env = append(change.env, fmt.Sprintf("%s={{ secret %q }}", name, secret))
+	}
+	if err := change.apply(ctx, c, s); err != nil {
+		return err
+	}
+	return showDefault(ctx, c, s)
+}

@@ -1,0 +1,79 @@
+package spec
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// TakesDefaultRepository reports whether a pool has backups and leaves both their repository and its password to the cluster.
+func TakesDefaultRepository(p *provisionrv1.PoolSpec) bool {
+	b := p.GetBackups()
+	return b != nil && b.Repository == "" && b.Secret == ""
+}
+
+// RepositoryBelow returns a pool's own repository below a default. Without a default, that is [LocalRepository].
+func RepositoryBelow(d *provisionrv1.DefaultRepository, pool string) string {
+	if d == nil {
+		return LocalRepository
+	}
+	return strings.TrimRight(d.Url, "/") + "/" + pool
+}
+
+var (
+	// remoteStorage matches the repositories to which a directory can be appended.
+	remoteStorage = regexp.MustCompile(`^(s3:\S+/\S+|rest:https?://\S+|sftp://\S+|(sftp|b2|azure|gs|swift|rclone):\S+:\S+)$`)
+	secretCall    = regexp.MustCompile(`\{\{ *secret +"[-a-z0-9]+" *\}\}`)
+	confidential  = regexp.MustCompile(`(SECRET|PASSWORD|_KEY|_TOKEN|_SAS)$`)
+)
+
+// CheckDefaultRepository refuses a default that would not work for every pool, or that shows a credential.
+func CheckDefaultRepository(d *provisionrv1.DefaultRepository) error {
+	const useSecret = `write {{ secret "NAME" }} in its place`
+	switch {
+	case !remoteStorage.MatchString(secretCall.ReplaceAllString(d.Url, "secret")):
+		return errs.New(errs.Invalid, "the default repository must be storage that restic reaches over the network").
+			WithHint("write s3:HOST/BUCKET, rest:URL, sftp:USER@HOST:DIRECTORY, or KIND:BUCKET:/DIRECTORY for b2, azure, gs and swift")
+	case plainPassword.MatchString(d.Url):
+		return errs.New(errs.Invalid, "the default repository has a password, which every viewer could read").WithHint(useSecret)
+	case d.Secret == "":
+		return errs.New(errs.Invalid, "the default repository needs a secret from which the pools' passwords are derived")
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.Environment)) {
+		if strings.HasPrefix(name, "RESTIC_PASSWORD") || strings.HasPrefix(name, "RESTIC_REPOSITORY") {
+			return errs.New(errs.Invalid, "cannot set %s: each pool gets a repository and a password of its own", name).WithHint("leave it out")
+		}
+		if confidential.MatchString(name) && !secretCall.MatchString(d.Environment[name]) {
+			return errs.New(errs.Invalid, "every viewer could read the value of %s", name).WithHint(useSecret)
+		}
+	}
+	for _, text := range defaultTemplates(d) {
+		if strings.Contains(secretCall.ReplaceAllString(text, ""), "{{") {
+			return errs.New(errs.Invalid, `the default repository can have no template but {{ secret "NAME" }}`).
+				WithHint("remove the others; each pool's name is appended for you")
+		}
+	}
+	if slices.Contains(StorageSecrets(d), d.Secret) {
+		return errs.New(errs.Invalid, "machines would get secret %s, and could derive every pool's password from it", d.Secret).
+			WithHint("use another secret for the storage's credentials")
+	}
+	return nil
+}
+
+func defaultTemplates(d *provisionrv1.DefaultRepository) []string {
+	return slices.AppendSeq([]string{d.GetUrl()}, maps.Values(d.GetEnvironment()))
+}
+
+// StorageSecrets returns the sorted names of the secrets with the storage's credentials. d may be nil.
+func StorageSecrets(d *provisionrv1.DefaultRepository) (names []string) {
+	for _, text := range defaultTemplates(d) {
+		names = append(names, tmpl.Secrets(text)...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

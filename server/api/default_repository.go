@@ -1,0 +1,128 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"path/filepath"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/repository"
+)
+
+// minRepositoryKey is the shortest secret from which passwords are derived. A machine can test guesses against its own password.
+const minRepositoryKey = 20
+
+func (s *clusterService) SetDefaultRepository(
+	ctx context.Context, req *provisionrv1.SetDefaultRepositoryRequest,
+) (*provisionrv1.WriteResponse, error) {
+	if req.Repository != nil {
+		if err := s.checkDefaultRepository(ctx, req.Repository); err != nil {
+			return nil, err
+		}
+	}
+	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_SetDefaultRepository{
+		SetDefaultRepository: &raftlogv1.SetDefaultRepository{Repository: req.Repository, Move: req.Move},
+	}})
+}
+
+func (s *clusterService) checkDefaultRepository(ctx context.Context, d *provisionrv1.DefaultRepository) error {
+	if err := spec.CheckDefaultRepository(d); err != nil {
+		return err
+	}
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return err
+	}
+	for p := range snapshot.PoolsWithSecret(d.Secret) {
+		return errs.New(errs.Conflict, "pool %s has secret %s, and could derive every pool's password from it", p.Metadata.Name, d.Secret).
+			WithHint("use a secret that serves no other purpose")
+	}
+	key, err := s.secretValue(snapshot, nil, d.Secret)
+	if err == nil && len(bytes.TrimSpace(key)) < minRepositoryKey {
+		return errs.New(errs.Invalid, "secret %s has fewer than %d characters, so a pool could guess it", d.Secret, minRepositoryKey).
+			WithHint("give `provisionr secret set %s` the output of `openssl rand -hex 32`", d.Secret)
+	}
+	return err
+}
+
+// secretValue returns the value that a revision of a pool uses, or the current one if r is nil.
+func (s *clusterService) secretValue(snapshot *state.Snapshot, r *provisionrv1.Revision, name string) ([]byte, error) {
+	secret := snapshot.SecretAt(name, snapshot.SecretRevision(r, name))
+	if secret == nil {
+		return nil, errs.New(errs.Conflict, "the secret %q is not set", name).WithHint("set it with `provisionr secret set %s`", name)
+	}
+	return s.Authority.OpenSecret(secret)
+}
+
+// RevealRepository looks for a pool that the cluster has never had below the default, where a lost cluster may have left it.
+func (s *clusterService) RevealRepository(
+	ctx context.Context, req *provisionrv1.RevealRepositoryRequest,
+) (*provisionrv1.RevealRepositoryResponse, error) {
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return nil, err
+	}
+	p := repository.Pool(snapshot, req.Pool)
+	if p == nil {
+		p = &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: req.Pool}, DefaultRepository: snapshot.Cluster().GetDefaultRepository()}
+	}
+	if p.GetSpec().GetBackups() == nil {
+		if p.DefaultRepository == nil {
+			return nil, errs.New(errs.NotFound, "the cluster knows of no backups of pool %s", req.Pool).
+				WithHint("apply its manifest with backups and size: 0")
+		}
+		p = state.ShallowCopy(p)
+		p.Spec = &provisionrv1.PoolSpec{Backups: &provisionrv1.Backups{}}
+	}
+	out := &provisionrv1.RevealRepositoryResponse{Server: repository.Host(snapshot, p), Uid: p.Metadata.Uid}
+	if out.Environment, err = s.resticEnvironment(snapshot, p); err != nil {
+		return nil, err
+	}
+	if out.Server != "" {
+		out.Environment["RESTIC_REPOSITORY"] = filepath.Join(s.LocalBackups, req.Pool)
+	}
+	return out, nil
+}
+
+// resticEnvironment renders a pool's settings as its first machine would.
+func (s *clusterService) resticEnvironment(snapshot *state.Snapshot, p *provisionrv1.Pool) (map[string]string, error) {
+	b := repository.Backups(snapshot, p)
+	data := tmpl.Sample(p.Metadata.Name, snapshot.Zone(snapshot.ZoneName(p)).GetSpec().GetDomain(), 1, p.Spec.Variables)
+	for name, value := range p.Spec.StructuredVariables {
+		if err := data.AddStructured(name, value); err != nil {
+			return nil, err
+		}
+	}
+	data.Secret = func(name string) (string, error) {
+		value, err := s.secretValue(snapshot, snapshot.CurrentRevision(p), name)
+		return string(value), err
+	}
+	environment := map[string]string{}
+	maps.Copy(environment, b.Environment)
+	environment["RESTIC_REPOSITORY"] = b.Repository
+	for name, template := range environment {
+		value, err := tmpl.Render(template, data)
+		if err != nil {
+			return nil, errs.New(errs.Conflict, "cannot render %s for pool %s: %w", name, p.Metadata.Name, err)
+		}
+		environment[name] = string(value)
+	}
+	var err error
+	password := "provisionr" // The agent uses it for a pool without a secret.
+	if own := repository.Own(snapshot, p); own != nil {
+		var key []byte
+		key, err = s.secretValue(snapshot, nil, own.Default.Secret)
+		password = string(own.Password(key))
+	} else if b.Secret != "" {
+		password, err = data.Secret(b.Secret)
+	}
+	environment["RESTIC_PASSWORD"] = strings.TrimSpace(password)
+	return environment, err
+}

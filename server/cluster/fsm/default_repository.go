@@ -1,0 +1,170 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/repository"
+)
+
+// maxDeletedPools bounds Cluster.deleted_pools. The oldest is forgotten first.
+const maxDeletedPools = 100
+
+// setDefaultRepository moves only the pools that the command names. Those that are already there get the new environment.
+func (a *applier) setDefaultRepository(c *raftlogv1.SetDefaultRepository) *errs.Error {
+	wanted := c.GetRepository()
+	for _, name := range secretsOfDefault(wanted) {
+		if a.Secret(name) == nil {
+			return rules.NotFound("secret", name).WithHint("set it with `provisionr secret set %s`", name)
+		}
+	}
+	for _, name := range c.GetMove() {
+		if err := a.moveBackups(name, wanted); err != nil {
+			return err
+		}
+	}
+	follows := func(p *provisionrv1.Pool) bool {
+		has := p.GetDefaultRepository()
+		samePlace := spec.RepositoryBelow(has, "") == spec.RepositoryBelow(wanted, "")
+		return samePlace && has.GetSecret() == wanted.GetSecret() && !proto.Equal(has, wanted)
+	}
+	for _, p := range slices.Collect(a.Pools()) {
+		if follows(p) {
+			a.Put(a.withDefaultRepository(p, wanted))
+		}
+	}
+	cluster := proto.CloneOf(a.Cluster())
+	for _, p := range cluster.DeletedPools {
+		if follows(p) {
+			p.DefaultRepository = wanted
+		}
+	}
+	cluster.DefaultRepository = wanted
+	a.PutCluster(cluster)
+	a.event("DefaultRepositorySet", "the default repository is now "+cmp.Or(wanted.GetUrl(), "unset"), false, "", nil)
+	return nil
+}
+
+func (a *applier) withDefaultRepository(p *provisionrv1.Pool, d *provisionrv1.DefaultRepository) *provisionrv1.Pool {
+	p = proto.CloneOf(p)
+	p.DefaultRepository, p.Metadata.Version = d, a.version
+	return p
+}
+
+func (a *applier) moveBackups(name string, to *provisionrv1.DefaultRepository) *errs.Error {
+	p := a.Pool(name)
+	if p == nil {
+		return rules.NotFound("pool", name)
+	}
+	if !spec.BackedUp(p.Spec) || !spec.TakesDefaultRepository(p.Spec) {
+		return errs.New(errs.Conflict, "cannot move the backups of pool %s: it makes none, or names its own repository or secret", name).
+			WithHint("give it backups without repository and secret")
+	}
+	a.Put(a.withDefaultRepository(p, to))
+	was, is := spec.RepositoryBelow(p.DefaultRepository, name), spec.RepositoryBelow(to, name)
+	if was == is {
+		return nil
+	}
+	// The earlier backups stop counting at once, because a machine that is down cannot report that.
+	for _, slot := range slices.Collect(a.SlotsOf(name)) {
+		if slot.GetBackup().GetTime() != nil {
+			slot = proto.CloneOf(slot)
+			slot.Backup.Time, slot.Backup.Since, slot.Metadata.Version = nil, a.now, a.version
+			a.Put(slot)
+		}
+	}
+	a.event("BackupsMoved", fmt.Sprintf("pool %s now backs up to %s; its earlier snapshots stay in %s", name, is, was), false, name, nil)
+	return nil
+}
+
+// defaultRepository returns Pool.default_repository for a pool that is about to be stored. A pool that may have snapshots stays with
+// them, even after an undo, or after it was deleted and applied again.
+func (a *applier) defaultRepository(pool *provisionrv1.Pool) *provisionrv1.DefaultRepository {
+	name := pool.GetMetadata().GetName()
+	earlier := repository.Pool(&a.Snapshot, name)
+	if has := earlier.GetDefaultRepository(); has != nil {
+		return has
+	}
+	if !spec.BackedUp(pool.Spec) || !spec.TakesDefaultRepository(pool.Spec) || spec.TakesDefaultRepository(earlier.GetSpec()) {
+		return nil
+	}
+	for r := range a.Revisions(name) {
+		if spec.TakesDefaultRepository(r.GetSpec()) {
+			return nil
+		}
+	}
+	return a.Cluster().GetDefaultRepository()
+}
+
+// rememberRepository keeps what is needed to find the snapshots of a pool that is about to be removed.
+func (a *applier) rememberRepository(p *provisionrv1.Pool) {
+	if a.FeatureLevel() < state.LevelDefaultRepository || !spec.BackedUp(p.Spec) {
+		return
+	}
+	if repository.Backups(&a.Snapshot, p).Repository == spec.LocalRepository && poolview.OnOwnDisk(&a.Snapshot, p) {
+		return // The snapshots went with the machines.
+	}
+	name, b := p.Metadata.Name, p.Spec.Backups
+	kept := &provisionrv1.Pool{
+		Metadata: &provisionrv1.Metadata{Name: name}, DefaultRepository: p.DefaultRepository,
+		Spec: &provisionrv1.PoolSpec{
+			Provider: spec.Providers(p.Spec)[0], Zone: p.Spec.Zone, Variables: p.Spec.Variables, StructuredVariables: p.Spec.StructuredVariables,
+			Backups: &provisionrv1.Backups{Repository: b.Repository, Secret: b.Secret, Environment: b.Environment},
+		},
+	}
+	cluster := state.ShallowCopy(a.Cluster())
+	others := slices.DeleteFunc(slices.Clone(cluster.DeletedPools), func(o *provisionrv1.Pool) bool { return o.Metadata.Name == name })
+	cluster.DeletedPools = appendBounded(others, kept, maxDeletedPools)
+	a.PutCluster(cluster)
+}
+
+func secretsOfDefault(d *provisionrv1.DefaultRepository) []string {
+	if d == nil {
+		return nil
+	}
+	return append(spec.StorageSecrets(d), d.Secret)
+}
+
+// defaultsInUse returns the cluster's default repository, and the earlier ones that pools still read.
+func (a *applier) defaultsInUse() (all []*provisionrv1.DefaultRepository) {
+	if d := a.Cluster().GetDefaultRepository(); d != nil {
+		all = append(all, d)
+	}
+	for p := range a.Pools() {
+		for _, r := range repository.Readable(&a.Snapshot, p) {
+			all = append(all, r.Default)
+		}
+	}
+	return all
+}
+
+// keepRepositoryKey refuses a new value for a secret from which passwords are derived.
+func (a *applier) keepRepositoryKey(secret string) *errs.Error {
+	for _, d := range a.defaultsInUse() {
+		if d.Secret == secret && a.Secret(secret) != nil {
+			return errs.New(errs.Conflict, "cannot change secret %s: the pools could no longer open their backups in %s", secret, d.Url).
+				WithHint("set a secret of another name, and see `provisionr backup default --help`")
+		}
+	}
+	return nil
+}
+
+// keepRepositorySecret refuses the deletion of a secret that a default repository needs.
+func (a *applier) keepRepositorySecret(secret string) *errs.Error {
+	for _, d := range a.defaultsInUse() {
+		if slices.Contains(secretsOfDefault(d), secret) {
+			return inUse("secret", secret, "the backups in "+d.Url).WithHint("`provisionr backup default` shows which pools use them")
+		}
+	}
+	return nil
+}

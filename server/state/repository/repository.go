@@ -1,0 +1,104 @@
+package repository
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Derived is one pool's repository below a default.
+type Derived struct {
+	Default *provisionrv1.DefaultRepository
+	Pool    string
+}
+
+// URL returns the repository as a template.
+func (d *Derived) URL() string { return spec.RepositoryBelow(d.Default, d.Pool) }
+
+// SecretName returns the name under which machines ask for the password. No such secret is stored.
+func (d *Derived) SecretName() string {
+	sum := sha256.Sum256([]byte(d.Default.Secret + "/" + d.Pool))
+	return "restic-" + hex.EncodeToString(sum[:16])
+}
+
+// Password derives the password from the value of the default's secret. Existing repositories and the manual rely on the formula.
+func (d *Derived) Password(key []byte) []byte {
+	mac := hmac.New(sha256.New, bytes.TrimSpace(key))
+	mac.Write([]byte(d.Pool))
+	return hex.AppendEncode(nil, mac.Sum(nil))
+}
+
+// Pool returns the pool with a name, or else what is remembered of a deleted one, or nil.
+func Pool(s *state.Snapshot, name string) *provisionrv1.Pool {
+	if p := s.Pool(name); p != nil {
+		return p
+	}
+	for _, p := range s.Cluster().GetDeletedPools() {
+		if p.GetMetadata().GetName() == name {
+			return p
+		}
+	}
+	return nil
+}
+
+// Own returns the repository of a pool at any of its generations, or nil if that is not below a default. A drill has that of its source.
+func Own(s *state.Snapshot, p *provisionrv1.Pool) *Derived {
+	if !spec.TakesDefaultRepository(p.GetSpec()) {
+		return nil
+	}
+	name := p.GetMetadata().GetName()
+	if slot := p.GetSpec().GetBackups().GetDrill().GetOf(); slot != "" {
+		name = slot[:max(0, strings.LastIndexByte(slot, '-'))]
+	}
+	if d := cmp.Or(Pool(s, name), p).GetDefaultRepository(); d != nil {
+		return &Derived{d, name}
+	}
+	return nil
+}
+
+// Start returns the repository of the other pool that startFrom names, or nil if a pool needs only its own.
+func Start(s *state.Snapshot, p *provisionrv1.Pool) *Derived {
+	own, from := Own(s, p), p.GetSpec().GetBackups().GetStartFrom()
+	if own == nil || from == "" || from == "self" || from == own.Pool {
+		return nil
+	}
+	return &Derived{cmp.Or(Pool(s, from).GetDefaultRepository(), own.Default), from}
+}
+
+// Readable returns the repositories below a default whose passwords the machines of a pool get.
+func Readable(s *state.Snapshot, p *provisionrv1.Pool) (all []*Derived) {
+	for _, d := range []*Derived{Own(s, p), Start(s, p)} {
+		if d != nil {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// Backups is [spec.Backups] with the repository, secret and environment that a pool has from the cluster.
+func Backups(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Backups {
+	b := spec.Backups(p.GetSpec())
+	if own := Own(s, p); own != nil {
+		environment := map[string]string{}
+		maps.Copy(environment, own.Default.Environment)
+		maps.Copy(environment, b.Environment)
+		b.Repository, b.Secret, b.Environment = own.URL(), own.SecretName(), environment
+	}
+	return b
+}
+
+// Host returns the server on whose host a local provider keeps a pool's repository, or "".
+func Host(s *state.Snapshot, p *provisionrv1.Pool) string {
+	if Backups(s, p).GetRepository() != spec.LocalRepository {
+		return ""
+	}
+	return s.Provider(spec.Providers(p.GetSpec())[0]).GetSpec().GetLocal().GetOwner()
+}
