@@ -353,4 +353,19 @@ func TestResourcesHaveAnOrder(t *testing.T) {
 			t.Errorf("%s (%v) is not before %s (%v): %v", pair[0], ok, pair[1], ok2, place)
 		}
 	}
+
+	// The firewall cuts a drill's machine off after all fetching, and before the pool's software can run.
+	s.Pool.Backups = &agentv1.Backups{DrillOf: "web-1"}
+	if ordered, err = converge.Order(agent.Resources(s, &h)); err != nil {
+		t.Fatal(err)
+	}
+	needsCut := map[string]bool{"package": false, "download": false, "file": true, "command": true, "daemon": true}
+	cut := false
+	for _, r := range ordered {
+		cut = cut || r.Name() == "firewall/nftables"
+		kind, _, _ := strings.Cut(r.Name(), "/")
+		if want, ok := needsCut[kind]; ok && cut != want {
+			t.Errorf("at %s, a drill's machine is cut off: %v", r.Name(), cut)
+		}
+	}
 }

@@ -107,7 +107,7 @@ func (d drillMachine) pool(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*p
 }
 
 // drillSpec takes from a pool what makes a machine like its own. It leaves out all that names the machine, connects it, outlasts it or
-// needs its peers.
+// needs its peers. A test has the reason for each field that it leaves out.
 func drillSpec(p *provisionrv1.PoolSpec, slot string) *provisionrv1.PoolSpec {
 	d := proto.CloneOf(&provisionrv1.PoolSpec{
 		Size: 1, Provider: p.Provider, Network: p.Network, Zone: p.Zone, Placement: p.Placement,
@@ -121,7 +121,8 @@ func drillSpec(p *provisionrv1.PoolSpec, slot string) *provisionrv1.PoolSpec {
 		Safety:   &provisionrv1.Safety{BootDeadline: p.Safety.GetBootDeadline(), ConvergeDeadline: p.Safety.GetConvergeDeadline()},
 		Verify:   &provisionrv1.VerifyPolicy{Unprovable: p.Verify.GetUnprovable()},
 	})
-	d.Backups.Drill = &provisionrv1.Drill{Check: p.Backups.Drill.GetCheck(), Of: slot}
+	d.Backups.Drill = cmp.Or(d.Backups.Drill, &provisionrv1.Drill{})
+	d.Backups.Drill.Schedule, d.Backups.Drill.Of = "", slot
 	d.Commands = slices.DeleteFunc(d.Commands, func(c *provisionrv1.Command) bool { return len(c.After) > 0 || c.OncePer == "pool" })
 	for _, s := range d.Services {
 		s.WaitFor, s.Initialize = nil, nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/machine/drill"
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -72,6 +73,9 @@ func (p *machinePlanner) referToLog(result *provisionrv1.CommandResult, out outc
 		return
 	}
 	result.Output, result.Log, result.Printed = "", out.log, out.printed.GetPrinted()
+	if shown := drill.Parse(out.output); shown.Shown != nil && derived(p.snapshot.Workflow(p.run.GetWorkflow())) {
+		result.Output = shown.String() // The pool's status repeats it.
+	}
 	if out.exit != 0 || out.problem != "" || !p.passesOn() {
 		return
 	}

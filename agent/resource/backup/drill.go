@@ -3,12 +3,16 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
+	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/resource/internal/once"
+	"github.com/provisionr/provisionr/internal/machine/drill"
 	"github.com/provisionr/provisionr/internal/times"
 )
 
@@ -32,6 +36,39 @@ func (j *Job) drill(ctx context.Context, id string) error {
 	if j.want().DrillOf == "" {
 		return errors.New("this is not the machine of a drill: run `provisionr backup drill " + j.State.Machine.GetPool() + "`")
 	}
+	var result drill.Result
+	failed, err := j.failedCommands()
+	if err != nil {
+		return err
+	}
+	for _, name := range failed {
+		result.NotShown = append(result.NotShown, "that command "+name+" works (it failed, but may need the network)")
+	}
+	if err := j.restoreAndJudge(ctx, id, &result); err != nil && failed != nil {
+		return fmt.Errorf("%w; before that, command %s failed: a drill has no network, so fetch software with packages or downloads", err, failed[0])
+	} else if err != nil {
+		return err
+	}
+	fmt.Fprint(j.Out, result)
+	return nil
+}
+
+// failedCommands returns the names of the pool's commands that have failed on this machine, and prints why.
+func (j *Job) failedCommands() (names []string, err error) {
+	for _, c := range j.State.Pool.GetCommands() {
+		note, err := once.InDrill(j.Host, c.Name).Read()
+		if err != nil {
+			return nil, err
+		}
+		if note != once.Succeeded {
+			j.say("command %s has failed: %s", c.Name, note)
+			names = append(names, c.Name)
+		}
+	}
+	return names, nil
+}
+
+func (j *Job) restoreAndJudge(ctx context.Context, id string, r *drill.Result) error {
 	began := time.Now()
 	n, err := j.fetch(ctx, id)
 	if err != nil {
@@ -53,14 +90,52 @@ func (j *Job) drill(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	restored := time.Now()
-	for pause := time.Second; ; pause *= 2 {
-		if err = j.script(ctx, "check", j.want().Check, nil, nil); err == nil {
-			j.say("the drill has passed: snapshot %s was restored in %s, and checked in %s", n.Snapshot.ID,
-				restored.Sub(began).Round(time.Second), time.Since(restored).Round(time.Second))
+	r.Shown = append(r.Shown, fmt.Sprintf("snapshot %s of %s was restored", n.Snapshot.ID, n.Snapshot.Hostname))
+	j.say("the restore took %s; checking the services and the data", time.Since(began).Round(time.Second))
+	return j.judgeDrill(ctx, r)
+}
+
+// judgeDrill tests the started services, and adds what that shows to a result. The script check comes first, because it may stop
+// services that cannot run on a machine of their own.
+func (j *Job) judgeDrill(ctx context.Context, r *drill.Result) error {
+	if check := j.want().Check; check != "" {
+		if err := repeatCheck(ctx, func() error { return j.script(ctx, "check", check, nil, nil) }); err != nil {
+			return err
 		}
-		if err == nil || time.Since(restored) > checkWithin || !times.Sleep(ctx, pause) {
+		r.Shown = append(r.Shown, "drill.check passed")
+	}
+	services, err := j.watchServices(ctx)
+	if err != nil {
+		return err
+	}
+	if err := services.await(ctx); err != nil {
+		return err
+	}
+	if err := j.runChecks(ctx, r); err != nil {
+		return err
+	}
+	// A check may have been the first to read the damaged part.
+	if err := services.await(ctx); err != nil {
+		return err
+	}
+	r.NotShown = append(r.NotShown, j.want().DrillNotShown...)
+	return services.addTo(ctx, r)
+}
+
+// repeatCheck calls check until it succeeds or checkWithin has passed.
+func repeatCheck(ctx context.Context, check func() error) error {
+	began := time.Now()
+	for pause := time.Second; ; pause *= 2 {
+		if err := check(); err == nil || time.Since(began) > checkWithin || !times.Sleep(ctx, pause) {
 			return err
 		}
 	}
+}
+
+// resticCredential returns the identity that the firewall of a drill's machine lets out. It returns nil on other machines.
+func (j *Job) resticCredential() *syscall.Credential {
+	if j.want().DrillOf == "" {
+		return nil
+	}
+	return &syscall.Credential{Gid: drill.ResticGroup, NoSetGroups: true}
 }

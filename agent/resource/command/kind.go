@@ -51,7 +51,12 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) (list []conver
 		for _, unit := range want.After {
 			after = append(after, "service/"+unit)
 		}
-		list = append(list, &command{host: h, state: s, want: want, after: after, renderer: renderer, accounts: db})
+		c := &command{host: h, state: s, want: want, after: after, renderer: renderer, accounts: db}
+		if s.Pool.GetBackups().GetDrillOf() != "" {
+			list = append(list, inDrill{c})
+		} else {
+			list = append(list, c)
+		}
 	}
 	return list
 }

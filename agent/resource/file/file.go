@@ -143,7 +143,11 @@ func (f *file) After() []string {
 	if f.gate.early {
 		return f.before
 	}
-	return slices.Concat([]string{"package", "group", "user", "certificate"}, f.before, f.gate.after())
+	kinds := []string{"package", "group", "user", "certificate"}
+	if f.gate.state.Pool.GetBackups().GetDrillOf() != "" {
+		kinds = append(kinds, "firewall") // Cron runs a file as soon as it exists, so a drill's machine is cut off first.
+	}
+	return slices.Concat(kinds, f.before, f.gate.after())
 }
 
 // Retires implements converge.Retiring: a link such as /opt/app keeps leading to the old version until the new one is there.

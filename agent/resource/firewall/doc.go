@@ -11,6 +11,8 @@
 // ignores handles and counters, and compares its fingerprint with the one taken after the last change, which detects any
 // outside modification.
 //
+// The machine of a drill is cut off instead, open connections included. Only restic may use its egress rules, until [Isolate].
+//
 // A packet must pass every table, so an installed firewalld gets a policy that leaves the decision to this one.
 //
 // The last policy is also saved with a unit that loads it before the network comes up, so a booting machine is never

@@ -2,7 +2,6 @@ package firewall
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -12,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -25,8 +23,6 @@ const (
 	// bootstrapPath lists the servers' initial endpoints, and identityPath those from the latest session.
 	bootstrapPath = "/etc/provisionr/bootstrap.json"
 	identityPath  = conffile.StateDir + "/identity/state.json"
-	// isolatedPath exists after [Isolate].
-	isolatedPath = conffile.StateDir + "/isolated"
 
 	ntpPort = 123
 	dnsPort = 53
@@ -41,8 +37,11 @@ var agentPorts = []*agentv1.PortRange{{First: port.Greeting, Last: port.Canary}}
 const outputHead = `	chain output {
 		type filter hook output priority filter; policy drop;
 		oifname "lo" accept
-		ct state established,related accept
-		meta l4proto icmp accept
+`
+
+const openFlows = "\t\tct state established,related accept\n"
+
+const outputNeeded = `		meta l4proto icmp accept
 		meta l4proto ipv6-icmp accept
 		udp sport 68 udp dport 67 accept comment "dhcp"
 		udp sport 546 udp dport 547 accept comment "dhcp6"
@@ -98,9 +97,16 @@ func readExits(h *host.Host) (exits, error) {
 // output writes the outbound policy: what the machine needs to be managed, then the rules.
 func (w *writer) output(e exits) error {
 	w.counter("out-refused")
-	w.chains.WriteString(outputHead)
+	if w.cutOff(e) {
+		w.chains.WriteString(cutOffForward + outputHead + cutOffFlows + outputNeeded)
+	} else {
+		w.chains.WriteString(outputHead + openFlows + outputNeeded)
+	}
 	if err := w.management(e); err != nil {
 		return err
+	}
+	if w.cutOff(e) && !e.isolated {
+		w.chains.WriteString(onlyRestic)
 	}
 	for i, r := range w.state.Pool.Firewall.Egress {
 		if e.isolated {
@@ -144,7 +150,7 @@ func (w *writer) management(e exits) error {
 		rules = append(rules, endpointRule("metadata", endpoint, "tcp"))
 	}
 	for i, r := range append(rules, copyRule(w.state)) {
-		if r == nil || slices.Contains(r.Pools, "") || e.isolated && (r.Name == "proxy" || r.Name == "metadata") {
+		if r == nil || slices.Contains(r.Pools, "") || w.cutOff(e) && r.Name == "proxy" || e.isolated && r.Name == "metadata" {
 			continue
 		}
 		if err := w.rule(outbound, fmt.Sprintf("needed%d", i), r); err != nil {
@@ -183,12 +189,4 @@ func endpointRule(name, endpoint, protocol string) *agentv1.FirewallRule {
 		r.Cidrs = []string{a.WithZone("").Unmap().String()}
 	}
 	return r
-}
-
-// Isolate makes a machine with egress rules refuse, for good, all new connections but those to the servers, for names and for the time.
-func Isolate(ctx context.Context, s *desired.State, h *host.Host) error {
-	if err := conffile.Apply(h, &conffile.File{Path: isolatedPath}); err != nil {
-		return err
-	}
-	return (&firewall{host: h, state: s, enabled: true, kernel: readKernelTable}).Apply(ctx)
 }

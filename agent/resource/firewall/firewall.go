@@ -81,10 +81,22 @@ type firewall struct {
 func (f *firewall) Name() string { return "firewall/nftables" }
 
 // After implements converge.Ordered. A package provides nft, and the resolver records the DNS servers that egress rules allow.
-func (f *firewall) After() []string { return []string{"package", "resolver"} }
+// The firewall of a drill's machine cuts it off, so all that the agent fetches comes first.
+func (f *firewall) After() []string {
+	if isDrill(f.state) {
+		return []string{"package", "resolver", "archives", "download"}
+	}
+	return []string{"package", "resolver"}
+}
 
-// Regardless implements converge.Protecting. A failed package must not leave the machine open.
-func (f *firewall) Regardless() []string { return f.After() }
+// Regardless implements converge.Protecting. A failed package must not leave the machine open, but a drill's machine needs the
+// network to try again.
+func (f *firewall) Regardless() []string {
+	if isDrill(f.state) {
+		return nil
+	}
+	return f.After()
+}
 
 // Triggers implements converge.Triggered.
 func (f *firewall) Triggers() []converge.Trigger {

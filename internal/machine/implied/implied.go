@@ -16,7 +16,9 @@ import (
 func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 	distribution := m.GetOs().GetDistribution()
 	names := []string{"chrony"}
-	if p.GetFirewall().GetEnabled() {
+	// A drill always has a firewall, and installs from the lock of its pool.
+	lockServesDrills := p.GetBackups() != nil && p.GetPackageLock() != nil
+	if p.GetFirewall().GetEnabled() || lockServesDrills {
 		names = append(names, "nftables")
 	}
 	if slices.ContainsFunc(p.GetUsers(), func(u *agentv1.User) bool { return !u.Absent && (u.Admin || len(u.Sudo) > 0) }) {

@@ -42,10 +42,6 @@ func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 	switch {
 	case source != "":
 		standBy(c)
-		c.Firewall.Egress = []*agentv1.FirewallRule{
-			{Name: "peers", Protocol: "any", Pools: []string{source}, Drop: true},
-			{Name: "software", Protocol: "any", Cidrs: []string{"0.0.0.0/0", "::/0"}},
-		}
 	case len(b.Stop) == 0:
 		// The agent reports a failure with its cause, so the job need not.
 		run := strings.Join(spec.BackupCommand("run"), " ") + " || true"

@@ -1,0 +1,137 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/converge/vitals"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/internal/machine/drill"
+	"github.com/provisionr/provisionr/internal/times"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const (
+	// stayUpFor is how long all services of a drill must run without a crash.
+	stayUpFor = 10 * time.Second
+	// lookEvery is well below [vitals.Steady], so that no restart is missed.
+	lookEvery = 500 * time.Millisecond
+)
+
+// serviceWatch follows the services of a drill with their parts, as the agent does on a machine that serves.
+type serviceWatch struct {
+	*Job
+	monitor *vitals.Monitor
+	// units must stay up. stopped are those that the script check has stopped.
+	units, stopped []string
+	// runs has the last seen run of each unit, and upSince is since when all have been up.
+	runs    map[string]string
+	upSince time.Time
+}
+
+// watchServices must be called after the script check.
+func (j *Job) watchServices(ctx context.Context) (*serviceWatch, error) {
+	w := &serviceWatch{Job: j, monitor: vitals.New(j.Host, func(vitals.Change) {}), runs: map[string]string{}, upSince: time.Now()}
+	listed := slices.Clone(j.State.Pool.GetServices())
+	for _, name := range j.want().Services {
+		d, err := j.Host.Units.Inspect(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if j.want().Check != "" && stoppedOnRequest(d) {
+			w.stopped = append(w.stopped, name)
+			continue
+		}
+		w.units, w.runs[name] = append(w.units, name), d.Invocation
+		listed = append(listed, &agentv1.Service{Name: name, Running: true}) // This overrides the entry that keeps it stopped.
+	}
+	w.monitor.Set(j.State.Machine.GetName(), listed)
+	return w, nil
+}
+
+// stoppedOnRequest reports whether a unit is down because of systemctl stop, or has had its failure reset.
+func stoppedOnRequest(d host.Detail) bool {
+	if d.Active == "failed" { // Java, for one, exits with 143 when it is stopped.
+		return !d.Exited && d.Restarts == 0
+	}
+	quit := d.Exited && d.Status == 0
+	return d.Active == "inactive" && !d.Ended() && !quit
+}
+
+// await returns once all services have been up for stayUpFor. A service that systemd restarts has checkWithin to settle.
+func (w *serviceWatch) await(ctx context.Context) error {
+	for began := time.Now(); len(w.units) > 0; {
+		for _, name := range w.units {
+			if err := w.look(ctx, name, time.Since(began) > checkWithin); err != nil {
+				return err
+			}
+		}
+		if time.Since(w.upSince) >= stayUpFor {
+			break
+		}
+		if !times.Sleep(ctx, lookEvery) {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// look fails if a service is down for good, or is unsteady although it is overdue.
+func (w *serviceWatch) look(ctx context.Context, name string, overdue bool) error {
+	s, err := w.monitor.Look(ctx, name)
+	if err != nil {
+		return err
+	}
+	// The job of a timer may well need the network.
+	fails := s.Failure != nil && s.Failure.Kind != agentv1.FailureKind_FAILURE_KIND_JOB
+	switch {
+	case fails && (overdue || s.Loops() || len(s.Down) > 0):
+		for _, line := range s.Failure.Evidence {
+			w.say("%s", line)
+		}
+		w.say("if %s cannot run without other machines, let backups.drill.check stop it, reset its failure and test the data instead", name)
+		return fmt.Errorf("%s does not stay up with the restored data: %s", name, s.Failure.Cause)
+	case !fails && !s.Shaky && s.Run == w.runs[name]:
+		return nil
+	case overdue:
+		return fmt.Errorf("%s does not stay up with the restored data: it keeps restarting", name)
+	}
+	w.runs[name], w.upSince = s.Run, time.Now()
+	return nil
+}
+
+// addTo adds what the watch has shown to a result.
+func (w *serviceWatch) addTo(ctx context.Context, r *drill.Result) error {
+	var up, idle []string
+	for _, name := range w.units {
+		d, err := w.Host.Units.Inspect(ctx, name)
+		if err != nil {
+			return err
+		}
+		if d.Restarts > 0 {
+			r.NotShown = append(r.NotShown, "that "+name+" starts reliably (systemd had to restart it)")
+		}
+		leftNothing := d.Sub == "exited" && !d.Populated && len(d.Parts) == 0
+		if d.Ended() || leftNothing {
+			idle = append(idle, name)
+		} else {
+			up = append(up, name)
+		}
+	}
+	if up != nil {
+		r.Shown = append(r.Shown, fmt.Sprintf("%s stayed up for %s", strings.Join(up, ", "), stayUpFor))
+	}
+	if idle != nil {
+		r.NotShown = append(r.NotShown, "that "+strings.Join(idle, ", ")+" can stay up (started, but left no process)")
+	}
+	if w.stopped != nil {
+		r.NotShown = append(r.NotShown, "that "+strings.Join(w.stopped, ", ")+" can stay up (stopped during drill.check)")
+	}
+	if len(w.want().Services) == 0 {
+		r.NotShown = append(r.NotShown, "that a service runs with the data (the pool lists none)")
+	}
+	return nil
+}

@@ -1,0 +1,63 @@
+package backup
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/internal/machine/drill"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestDrillSaysWhatItHasShown(t *testing.T) {
+	up := host.Detail{Unit: host.Unit{Load: "loaded", Active: "active", Sub: "running"}, Invocation: "1"}
+	crashed := host.Detail{Unit: host.Unit{Load: "loaded", Active: "failed"}, Invocation: "1", Exited: true, Status: 1}
+	stopped, looping, recovered := crashed, crashed, up
+	stopped.Exited, recovered.Restarts = false, 1
+	looping.Active, looping.Sub, looping.Restarts = "activating", "auto-restart", 3
+	checks := func(program, on string) []*agentv1.Check {
+		return []*agentv1.Check{{Name: "c", Command: []string{program}, On: on}}
+	}
+	for name, c := range map[string]struct {
+		backups      *agentv1.Backups
+		first, later host.Detail
+		want         string
+	}{
+		"no check":          {&agentv1.Backups{}, up, up, "shown: db.service stayed up for 10s\n  not shown: that the data is usable"},
+		"late crash":        {&agentv1.Backups{}, up, crashed, "db.service does not stay up"},
+		"crash loop":        {&agentv1.Backups{}, up, looping, "db.service does not stay up"},
+		"one restart":       {&agentv1.Backups{}, up, recovered, "systemd had to restart it"},
+		"crash with script": {&agentv1.Backups{Check: "true"}, crashed, crashed, "db.service does not stay up"},
+		"stopped by script": {&agentv1.Backups{Check: "true"}, stopped, stopped, "not shown: that db.service can stay up"},
+		"passing check":     {&agentv1.Backups{DrillChecks: checks("yes", "")}, up, up, "  shown: check c passed"},
+		"failing check":     {&agentv1.Backups{DrillChecks: checks("no", "")}, up, up, "check c fails with the restored data"},
+		"leader check":      {&agentv1.Backups{DrillChecks: checks("no", "one")}, up, up, "not shown: that check c passes"},
+		"quorum check":      {&agentv1.Backups{DrillChecks: checks("no", ""), DrillLacksPeers: true}, up, up, "not shown: that check c passes"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h, commands, units := hosttest.New(t)
+				commands.Answer("yes", "")
+				commands.Answer("journalctl", "")
+				commands.Fail("no", 1, "no quorum")
+				c.backups.Services, c.later.Since = []string{"db.service"}, time.Now()
+				units.SetDetail("db.service", c.first)
+				defer time.AfterFunc(8*time.Second, func() { units.SetDetail("db.service", c.later) }).Stop()
+				j := &Job{Host: &h, Out: io.Discard, State: &desired.State{Pool: &agentv1.PoolComponent{Backups: c.backups}}}
+				var result drill.Result
+				got := j.text(j.judgeDrill(t.Context(), &result))
+				if got == "" {
+					got = drill.Parse(result.String()).String()
+				}
+				if !strings.Contains(got, c.want) {
+					t.Errorf("got %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,58 @@
+package desired
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/machine/drill"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// drillSource returns the pool whose backup a drill's pool restores, at the generation of the slot's machine. It returns nil for
+// other pools, and if the source is gone.
+func (v *view) drillSource(p *provisionrv1.Pool) *provisionrv1.Pool {
+	source := v.s.Pool(drilled(p))
+	if source == nil {
+		return nil
+	}
+	slot := v.s.Slot(p.GetSpec().GetBackups().GetDrill().GetOf())
+	return v.s.PoolAt(source, state.Wanted(source, v.s.Machine(slot.GetHolder())))
+}
+
+// addDrill cuts the machine of a drill's pool off, and tells it what to check and what it cannot show. It leaves other pools alone.
+func addDrill(c *agentv1.PoolComponent, p *provisionrv1.Pool, source *provisionrv1.PoolSpec) {
+	if drilled(p) == "" {
+		return
+	}
+	b := c.Backups
+	out := &agentv1.FirewallRule{Name: drill.ResticRule, Protocol: "any", Cidrs: []string{"0.0.0.0/0", "::/0"}}
+	c.Firewall.Egress = []*agentv1.FirewallRule{{Name: "peers", Protocol: "any", Pools: []string{drilled(p)}, Drop: true}, out}
+	if strings.HasPrefix(b.Repository, "/") && b.Repository != spec.LocalRepository {
+		// It is the pool's own software that mounts a shared directory.
+		out.Name = "software"
+		b.DrillNotShown = append(b.DrillNotShown, "a setup without network (the repository is a mount, so the cut came after the fetch)")
+	}
+	if state.Locked(source) && !state.Locked(p.GetSpec()) {
+		b.DrillNotShown = append(b.DrillNotShown, "that the locked packages work (no lock of the pool fitted, so the newest were installed)")
+	}
+	var skipped []string
+	for _, command := range source.GetCommands() {
+		if !slices.ContainsFunc(c.Commands, func(kept *agentv1.Command) bool { return kept.Name == command.Name }) {
+			skipped = append(skipped, command.Name)
+		}
+	}
+	if skipped != nil {
+		b.DrillNotShown = append(b.DrillNotShown, "that commands with after or oncePer: pool work ("+text.Few(skipped)+")")
+	}
+	b.DrillChecks, b.DrillLacksPeers = state.Questions(source.GetChecks()), hasPeers(source)
+}
+
+// hasPeers reports whether a pool's manifest shows that its machines work with others.
+func hasPeers(p *provisionrv1.PoolSpec) bool {
+	waits := slices.ContainsFunc(p.GetServices(), func(s *provisionrv1.Service) bool { return len(s.WaitFor) > 0 })
+	return p.GetSize() > 1 || len(p.GetRoles()) > 0 || waits
+}

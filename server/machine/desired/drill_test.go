@@ -1,0 +1,24 @@
+package desired
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestDrillIsToldWhatItCannotShow(t *testing.T) {
+	pool := &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Backups: &provisionrv1.Backups{Drill: &provisionrv1.Drill{Of: "db-1"}}}}
+	c := &agentv1.PoolComponent{Firewall: &agentv1.Firewall{}, Backups: &agentv1.Backups{Repository: "/mnt/nfs"}}
+	addDrill(c, pool, &provisionrv1.PoolSpec{Size: 3, PackageLock: "auto", Commands: []*provisionrv1.Command{{Name: "migrate"}}})
+	for _, want := range []string{"the locked packages", "(migrate)", "the repository is a mount"} {
+		if got := fmt.Sprint(c.Backups.DrillNotShown); !strings.Contains(got, want) {
+			t.Errorf("%s lacks %q", got, want)
+		}
+	}
+	if !c.Backups.DrillLacksPeers {
+		t.Error("the checks of three machines must pass on one")
+	}
+}
