@@ -111,6 +111,7 @@ func TestRestoreCancelledWithoutAgent(t *testing.T) {
 	}
 	d.pv("workflow", "cancel", run)
 	d.pv("wait", "run/"+run, "--for", "state in (cancelled)", "--timeout", "3m")
-	d.says("the data of app-1 was not replaced", "workflow", "show", run, "-o", "json")
+	d.says("app-1 has its earlier data", "workflow", "show", run, "-o", "json")
+	d.says("nothing was replaced", "workflow", "show", run, "-o", "json")
 	d.awaitOutput("active\nlater", inShell("app-1", "systemctl is-active app; cat /srv/app/data/f")...)
 }
