@@ -85,7 +85,8 @@ func TestDrill(t *testing.T) {
 	d.pv("workflow", "run", "backups-app-drill", "--detach")
 	const reboot = "touch /run/before; systemd-run --on-active=1 --timer-property=AccuracySec=1ms systemctl reboot --force"
 	d.awaitOutput("secret", inShell("app-drill-1", "cat /srv/app/data/note; "+reboot)...)
-	d.awaitOutput("No route to host", inShell("app-drill-1", "test ! -e /run/before; timeout 5 setpriv --regid early --clear-groups ship 2>&1 || true")...)
+	const callOut = "test ! -e /run/before; timeout 5 setpriv --regid early --clear-groups ship 2>&1 || true"
+	d.awaitOutput("No route to host", inShell("app-drill-1", callOut)...)
 
 	for line, want := range map[string]bool{
 		"app-1 root secret": true, "app-drill-1 early ": true,
