@@ -230,6 +230,7 @@ func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 	whileLeading(s.warner.Run)
 	if s.backups != nil {
 		source := backup.Source{Cluster: s.cluster(), Server: s.config.Name, Files: s.backupFiles, LockFiles: s.files}
+		source.Recovering = func() bool { return s.store.Read().Recovering() }
 		group.Go(func() error { return s.backups.Run(ctx, source) })
 	}
 	return nil

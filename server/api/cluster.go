@@ -30,7 +30,7 @@ func (s *clusterService) GetCluster(ctx context.Context, req *provisionrv1.GetCl
 		return nil, err
 	}
 	resp := &provisionrv1.GetClusterResponse{
-		Cluster: visibleCluster(ctx, snapshot.Cluster()), ServerVersion: s.Version, Leader: s.Raft.Leader(),
+		Cluster: visibleCluster(ctx, snapshot), ServerVersion: s.Version, Leader: s.Raft.Leader(),
 		Version: snapshot.Version(), Caller: auth.CallerOf(ctx), Authorities: s.Authority.Authorities(),
 	}
 	for m := range snapshot.Members() {
@@ -39,15 +39,17 @@ func (s *clusterService) GetCluster(ctx context.Context, req *provisionrv1.GetCl
 	return resp, nil
 }
 
-// visibleCluster returns the cluster's record with only the recent deletions, and only those in pools that the caller may see.
-func visibleCluster(ctx context.Context, cluster *provisionrv1.Cluster) *provisionrv1.Cluster {
+// visibleCluster returns the cluster's record with only the recent deletions, and only what the caller may see.
+func visibleCluster(ctx context.Context, s *state.Snapshot) *provisionrv1.Cluster {
+	cluster := s.Cluster()
 	if cluster == nil {
 		return nil
 	}
 	cluster = state.ShallowCopy(cluster)
 	cluster.DeletedPools = nil
-	if auth.FromContext(ctx).RoleOn("") < provisionrv1.Role_ROLE_VIEWER {
-		cluster.DefaultRepository = nil
+	cluster.Recovery, cluster.LastRecovery = visibleRecovery(ctx, cluster.Recovery), visibleRecovery(ctx, lastRecovery(s))
+	if auth.CallerOf(ctx).GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED {
+		cluster.DefaultRepository, cluster.LastRestore = nil, nil // They concern all pools.
 	}
 	hidden := func(d *provisionrv1.AutomaticDeletion) bool { return !auth.Sees(ctx, d.GetPool()) }
 	cluster.AutomaticDeletions = slices.DeleteFunc(loss.RecentDeletions(cluster, time.Now()), hidden)

@@ -100,6 +100,9 @@ const waitAgain = "repeat the request to wait again"
 func remediesAfter(snapshot *state.Snapshot, pool string, verdict *provisionrv1.WaitResponse) []*provisionrv1.Remedy {
 	switch verdict.GetResult() {
 	case poolview.Halted:
+		if snapshot.Recovering() {
+			return []*provisionrv1.Remedy{{Command: "provisionr cluster resume", Effect: "shows what differs from the snapshot, and asks"}}
+		}
 		details := &provisionrv1.Remedy{Command: "provisionr rollout status " + pool, Effect: "shows the details"}
 		return append(why.Rollout(snapshot, snapshot.Pool(pool), time.Now()).GetRemedies(), details)
 	case poolview.RolledBack:

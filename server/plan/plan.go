@@ -55,6 +55,9 @@ func (r *Plan) applying(ctx context.Context) error {
 			commandConsequences(before.GetPool().GetSpec(), p.GetSpec(), c)
 			c.Warnings = append(c.Warnings, oldAgentWarnings(after, p)...)
 			c.Warnings = append(c.Warnings, holdWarnings(after, c.Name)...)
+			if snapshot.Recovering() {
+				c.Warnings = append(c.Warnings, state.RecoveryWait+"; see `provisionr status`")
+			}
 			fleetConsequences(snapshot, before.GetPool(), p, c, r.Now)
 		}
 		if z := o.GetZone(); z != nil {

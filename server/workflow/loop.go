@@ -96,7 +96,9 @@ type term struct {
 }
 
 // Run works until ctx ends. Only the leader may call it, with a state that has caught up with the log.
-func (l *Loop) Run(ctx context.Context) error {
+func (l *Loop) Run(ctx context.Context) error { return l.config.Store.OutsideRecovery(ctx, l.run) }
+
+func (l *Loop) run(ctx context.Context) error {
 	t := &term{Config: l.config, outcomes: map[string]outcome{}, reported: make(chan struct{}, 1)}
 	defer t.workers.Wait()
 	for {

@@ -66,6 +66,7 @@ type planner struct {
 func next(v view, run *provisionrv1.WorkflowRun) decision {
 	p := &planner{view: v, run: run, step: state.CurrentStep(run)}
 	switch {
+	case run.GetRestoredState() != "": // Unlike in other pauses, not even the current step goes on.
 	case p.step.GetState() == runstate.Running || p.step.GetState() == runstate.Waiting:
 		p.advanceStep()
 	case p.paused():

@@ -26,6 +26,7 @@ type Cluster struct {
 	Workflows []*provisionrv1.WorkflowInfo
 	Members   []*provisionrv1.MemberStatus
 	Providers []*provisionrv1.Provider
+	Record    *provisionrv1.Cluster
 }
 
 // ReadCluster reads one server's own state, so it works without a leader. The caller needs a role on the whole cluster.
@@ -36,13 +37,15 @@ func ReadCluster(ctx context.Context, api grpc.ClientConnInterface) (Cluster, er
 	workflows, errWorkflows := service.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: own})
 	members, errMembers := provisionrv1.NewClusterServiceClient(api).ListMembers(ctx, &provisionrv1.ListMembersRequest{})
 	providers, errProviders := provisionrv1.NewInfraServiceClient(api).ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: own})
-	c := Cluster{runs.GetRuns(), workflows.GetWorkflows(), members.GetMembers(), providers.GetProviders()}
-	return c, cmp.Or(errRuns, errWorkflows, errMembers, errProviders)
+	info, errInfo := provisionrv1.NewClusterServiceClient(api).GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: own})
+	c := Cluster{runs.GetRuns(), workflows.GetWorkflows(), members.GetMembers(), providers.GetProviders(), info.GetCluster()}
+	return c, cmp.Or(errRuns, errWorkflows, errMembers, errProviders, errInfo)
 }
 
-// Concerns returns approvals first, then stopped runs, failing workflows, servers, providers and the targets that the events show to fail.
+// Concerns returns a restore first, then approvals, stopped runs, failing workflows, servers, providers and failing notification targets.
 func (c Cluster) Concerns(events []*provisionrv1.Event, now time.Time) []Concern {
-	return slices.Concat(ofRuns(c.Runs), ofWorkflows(c.Workflows), ofMembers(c.Members), ofProviders(c.Providers, now), ofTargets(events, now))
+	return slices.Concat(ofRecovery(c.Record), ofRuns(c.Runs), ofWorkflows(c.Workflows), ofMembers(c.Members),
+		ofProviders(c.Providers, now), ofTargets(events, now))
 }
 
 // Gate returns the approval that a run waits for, or nil.
@@ -63,6 +66,9 @@ func ofRuns(runs []*provisionrv1.WorkflowRun) []Concern {
 			approvals = append(approvals, c)
 		} else if c.State == runstate.Paused {
 			c.Title, c.Command = "Run "+name+" is paused", "provisionr workflow resume "+name
+			if run.GetRestoredState() != "" {
+				c.Title, c.Command = "Run "+name+" waits for you to cancel or resume it", "provisionr workflow cancel "+name
+			}
 			paused = append(paused, c)
 		}
 	}

@@ -77,6 +77,7 @@ var words = map[string]string{
 	"RotateAuthority":    "rotate the [{purpose} ]authority",
 	"SaveSnapshot":       "save a snapshot",
 	"RestoreSnapshot":    "restore a snapshot",
+	"ResumeCluster":      "resume the cluster after a restore",
 	"SaveLockFiles":      "save the files of package locks",
 	"RestoreLockFiles":   "restore the files of package locks",
 	"SetLogLevel":        "set the log level to {level}",

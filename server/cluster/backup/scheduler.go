@@ -55,6 +55,8 @@ type Source struct {
 	Files func() (map[string][]byte, error)
 	// LockFiles are saved beside the backups. Default: there are none.
 	LockFiles LockFiles
+	// Recovering reports whether the cluster waits after a restore. No backup is deleted then, since another may be needed. Default: never.
+	Recovering func() bool
 }
 
 func (s Source) prefix() string { return s.Cluster + "_" + s.Server + "_" }
@@ -150,6 +152,9 @@ func (s *Scheduler) backUpIfDue(ctx context.Context, source Source) (last time.T
 	// The files come after the archive, so that no trouble with them keeps the state from being backed up.
 	if err := s.saveLockFiles(ctx, source); err != nil {
 		return last, fmt.Errorf("cannot back up the files of package locks: %w", err)
+	}
+	if source.Recovering != nil && source.Recovering() {
+		return last, nil
 	}
 	for _, old := range backups[:max(0, len(backups)-s.config.Keep)] {
 		if err := s.store.remove(ctx, old.name); err != nil {

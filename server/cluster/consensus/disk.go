@@ -83,8 +83,14 @@ func (d *Disk) State() *state.Store { return d.store }
 func (d *Disk) Written() time.Time { return d.written }
 
 // Found replaces the directory's contents with a single-member cluster that continues from the saved state in a new incarnation. It changes
-// nothing if the member cannot use or decrypt that state, or if it is interrupted.
+// nothing if the member cannot use or decrypt that state, or if it is interrupted. Any state but the directory's own is a restored snapshot,
+// and begins with a recovery.
 func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *provisionrv1.Event) (*state.Snapshot, error) {
+	restores := saved != d.store
+	if restores {
+		member = proto.CloneOf(member)
+		member.FeatureLevel = max(member.GetFeatureLevel(), state.LevelRecovery)
+	}
 	alone := state.New()
 	tx := alone.Begin()
 	tx.Put(member)
@@ -99,8 +105,14 @@ func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *pro
 	commands := append(carryOver(alone.Read(), saved.Read()), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{
 		RecordEvent: &raftlogv1.RecordEvent{Event: event},
 	}})
-	if err := amend(scratch, &provisionrv1.Caller{Name: member.GetMetadata().GetName(), Kind: "server"}, commands); err != nil {
+	caller := &provisionrv1.Caller{Name: member.GetMetadata().GetName(), Kind: "server"}
+	if err := amend(scratch, caller, commands); err != nil {
 		return nil, err
+	}
+	if restores {
+		if err := BeginRecovery(scratch, nil, caller); err != nil {
+			return nil, err
+		}
 	}
 	return scratch.Read(), d.replace(scratch.Read(), member)
 }

@@ -38,7 +38,11 @@ func (n *Node) prepare(file *os.File) (*raft.SnapshotMeta, *provisionrv1.Event, 
 		return nil, nil, err
 	}
 	event := restoreEvent(n.config.Name, before, saved)
-	if err := amend(scratch, &provisionrv1.Caller{Name: n.config.Name, Kind: "server"}, carryOver(before, saved)); err != nil {
+	caller := &provisionrv1.Caller{Name: n.config.Name, Kind: "server"}
+	if err := amend(scratch, caller, carryOver(before, saved)); err != nil {
+		return nil, nil, err
+	}
+	if err := BeginRecovery(scratch, before, caller); err != nil {
 		return nil, nil, err
 	}
 	if err := file.Truncate(0); err != nil {
@@ -217,13 +221,13 @@ func amend(scratch *state.Store, caller *provisionrv1.Caller, commands []*raftlo
 	return nil
 }
 
-// restoreEvent describes a restore. It warns of deleted users and tokens that work again.
+// restoreEvent describes a restore. It warns of deleted users that are back.
 func restoreEvent(by string, before, saved *state.Snapshot) *provisionrv1.Event {
 	text := fmt.Sprintf("server %s restored a snapshot of entry %d of incarnation %d", by, saved.Version().GetIndex(), saved.Version().GetIncarnation())
 	text += listMissing("servers that joined later and remain", before.Members(), saved.Member)
 	text += listMissing("servers that remain removed", saved.Members(), before.Member)
-	revived := listMissing("deleted users that are back", saved.Users(), before.User) +
-		listMissing("deleted tokens that are back", saved.Tokens(), before.Token)
+	text += listMissing("tokens that remain deleted", saved.Tokens(), before.Token)
+	revived := listMissing("deleted users that are back, but disabled", saved.Users(), before.User)
 	return &provisionrv1.Event{Reason: "SnapshotRestored", Message: text + revived, Warning: revived != ""}
 }
 

@@ -185,7 +185,7 @@ func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
 		if !result.Revoked("1f", "") || result.FeatureLevel() < state.LevelRevocations {
 			t.Errorf("a snapshot of level %d undid the revocation, or has level %d", level, result.FeatureLevel())
 		}
-		if !event.GetWarning() || !strings.Contains(event.GetMessage(), "deleted users that are back: ann") {
+		if !event.GetWarning() || !strings.Contains(event.GetMessage(), "deleted users that are back, but disabled: ann") {
 			t.Errorf("event: %v", event)
 		}
 	}

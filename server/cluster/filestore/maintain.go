@@ -30,8 +30,9 @@ const (
 func (s *Store) Run(ctx context.Context) error {
 	for {
 		changed := s.config.State.Watch(state.TableLocks)
-		// A server that is behind may not know the lock that names a file.
-		if s.Size() > 0 && s.config.Cluster.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE) == nil {
+		// A server that is behind may not know the lock that names a file, and neither may a restored snapshot.
+		current := s.Size() > 0 && s.config.Cluster.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE) == nil
+		if current && !s.config.State.Read().Recovering() {
 			s.collect(digestsOf(s.Needed()), grace)
 		}
 		problem, wait := s.describe(s.catchUp(ctx)), passEvery

@@ -106,7 +106,17 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 	if a.Cluster() == nil && c.GetKind() != nil {
 		return errs.New(errs.Conflict, "the cluster is not initialised").WithHint("run provisionr server once with --bootstrap, or provisionr dev")
 	}
+	if err := a.refuseDuringRecovery(c); err != nil {
+		return err
+	}
 	switch kind := c.GetKind().(type) {
+	case *raftlogv1.Command_BeginRecovery:
+		a.beginRecovery(kind.BeginRecovery)
+		return nil
+	case *raftlogv1.Command_RecordRecovery:
+		return a.recordRecovery(kind.RecordRecovery)
+	case *raftlogv1.Command_EndRecovery:
+		return a.endRecovery(kind.EndRecovery)
 	case *raftlogv1.Command_ApplyObjects:
 		if err := a.spendLink(kind.ApplyObjects.GetSpentLink()); err != nil {
 			return err
@@ -172,6 +182,12 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.bootStage(kind.BootStage)
 	case *raftlogv1.Command_DeleteInstance:
 		return a.deleteInstance(kind.DeleteInstance)
+	case *raftlogv1.Command_TakeBack:
+		return a.takeBack(kind.TakeBack.GetReceipt())
+	case *raftlogv1.Command_RecordComparison:
+		return a.recordComparison(kind.RecordComparison)
+	case *raftlogv1.Command_RecordListing:
+		return a.recordListing(kind.RecordListing)
 	case *raftlogv1.Command_ForgetMachine:
 		return a.forgetMachine(kind.ForgetMachine.GetId())
 	case *raftlogv1.Command_HandOver:

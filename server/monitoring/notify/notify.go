@@ -88,7 +88,7 @@ func New(c Config) *Notifier { return &Notifier{config: c, told: map[string]told
 func (n *Notifier) Run(ctx context.Context) error {
 	n.recallAlarms(n.config.Store.Read())
 	for {
-		changed := n.config.Store.Watch(state.TablePools, state.TableMachines, state.TableWorkflows)
+		changed := n.config.Store.Watch(state.TablePools, state.TableMachines, state.TableWorkflows, state.TableCluster)
 		snapshot, began := n.config.Store.Read(), time.Now()
 		rollouts := n.config.Rollouts(snapshot)
 		rest := min(max(checkInterval, restFactor*time.Since(began)), quietFor)
@@ -100,6 +100,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 		n.notifySilence(ctx, snapshot)
 		n.notifyWorkflows(ctx)
 		n.notifyKeyFault(ctx, snapshot)
+		n.notifyRecovery(ctx, snapshot)
 		select {
 		case <-changed:
 		case <-time.After(quietFor):

@@ -263,6 +263,9 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 		e.is(RolloutPaused, r.GetPaused(), e.history.paused)
 		e.Next = untilResumed
 		e.remedy("continues the rollout", "provisionr rollout resume %s", e.Pool)
+	case e.snapshot.Recovering() && !whole:
+		e.is(RolloutPaused, state.RecoveryWait, e.snapshot.Cluster().GetRecovery().GetStarted())
+		e.remedy("shows what differs from the snapshot, and asks", "provisionr cluster resume")
 	case e.paused != "":
 		e.is(RolloutPaused, "cluster-wide pause: "+e.paused, e.all.paused)
 		e.Next = untilResumed

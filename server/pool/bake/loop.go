@@ -38,6 +38,7 @@ type Config struct {
 	Store interface {
 		Read() *state.Snapshot
 		Watch(tables ...state.Table) <-chan struct{}
+		OutsideRecovery(ctx context.Context, loop func(context.Context) error) error
 	}
 	// Commit commits a command and waits until the local state has it.
 	Commit func(context.Context, *raftlogv1.Command) error
@@ -73,7 +74,9 @@ func (c Config) discard(ctx context.Context, b *raftlogv1.Bake, failed bool, rea
 type Loop struct{ Config }
 
 // Run works until ctx ends, which must happen when this member stops leading.
-func (l Loop) Run(ctx context.Context) error {
+func (l Loop) Run(ctx context.Context) error { return l.Store.OutsideRecovery(ctx, l.run) }
+
+func (l Loop) run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	tended := map[string]context.CancelFunc{}
@@ -117,6 +120,9 @@ func (t *site) run(ctx context.Context) {
 	for {
 		changed := t.Store.Watch(state.TablePools, state.TableRevisions, state.TableProviders, state.TableNetworks, state.TableBakes)
 		began, s := time.Now(), t.Store.Read()
+		if s.Recovering() {
+			return // The context is about to end.
+		}
 		needs := recipe.Needs(s, t.name)
 		pause := max(rest, 20*time.Since(began)) // Many pools must not keep a processor busy.
 		t.wake = began.Add(sweepEvery)

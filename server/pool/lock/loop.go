@@ -75,7 +75,9 @@ func (r *Resolver) Run(ctx context.Context) error {
 		case o := <-l.outcomes:
 			l.finish(o)
 		case <-hourly.C:
-			r.forgetUnused(ctx)
+			if !r.Store.Read().Recovering() {
+				r.forgetUnused(ctx)
+			}
 		case <-changed:
 		case <-time.After(time.Until(l.wake)):
 		}
@@ -92,7 +94,7 @@ func (l *loop) pass(ctx context.Context, s *state.Snapshot) {
 		if p.GetMetadata().GetDeleted() != nil {
 			continue
 		}
-		if upgradesItself(p) {
+		if upgradesItself(p) && !s.Recovering() {
 			needed[t] = true
 			if l.isDue(t, maxUpgrading) && mayUpgrade(s, p) && len(candidates(s, p, connected())) > 0 {
 				l.start(ctx, t, func(ctx context.Context) error { return l.upgrade(ctx, p) })

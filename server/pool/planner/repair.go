@@ -104,6 +104,8 @@ func (p *planner) repairHold(ps *poolState, m *provisionrv1.Machine, serves bool
 	others := ps.view.Budget
 	others.Remove(ps.view.Slot(m.GetSpec().GetIndex()))
 	switch outage := p.outageHold(ps, m); {
+	case p.Snapshot.Recovering():
+		return "the cluster waits after a restore until `provisionr cluster resume`"
 	case p.Snapshot.Cluster().GetPaused() != "":
 		return "all rollouts are paused until `provisionr rollout resume --all`"
 	case p.Snapshot.Paused(ps.pool):

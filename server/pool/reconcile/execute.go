@@ -165,7 +165,13 @@ func (c caller) prepare(ctx context.Context, name string) (provider.Provider, er
 	if err != nil {
 		return nil, err
 	}
-	return p, c.Leadership.VerifyLeader(ctx)
+	if err := c.Leadership.VerifyLeader(ctx); err != nil {
+		return nil, err
+	}
+	if c.Store.Read().Recovering() {
+		return nil, errs.New(errs.Canceled, "a snapshot was restored meanwhile: %w", context.Canceled)
+	}
+	return p, nil
 }
 
 func eventCommand(e *provisionrv1.Event) *raftlogv1.Command {

@@ -127,5 +127,11 @@ func New(c Config) (*Loop, error) {
 
 // Run reconciles whenever this member leads, until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
-	return l.Leadership.LeaderLoop(ctx, func(ctx context.Context) error { return newTerm(l).run(ctx) })
+	return l.Leadership.LeaderLoop(ctx, func(ctx context.Context) error {
+		for {
+			if err := newTerm(l).run(ctx); err != nil {
+				return err
+			}
+		}
+	})
 }

@@ -84,23 +84,37 @@ func newTerm(l *Loop) *term {
 	}
 }
 
+// run returns nil once the term is [outlived], so that another begins.
 func (t *term) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer t.workers.Wait()
 	defer cancel()
 	t.Logger.Info("reconcile begins", "member", t.Member)
-	t.workers.Go(func() { t.balance(ctx) })
+	began := t.Store.Read().Cluster()
+	if began.GetRecovery() == nil {
+		t.workers.Go(func() { t.balance(ctx) })
+	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		// Watch before reading, so that no change is missed.
 		changed := t.Store.Watch(state.TableCluster, state.TablePools, state.TableMachines, state.TableSlots, state.TableNetworks, state.TableProviders,
 			state.TableProofs, state.TableRuns, state.TableWorkflows, state.TableDiskHomes, state.TableRevisions)
+		if began.GetRecovery() != nil {
+			changed = t.Store.Watch() // Users and keys count as differences too.
+		}
 		start := time.Now()
 		snapshot := t.Store.Read()
+		if outlived(began, snapshot) {
+			return nil
+		}
 		t.syncAccounts(ctx, snapshot)
 		t.market.prune(func(pool string) bool { return snapshot.Pool(pool) == nil })
 		actions, wake := t.plan(snapshot, start)
+		if snapshot.Recovering() {
+			actions = slices.DeleteFunc(actions, func(a planner.Action) bool { return !onlyObserves(snapshot, a) })
+			wake = times.Earliest(wake, t.tendRecovery(ctx, snapshot))
+		}
 		sessions := t.sessionsChanged
 		for _, e := range t.pendingEvents {
 			actions = append(actions, planner.Action{Op: planner.Say, Event: e})

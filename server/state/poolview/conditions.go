@@ -57,7 +57,7 @@ func (v *Pool) Conditions(now time.Time) []*provisionrv1.Condition {
 func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisionrv1.SlotFailure) {
 	deleting, halt, refusal := s.deletion(), s.halt(), s.refusedLoss(now)
 	unavailable := cmp.Or(deleting, s.shortage(), s.failingCheck)
-	outdated := cmp.Or(deleting, halt, s.failingLock(), s.unfinishedRollout(), s.restart, s.failingCheck)
+	outdated := cmp.Or(deleting, s.recovery(), halt, s.failingLock(), s.unfinishedRollout(), s.restart, s.failingCheck)
 	if outdated == nil || s.goal.Condition == Available && unavailable == nil {
 		silence := s.silence() // It is asked last, because listing the connected agents is expensive.
 		outdated = cmp.Or(outdated, silence)
@@ -68,7 +68,7 @@ func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisio
 	unsettled := cmp.Or(outdated, refusal, s.leftover, s.unfinishedGrowth(), s.unrecordedProof(now))
 	var stall *obstacle
 	if unsettled != nil && deleting == nil {
-		stall = cmp.Or(halt, refusal, s.failingLock(), s.lastingFailure(now))
+		stall = cmp.Or(s.recovery(), halt, refusal, s.failingLock(), s.lastingFailure(now))
 	}
 
 	proven := fmt.Sprintf("%d of %d machines are up to date", s.proven, s.pool.GetSpec().GetSize())
@@ -97,6 +97,14 @@ func (s *survey) deletion() *obstacle {
 		return nil
 	}
 	return because(poolDeleting, "the pool is being deleted")
+}
+
+// recovery holds up every pool after a restore, because its records may not describe its machines.
+func (s *survey) recovery() *obstacle {
+	if !s.view.snapshot.Recovering() {
+		return nil
+	}
+	return &obstacle{reason: rolloutPaused, message: state.RecoveryWait, command: "provisionr cluster resume"}
 }
 
 func (s *survey) halt() *obstacle {

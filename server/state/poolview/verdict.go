@@ -23,6 +23,9 @@ const (
 	Undecided = provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT
 )
 
+// resumesWithin is how long a wait gives a restored cluster to resume by itself. The caller's change may have removed the last difference.
+const resumesWithin = 10 * time.Second
+
 // Goal is what somebody waits for.
 type Goal struct {
 	Pool, UID  string
@@ -68,6 +71,12 @@ func (st *Statuses) Verdict(s *state.Snapshot, goal Goal, now time.Time) *provis
 	case wanted.GetStatus():
 		out.Failure = nil
 		return is(Reached, "pool %s is ready: %s", goal.Pool, wanted.GetMessage())
+	case s.Recovering():
+		result := Undecided
+		if s.Cluster().GetRecovery().GetCompared() && now.Sub(goal.Started) >= resumesWithin {
+			result = Halted
+		}
+		return is(result, "pool %s waits: %s", goal.Pool, state.RecoveryWait)
 	case stalled.GetReason() == rolloutHalted:
 		return is(Halted, "%s", stalled.GetMessage())
 	case stalled.GetReason() == lossRefused:

@@ -130,6 +130,9 @@ func (l *Logs) fetch(ctx context.Context, job copyJob, w io.Writer) error {
 }
 
 func (l *Logs) prune() {
+	if l.config.State.Read().Recovering() {
+		return // A newer snapshot may yet be restored, with more runs.
+	}
 	l.pruning.Lock()
 	defer l.pruning.Unlock()
 	l.written.Store(0)

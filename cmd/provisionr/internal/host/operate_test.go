@@ -101,6 +101,9 @@ func TestRestoreRunningCluster(t *testing.T) {
 	s.run("", "delete", "user", "ann", "--yes")
 	s.confirm(`restored`, s.doc("how-to/servers/recover.md: cluster snapshot restore state.snapshot"))
 	s.shows("get users", `\nann `)
+	s.shows("cluster resume --dry-run", `user ann: .* back but disabled`)
+	s.confirm(`the cluster has resumed`, "provisionr cluster resume")
+	s.shows("cluster resume", `is not waiting`)
 }
 
 // TestAuditTrailIgnoresLogLevel also checks that both commands reach every server.

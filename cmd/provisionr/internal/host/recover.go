@@ -114,8 +114,9 @@ Pass the "identity" directory of such a server, from its data directory or a bac
 new server takes that server's name. Agents look for it at that server's address.
 The files of package locks are read from FILE.files.
 
-Changes made after the snapshot are lost, and machines created after it are deleted an hour after the
-start. The old servers must stay off, or two clusters would manage the same machines.`,
+Changes made after the snapshot are lost. The cluster changes no machine until nothing differs from
+its state, or you run "provisionr cluster resume".
+The old servers must stay off, or two clusters would manage the same machines.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if identity == "" {
@@ -127,7 +128,7 @@ start. The old servers must stay off, or two clusters would manage the same mach
 			}
 			defer file.Close()
 			if info, err := file.Stat(); err == nil {
-				r.printf("changes after the snapshot (saved %s) will be lost; machines created since then are deleted an hour after the start",
+				r.printf("changes after the snapshot (saved %s) will be lost; after the start, `provisionr status` lists what differs",
 					info.ModTime().Local().Format(time.DateTime))
 			}
 			if err := session.Confirm(cmd.Context(), s, r.yes, "are all servers of the cluster permanently stopped?"); err != nil {

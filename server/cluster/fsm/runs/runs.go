@@ -66,11 +66,15 @@ func (a *Applier) StartRun(c *raftlogv1.StartRun) *errs.Error {
 		}
 	})
 	uid := fmt.Sprintf("r-%d-%d-%d", a.Position.GetIncarnation(), a.Position.GetIndex(), a.Position.GetSub())
+	var reason string
+	if a.Recovering() {
+		reason = state.RecoveryWait
+	}
 	a.Put(&provisionrv1.WorkflowRun{
 		Metadata: &provisionrv1.Metadata{Name: name, Uid: uid, Version: a.Position, Created: a.Now},
 		Workflow: r.GetWorkflow(), Spec: w.GetSpec(), Parameters: r.GetParameters(), Selected: r.GetSelected(),
 		Starter: r.GetStarter(), Cause: text.Head(r.GetCause(), rules.MaxDetail), Parent: r.GetParent(), Key: state.SafeKey(r.GetKey()),
-		State: runstate.Running, Started: a.Now, Since: a.Now, Revision: 1, WrittenFor: w.GetStatus().GetWrittenFor(),
+		State: runstate.Running, Reason: reason, Started: a.Now, Since: a.Now, Revision: 1, WrittenFor: w.GetStatus().GetWrittenFor(),
 	})
 	a.runEvent(name, "WorkflowStarted", fmt.Sprintf("run %s was started by %s", name, cmp.Or(r.GetCause(), r.GetStarter().GetName())), false)
 	return nil
@@ -121,7 +125,7 @@ func (a *Applier) AdvanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 	if err != nil {
 		return err
 	}
-	if c.GetRevision() != r.GetRevision()-1 {
+	if c.GetRevision() != r.GetRevision()-1 || r.GetRestoredState() != "" {
 		return errs.New(errs.Conflict, "run %s has changed since revision %d", c.GetRun(), c.GetRevision())
 	}
 	switch current := state.CurrentStep(r); {
@@ -147,13 +151,18 @@ func (a *Applier) AdvanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 		a.Record(e)
 	}
 	if r.GetEnded() != nil {
-		r.Kept = uint64(proto.Size(r))
-		a.noteOutcome(r)
-		a.pruneRuns(r.Kept)
-		a.deleteRunSecrets(r)
+		a.archive(r)
 	}
 	a.Put(r)
 	return nil
+}
+
+// archive prepares a run that has ended for the history. The caller stores it.
+func (a *Applier) archive(r *provisionrv1.WorkflowRun) {
+	r.Kept = uint64(proto.Size(r))
+	a.noteOutcome(r)
+	a.pruneRuns(r.Kept)
+	a.deleteRunSecrets(r)
 }
 
 // advanceRunMachines replaces machines of the current step by name, and appends their results to those already recorded.

@@ -84,6 +84,13 @@ func (a *Applier) SteerRun(c *raftlogv1.SteerRun) *errs.Error {
 		return err
 	}
 	by := strings.TrimSuffix("by "+a.Caller.GetName()+": "+c.GetReason(), ": ")
+	if r.GetRestoredState() != "" && c.GetAction() != "pause" {
+		if c.GetAction() == "cancel" {
+			a.cancelRestored(r, by)
+			return nil
+		}
+		a.releaseRestored(r)
+	}
 	to, reason, concluded := runstate.Running, "resumed "+by, r.GetOutcome() != ""
 	switch c.GetAction() {
 	case "pause":

@@ -34,7 +34,7 @@ func newAuditCloud(o *session.Options) *cobra.Command {
 
   matched    the instance has a record
   expected   the machine is being launched, bakes an image, or was just deleted
-  orphan     the instance has no record; it will be deleted after a grace period
+  orphan     the instance has no record; it is deleted soon, unless the cluster is paused or was restored
   missing    the record has no instance; the machine will be replaced
   kept       a disk that outlives its machines; an old one is superseded by a verified copy, or not copied
   altered    a firewall group has an extra rule or lacks one; it will be corrected within ten minutes

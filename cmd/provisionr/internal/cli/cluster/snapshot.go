@@ -19,6 +19,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// recoveryLevel is the feature level from which a restored cluster waits before it acts.
+const recoveryLevel = 8
+
 func newSnapshot(o *session.Options) *cobra.Command {
 	save := &cobra.Command{
 		Use:   "save FILE",
@@ -47,9 +50,10 @@ If the cluster has package locks, their files are saved as FILE.files. Keep the 
 	restore := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Replace the cluster's state with a snapshot",
-		Long: `Replace the state of a running cluster with a snapshot, except for its servers and revoked certificates.
+		Long: `Replace the state of a running cluster with a snapshot, except for its servers and revoked access.
 
-Changes made after the snapshot are lost, and machines created after it are deleted after an hour.
+Changes made after the snapshot are lost. The cluster changes no machine until nothing differs from
+its state, or you run "provisionr cluster resume".
 The files of package locks are read from FILE.files.
 If no server is left, use "provisionr server restore".`,
 		Args: cobra.ExactArgs(1),
@@ -62,8 +66,15 @@ If no server is left, use "provisionr server restore".`,
 				fmt.Fprintf(o.Streams.Out, "restored %s\n", files)
 				return nil
 			}
-			const question = "changes after the snapshot will be lost, and machines created since then are deleted after an hour; " +
-				"replace the whole state of the cluster?"
+			info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+			if err != nil {
+				return err
+			}
+			afterwards := "the cluster waits if its machines differ from the snapshot, as `provisionr status` shows"
+			if info.GetCluster().GetFeatureLevel() < recoveryLevel {
+				afterwards = "machines created since then are deleted after an hour"
+			}
+			question := "changes after the snapshot will be lost, and " + afterwards + "; replace the whole state of the cluster?"
 			if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
 				return err
 			}

@@ -1,0 +1,57 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
+)
+
+func (s *clusterService) ResumeCluster(ctx context.Context, req *provisionrv1.ResumeClusterRequest) (*provisionrv1.ResumeClusterResponse, error) {
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return nil, err
+	}
+	resp := &provisionrv1.ResumeClusterResponse{
+		Recovery: snapshot.Cluster().GetRecovery(), Fingerprint: restored.Fingerprint(snapshot), Version: snapshot.Version(),
+	}
+	if req.DryRun || !snapshot.Recovering() && snapshot.Cluster().GetLastRecovery() == nil {
+		return resp, nil
+	}
+	end := &raftlogv1.EndRecovery{Fingerprint: cmp.Or(req.Fingerprint, resp.Fingerprint)}
+	if resp.Version, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_EndRecovery{EndRecovery: end}}); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// lastRecovery returns the latest recovery that has ended, or nil. Its differences are those that remain: an agent may connect much later.
+func lastRecovery(s *state.Snapshot) *provisionrv1.Recovery {
+	if s.Cluster().GetLastRecovery() == nil {
+		return nil
+	}
+	last := state.ShallowCopy(s.Cluster().GetLastRecovery())
+	remaining, _ := restored.Differences(s)
+	last.Differences = remaining[:min(len(remaining), state.MaxDifferences)]
+	last.Omitted = uint32(len(remaining) - len(last.Differences))
+	return last
+}
+
+// visibleRecovery returns what the caller may see of a recovery, which may be nil. Only admins see users, tokens and keys.
+func visibleRecovery(ctx context.Context, r *provisionrv1.Recovery) *provisionrv1.Recovery {
+	if r == nil || auth.CallerOf(ctx).GetRole() == provisionrv1.Role_ROLE_ADMIN {
+		return r
+	}
+	visible := state.ShallowCopy(r)
+	visible.Revived, visible.Review = nil, nil
+	visible.Differences = slices.DeleteFunc(slices.Clone(r.Differences), func(d *provisionrv1.RecoveryDifference) bool {
+		aboutAccess := slices.ContainsFunc(r.Revived, func(revived *provisionrv1.RecoveryDifference) bool { return revived.Kind == d.Kind })
+		return aboutAccess || !auth.Sees(ctx, d.GetPool())
+	})
+	return visible
+}

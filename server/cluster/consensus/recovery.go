@@ -1,0 +1,161 @@
+package consensus
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxAccessListed bounds the users, tokens and keys that a recovery lists by name.
+const maxAccessListed = 100
+
+// BeginRecovery changes a private copy of a snapshot, whose new incarnation has begun, so that the cluster waits before it acts on it.
+// before is the state that the snapshot replaces, or nil if all servers were lost.
+func BeginRecovery(scratch *state.Store, before *state.Snapshot, caller *provisionrv1.Caller) error {
+	saved, begin := scratch.Read(), &raftlogv1.BeginRecovery{}
+	if before == nil {
+		begin.Review = shortened(accessToReview(saved))
+	} else {
+		begin.Revived = shortened(revivedAccess(before, saved))
+		if err := keepAccessRevoked(scratch, before); err != nil || before.FeatureLevel() < state.LevelRecovery {
+			return err
+		}
+	}
+	return amend(scratch, caller, []*raftlogv1.Command{
+		{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: max(saved.FeatureLevel(), state.LevelRecovery)}}},
+		{Kind: &raftlogv1.Command_BeginRecovery{BeginRecovery: begin}},
+	})
+}
+
+// keepAccessRevoked takes from a snapshot the access to the cluster that was taken away after it. A deleted user comes back disabled,
+// because the restore may be meant to undo that deletion.
+func keepAccessRevoked(scratch *state.Store, before *state.Snapshot) error {
+	saved, tx := scratch.Read(), scratch.Begin()
+	for user := range saved.Users() {
+		switch today := before.User(user.GetMetadata().GetName()); {
+		case today == nil:
+			user = proto.CloneOf(user)
+			proto.Merge(user, &provisionrv1.User{Spec: &provisionrv1.UserSpec{Disabled: true}})
+			tx.Put(user)
+		case allowsMore(user, today):
+			tx.Put(today)
+		}
+	}
+	if !slices.ContainsFunc(slices.Collect(tx.Users()), isAdmin) {
+		for user := range before.Users() {
+			if isAdmin(user) {
+				tx.Put(user)
+			}
+		}
+	}
+	for token := range saved.Tokens() {
+		if !bytes.Equal(token.GetSecretSha256(), before.Token(token.GetMetadata().GetName()).GetSecretSha256()) {
+			tx.Delete(token)
+		}
+	}
+	for token := range saved.JoinTokens() {
+		if !proto.Equal(token, before.JoinToken(token.GetId())) {
+			tx.Delete(token)
+		}
+	}
+	defer scratch.Publish()
+	return tx.Commit()
+}
+
+func isAdmin(u *provisionrv1.User) bool {
+	return u.GetSpec().GetRole() == provisionrv1.Role_ROLE_ADMIN && !u.GetSpec().GetDisabled()
+}
+
+// allowsMore reports whether a user's saved record may let somebody do what today's does not.
+func allowsMore(saved, today *provisionrv1.User) bool {
+	was, is := saved.GetSpec(), today.GetSpec()
+	for _, grant := range was.GetGrants() {
+		covers := func(g *provisionrv1.Grant) bool {
+			return g.GetPool() == grant.GetPool() && g.GetRole() >= grant.GetRole()
+		}
+		if !slices.ContainsFunc(is.GetGrants(), covers) {
+			return true
+		}
+	}
+	recreated := saved.GetMetadata().GetUid() != today.GetMetadata().GetUid()
+	otherPeople := was.GetOidc() != nil && !proto.Equal(was.GetOidc(), is.GetOidc())
+	return recreated || otherPeople || is.GetDisabled() || was.GetRole() > is.GetRole()
+}
+
+// revivedAccess lists the users and keys of a snapshot that the running cluster had deleted or replaced.
+func revivedAccess(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
+	add := func(kind, name, message, onResume string) {
+		all = append(all, &provisionrv1.RecoveryDifference{Kind: kind, Name: name, Message: message, OnResume: onResume})
+	}
+	for key := range saved.Authorities() {
+		today := before.Authority(key.GetId())
+		ended := today == nil || today.GetState() == "retired" || today.GetUntil() != nil && key.GetUntil() == nil
+		if key.GetState() != "retired" && ended {
+			add("key", key.GetId(), "it had been replaced, and is trusted again; repeat "+rotateCommand(key), "it stays trusted")
+		}
+	}
+	for key := range saved.ZoneKeys() {
+		if name := key.GetMetadata().GetName(); before.ZoneKey(name) == nil && key.GetState() == "active" {
+			add("zone key", name, "it had been removed, and signs again; compare `provisionr dns keys` with the parent zone", "it keeps signing")
+		}
+	}
+	for peer := range saved.VpnPeers() {
+		if name := peer.GetMetadata().GetName(); before.VpnPeer(name).GetSpec().GetPublicKey() != peer.GetSpec().GetPublicKey() {
+			add("vpn peer", name, "its key had been deleted or replaced, and is back", "the old key can connect")
+		}
+	}
+	for user := range saved.Users() {
+		if name := user.GetMetadata().GetName(); before.User(name) == nil {
+			add("user", name, "the user had been deleted, and is back but disabled; delete or apply it", "the user stays disabled")
+		}
+	}
+	return all
+}
+
+// accessToReview lists all that gives access according to a snapshot.
+func accessToReview(saved *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
+	add := func(kind, name, message string) {
+		all = append(all, &provisionrv1.RecoveryDifference{Kind: kind, Name: name, Message: message})
+	}
+	for key := range saved.Authorities() {
+		if key.GetState() != "retired" {
+			add("key", fmt.Sprintf("%.16s", key.GetId()), rotateCommand(key)+" replaces it")
+		}
+	}
+	for user := range saved.Users() {
+		if !user.GetSpec().GetDisabled() {
+			add("user", user.GetMetadata().GetName(), "has the role "+state.RoleName(state.HighestRole(user)))
+		}
+	}
+	for token := range saved.Tokens() {
+		if token.GetExpires() == nil || token.GetExpires().AsTime().After(time.Now()) {
+			add("token", token.GetMetadata().GetName(), "acts as user "+token.GetUser())
+		}
+	}
+	for peer := range saved.VpnPeers() {
+		add("vpn peer", peer.GetMetadata().GetName(), "can connect to vpn "+peer.GetSpec().GetVpn())
+	}
+	return all
+}
+
+func rotateCommand(key *raftlogv1.Authority) string {
+	return "`" + strings.TrimSpace("provisionr cluster rotate-authority "+key.GetPurpose()) + "`"
+}
+
+// shortened replaces the entries beyond [maxAccessListed] with one that counts them.
+func shortened(all []*provisionrv1.RecoveryDifference) []*provisionrv1.RecoveryDifference {
+	if len(all) <= maxAccessListed {
+		return all
+	}
+	return append(all[:maxAccessListed], &provisionrv1.RecoveryDifference{
+		Kind: "access", Name: fmt.Sprintf("of %d others", len(all)-maxAccessListed), Message: "see `provisionr get users` and `provisionr token list`",
+	})
+}

@@ -1,0 +1,70 @@
+package consensus
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
+)
+
+func stateWith(t *testing.T, rows ...any) *state.Store {
+	t.Helper()
+	store := stateOf(t, map[string]string{"a": "key"})
+	tx := store.Begin()
+	for _, row := range rows {
+		tx.Put(row)
+	}
+	must(t, tx.Commit())
+	store.Publish()
+	return store
+}
+
+func userWith(name string, role provisionrv1.Role) *provisionrv1.User {
+	return &provisionrv1.User{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.UserSpec{Role: role}}
+}
+
+// Safeguard: A restore gives no user or token its access back, and leaves an admin.
+func TestRestoreGivesNoAccessBack(t *testing.T) {
+	const admin, viewer = provisionrv1.Role_ROLE_ADMIN, provisionrv1.Role_ROLE_VIEWER
+	token := &provisionrv1.Token{Metadata: &provisionrv1.Metadata{Name: "leaked"}, User: "demoted", SecretSha256: []byte{1}}
+	saved := stateWith(t, userWith("deleted", admin), userWith("demoted", admin), token)
+	s, _, err := prepared(t, stateWith(t, userWith("demoted", viewer), userWith("new", admin)), saved)
+	must(t, err)
+	if !s.User("deleted").GetSpec().GetDisabled() || isAdmin(s.User("demoted")) || !isAdmin(s.User("new")) || s.Token("leaked") != nil {
+		t.Errorf("users %v, token %v", slices.Collect(s.Users()), s.Token("leaked"))
+	}
+	if revived := s.Cluster().GetRecovery().GetRevived(); len(revived) != 1 || revived[0].GetName() != "deleted" {
+		t.Errorf("revived: %v", revived)
+	}
+}
+
+// Safeguard: A restored cluster deletes nothing until it is resumed with the differences that are on record.
+func TestRecoveryRefusesDeletionsUntilResumed(t *testing.T) {
+	store := stateWith(t, userWith("ann", provisionrv1.Role_ROLE_ADMIN))
+	must(t, BeginRecovery(store, nil, nil))
+	do := func(c *raftlogv1.Command) error {
+		return amend(store, &provisionrv1.Caller{Kind: "server"}, []*raftlogv1.Command{c})
+	}
+	resume := func(fingerprint string) error {
+		return do(&raftlogv1.Command{Kind: &raftlogv1.Command_EndRecovery{EndRecovery: &raftlogv1.EndRecovery{Fingerprint: fingerprint}}})
+	}
+	deletion := &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: &raftlogv1.DeleteInstance{Id: "m-1"}}}
+	if err := do(deletion); err == nil || !strings.Contains(err.Error(), state.RecoveryWait) {
+		t.Errorf("a deletion: %v", err)
+	}
+	shown := restored.Fingerprint(store.Read())
+	more := &raftlogv1.RecordRecovery{Incarnation: 1, Differences: []*provisionrv1.RecoveryDifference{{Name: "db-1", Loss: true}}}
+	must(t, do(&raftlogv1.Command{Kind: &raftlogv1.Command_RecordRecovery{RecordRecovery: more}}))
+	if err := resume(shown); !errs.Is(err, errs.Conflict) {
+		t.Errorf("resuming with an outdated list: %v", err)
+	}
+	must(t, resume(restored.Fingerprint(store.Read())))
+	if s := store.Read(); s.Recovering() || len(s.Cluster().GetLastRecovery().GetReview()) != 1 {
+		t.Errorf("want a resumed cluster with a user to review, got %v", s.Cluster())
+	}
+}

@@ -1,0 +1,135 @@
+package fsm
+
+import (
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
+)
+
+// beginRecovery keeps the cluster from acting on the snapshot that is being restored.
+func (a *applier) beginRecovery(c *raftlogv1.BeginRecovery) {
+	a.rememberRestore()
+	cluster := state.ShallowCopy(a.Cluster())
+	cluster.Recovery, cluster.LastRecovery = &provisionrv1.Recovery{Started: a.now, Revived: c.GetRevived(), Review: c.GetReview()}, nil
+	a.PutCluster(cluster)
+	a.runs().PauseRestored()
+}
+
+func (a *applier) recordRecovery(c *raftlogv1.RecordRecovery) *errs.Error {
+	if !a.Recovering() || c.GetIncarnation() != a.Cluster().GetIncarnation() {
+		return errs.New(errs.Conflict, "the recovery of incarnation %d is over", c.GetIncarnation())
+	}
+	cluster, recovery := state.ShallowCopy(a.Cluster()), state.ShallowCopy(a.Cluster().GetRecovery())
+	recovery.Compared, recovery.Differences, recovery.Omitted = c.GetCompared(), c.GetDifferences(), c.GetOmitted()
+	cluster.Recovery = recovery
+	a.PutCluster(cluster)
+	return nil
+}
+
+// endRecovery lets the cluster act again. If a person sends the command, it also records that they have reviewed who has access and
+// accept the older configuration for machines that have a newer one, even if the cluster has already resumed.
+func (a *applier) endRecovery(c *raftlogv1.EndRecovery) *errs.Error {
+	caller := a.request.GetCaller()
+	byPerson := caller.GetKind() != "server"
+	remaining, _ := restored.Differences(&a.Snapshot)
+	stale := c.GetFingerprint() != restored.Fingerprint(&a.Snapshot) && (a.Recovering() || len(remaining) > 0)
+	if stale || !byPerson && len(remaining) > 0 {
+		return errs.New(errs.Conflict, "cannot resume: the differences have changed since they were shown").
+			WithHint("run `provisionr cluster resume` again")
+	}
+	a.overruleComparisons()
+	if a.Recovering() {
+		a.resume()
+		message := "the cluster has resumed by itself, because nothing differs from its state"
+		if byPerson {
+			message = "the cluster was resumed by " + caller.GetName()
+		}
+		a.event("ClusterResumed", message, false, "", nil)
+	}
+	if last := a.Cluster().GetLastRecovery(); byPerson && len(last.GetReview()) > 0 {
+		cluster := state.ShallowCopy(a.Cluster())
+		cluster.LastRecovery = state.ShallowCopy(last)
+		cluster.LastRecovery.Review = nil
+		a.PutCluster(cluster)
+	}
+	return nil
+}
+
+// resume removes the record of the recovery. Time has passed since the snapshot in which nothing could progress, so deadlines begin anew.
+func (a *applier) resume() {
+	cluster := state.ShallowCopy(a.Cluster())
+	ended := &provisionrv1.Recovery{Started: cluster.Recovery.GetStarted(), Ended: a.now, Review: cluster.Recovery.GetReview()}
+	cluster.Recovery, cluster.LastRecovery = nil, ended
+	a.PutCluster(cluster)
+	for pool := range a.Pools() {
+		pool = state.ShallowCopy(pool)
+		if pool.Rollout != nil && pool.Rollout.Halted == "" && !a.CurrentRevision(pool).GetProven() {
+			pool.Rollout = state.ShallowCopy(pool.Rollout)
+			pool.Rollout.Since = a.now
+		}
+		a.Put(pool) // Its conditions change in any case, which watches learn only from a write.
+	}
+	a.extendRestoredPools()
+	for m := range a.Machines() {
+		a.renewDeadlines(m)
+	}
+	a.runs().ResumeAfterRecovery()
+}
+
+func (a *applier) renewDeadlines(present *provisionrv1.Machine) {
+	now := a.now.AsTime()
+	renewed := func(since, deadline *timestamppb.Timestamp) *timestamppb.Timestamp {
+		if since == nil || deadline == nil || !since.AsTime().Before(now) {
+			return deadline
+		}
+		return timestamppb.New(now.Add(deadline.AsTime().Sub(since.AsTime())))
+	}
+	if s := present.GetStatus(); s.GetDeadline() == nil && s.GetTurn() == nil && s.GetReboot() == nil && s.GetHold() == nil {
+		return
+	}
+	m := proto.CloneOf(present)
+	status := m.Status
+	if status.Phase <= provisionrv1.Phase_PHASE_CONVERGING { // The leader works out the times of repairs by itself.
+		status.Deadline = renewed(status.Since, status.Deadline)
+	}
+	if turn := status.Turn; turn != nil {
+		turn.Deadline = renewed(turn.Since, turn.Deadline)
+	}
+	if reboot := status.Reboot; reboot != nil {
+		reboot.Deadline = renewed(reboot.Since, reboot.Deadline)
+	}
+	if until := status.Hold.GetUntil(); until != nil && until.AsTime().Before(now) {
+		status.Hold.Until = timestamppb.New(now.Add(restoredLifetime)) // Somebody may have extended it after the snapshot.
+	}
+	m.Metadata.Version = a.version
+	a.Put(m)
+}
+
+// refuseDuringRecovery stops the commands that launch, interrupt or delete. The leader's loops send none during a recovery, but one may
+// have been on its way when the snapshot was restored.
+func (a *applier) refuseDuringRecovery(c *raftlogv1.Command) *errs.Error {
+	if a.Recovering() && acts(c) {
+		return errs.New(errs.Conflict, state.RecoveryWait).WithHint(state.RecoveryHint)
+	}
+	return nil
+}
+
+func acts(c *raftlogv1.Command) bool {
+	switch c.GetKind().(type) {
+	case *raftlogv1.Command_CreateMachine, *raftlogv1.Command_BeginLaunch, *raftlogv1.Command_HandOver,
+		*raftlogv1.Command_ReleaseGeneration, *raftlogv1.Command_BeginTurn, *raftlogv1.Command_StageTurn,
+		*raftlogv1.Command_BeginReboot, *raftlogv1.Command_RecordRestart, *raftlogv1.Command_RecordStart,
+		*raftlogv1.Command_DeleteInstance, *raftlogv1.Command_DeleteDisk, *raftlogv1.Command_ForgetLocks,
+		*raftlogv1.Command_ExpirePool, *raftlogv1.Command_Autoscale, *raftlogv1.Command_AdvanceRun, *raftlogv1.Command_SeeTriggers:
+		return true
+	case *raftlogv1.Command_StartRun:
+		return c.GetStartRun().GetRun().GetParent() != "" || c.GetStartRun() != nil && c.GetStartRun().Trigger != nil
+	}
+	to := c.GetSetPhase().GetTo()
+	return to == provisionrv1.Phase_PHASE_DRAINING || to == provisionrv1.Phase_PHASE_TERMINATING || to == provisionrv1.Phase_PHASE_FAILED
+}

@@ -1,0 +1,27 @@
+package notify
+
+import (
+	"context"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// comparisonTime is how long a restored cluster may wait for providers and agents before people are told.
+const comparisonTime = 2 * time.Minute
+
+// notifyRecovery says once that a restored cluster does not resume by itself.
+func (n *Notifier) notifyRecovery(ctx context.Context, snapshot *state.Snapshot) {
+	const subject = "the cluster waits after a restore"
+	recovery := snapshot.Cluster().GetRecovery()
+	started := recovery.GetStarted().AsTime()
+	stillComparing := !recovery.GetCompared() && time.Since(started) < comparisonTime
+	if len(recovery.GetDifferences()) == 0 || stillComparing || n.notified(snapshot, "", subject, started) {
+		return
+	}
+	n.send(ctx, subject, Notice{Subject: subject, Message: state.RecoveryWait, Remedies: []*provisionrv1.Remedy{
+		{Command: "provisionr status", Effect: "lists what differs from the snapshot"},
+		{Command: "provisionr cluster resume", Effect: "shows what resuming does, and asks"},
+	}})
+}

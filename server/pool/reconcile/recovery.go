@@ -1,0 +1,129 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
+)
+
+// recoveryRetry is the pause after the record of a recovery could not be written.
+const recoveryRetry = time.Second
+
+// outlived reports whether a snapshot was restored, or the cluster has resumed, since a term began with the given record. Nothing that
+// the term has listed or timed is valid then.
+func outlived(began *provisionrv1.Cluster, s *state.Snapshot) bool {
+	return began.GetIncarnation() != s.Cluster().GetIncarnation() || (began.GetRecovery() != nil) != s.Recovering()
+}
+
+// onlyObserves reports whether an action may run during a recovery: it keeps records and names true, and changes no machine.
+func onlyObserves(s *state.Snapshot, a planner.Action) bool {
+	switch a.Op {
+	case planner.Knock, planner.Notice, planner.Identify:
+		return true
+	case planner.Move:
+		m := s.Machine(a.Machine)
+		switch a.Phase.GetTo() {
+		case provisionrv1.Phase_PHASE_JOINING, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_UNREACHABLE:
+			return true
+		case provisionrv1.Phase_PHASE_DEGRADED:
+			// A machine with a newer configuration must not leave service for failing the proofs of the older one.
+			return !s.Ahead(m) || m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY
+		}
+	}
+	return false
+}
+
+// tendRecovery keeps the recorded differences current, and resumes the cluster once none is left. It returns when to try again, or zero.
+func (t *term) tendRecovery(ctx context.Context, s *state.Snapshot) (wake time.Time) {
+	ofMachines, compared := restored.Differences(s)
+	all := slices.Concat(ofMachines, restoredRuns(s), stillRevived(s))
+	if len(all) > 0 || !compared {
+		all = append(all, unfinishedRollouts(s)...) // These alone are no reason to wait.
+	}
+	listed := all[:min(len(all), state.MaxDifferences)]
+	record := &raftlogv1.RecordRecovery{
+		Incarnation: s.Cluster().GetIncarnation(), Compared: compared, Differences: listed, Omitted: uint32(len(all) - len(listed)),
+	}
+	command := &raftlogv1.Command{}
+	switch {
+	case !isRecorded(s.Cluster().GetRecovery(), record):
+		command.Kind = &raftlogv1.Command_RecordRecovery{RecordRecovery: record}
+	case compared && len(all) == 0:
+		command.Kind = &raftlogv1.Command_EndRecovery{EndRecovery: &raftlogv1.EndRecovery{Fingerprint: restored.Fingerprint(s)}}
+	default:
+		return wake
+	}
+	if err := (caller{Loop: t.Loop}).propose(ctx, command); err != nil {
+		t.Logger.Debug("cannot update the record of the recovery", "error", err)
+		return time.Now().Add(recoveryRetry)
+	}
+	return wake
+}
+
+func isRecorded(r *provisionrv1.Recovery, found *raftlogv1.RecordRecovery) bool {
+	same := func(a, b *provisionrv1.RecoveryDifference) bool { return proto.Equal(a, b) }
+	return r.GetCompared() == found.Compared && r.GetOmitted() == found.Omitted && slices.EqualFunc(r.GetDifferences(), found.Differences, same)
+}
+
+// unfinishedRollouts returns the pools with working machines that have not proven the latest change.
+func unfinishedRollouts(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
+	for pool := range s.Pools() {
+		name := pool.GetMetadata().GetName()
+		var behind []string
+		for slot := range s.SlotsOf(name) {
+			m := s.Machine(slot.GetHolder())
+			if state.Served(m) && !findings.Leaves(m) && !s.Ahead(m) && m.GetStatus().GetProvenGeneration() != pool.GetMetadata().GetGeneration() {
+				behind = append(behind, slot.GetMetadata().GetName())
+			}
+		}
+		if len(behind) > 0 && !s.Paused(pool) && pool.GetRollout().GetHalted() == "" {
+			all = append(all, &provisionrv1.RecoveryDifference{
+				Kind: "pool", Name: name, Pool: name, Message: "its latest change is not proven on " + text.Few(behind),
+				OnResume: "the rollout goes on, and restarts the services whose configuration changes",
+			})
+		}
+	}
+	return all
+}
+
+func restoredRuns(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
+	for r := range s.ActiveRuns() {
+		if name := r.GetMetadata().GetName(); r.GetRestoredState() != "" {
+			all = append(all, &provisionrv1.RecoveryDifference{
+				Kind: "run", Name: name, Message: "it was " + r.GetRestoredState() + " in the snapshot, and may have ended since",
+				OnResume: "it stays paused until you run `provisionr workflow cancel " + name + "`, or resume it",
+			})
+		}
+	}
+	return all
+}
+
+// stillRevived returns the revived users and keys that nobody has dealt with since the restore.
+func stillRevived(s *state.Snapshot) []*provisionrv1.RecoveryDifference {
+	deletedOrApplied := func(m *provisionrv1.Metadata) bool {
+		return m == nil || m.GetVersion().GetIncarnation() == s.Cluster().GetIncarnation()
+	}
+	return slices.DeleteFunc(slices.Clone(s.Cluster().GetRecovery().GetRevived()), func(d *provisionrv1.RecoveryDifference) bool {
+		switch d.GetKind() {
+		case "user":
+			return deletedOrApplied(s.User(d.GetName()).GetMetadata())
+		case "vpn peer":
+			return deletedOrApplied(s.VpnPeer(d.GetName()).GetMetadata())
+		case "key":
+			return s.Authority(d.GetName()).GetUntil() != nil || s.Authority(d.GetName()).GetState() == "retired"
+		case "zone key":
+			return s.ZoneKey(d.GetName()).GetState() != "active"
+		}
+		return false
+	})
+}

@@ -1,0 +1,56 @@
+package state
+
+import (
+	"context"
+)
+
+// LevelRecovery is the feature level from which a restored cluster waits before it acts.
+const LevelRecovery = 8
+
+// MaxDifferences bounds those that a recovery lists.
+const MaxDifferences = 200
+
+// RecoveryWait says why nothing moves during a recovery, and RecoveryHint what a person can do about it.
+const (
+	RecoveryWait = "the cluster was restored from a snapshot, and changes no machine until it resumes"
+	RecoveryHint = "`provisionr status` lists what differs from the snapshot, and `provisionr cluster resume` goes on"
+)
+
+// Recovering reports whether the state comes from a restored snapshot on which the cluster must not act yet.
+func (s *Snapshot) Recovering() bool { return s.Cluster().GetRecovery() != nil }
+
+// OutsideRecovery runs a loop whenever the cluster is not recovering. A restore cancels the loop's context, and the loop starts again once
+// the cluster has resumed. OutsideRecovery returns when ctx ends, or when the loop returns by itself.
+func (s *Store) OutsideRecovery(ctx context.Context, loop func(context.Context) error) error {
+	for s.awaitCluster(ctx, func(now *Snapshot) bool { return !now.Recovering() }) {
+		incarnation := s.Read().Cluster().GetIncarnation()
+		running, stop := context.WithCancel(ctx)
+		restored := make(chan bool)
+		go func() {
+			found := s.awaitCluster(running, func(now *Snapshot) bool { return now.Recovering() || now.Cluster().GetIncarnation() != incarnation })
+			stop()
+			restored <- found
+		}()
+		err := loop(running)
+		stop()
+		if !<-restored {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// awaitCluster waits for a condition on the cluster's record. It reports false if ctx ends first.
+func (s *Store) awaitCluster(ctx context.Context, holds func(*Snapshot) bool) bool {
+	for ctx.Err() == nil {
+		changed := s.Watch(TableCluster)
+		if holds(s.Read()) {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
