@@ -22,7 +22,7 @@ import (
 func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listener net.Listener, options []grpc.ServerOption) (err error) {
 	s.node = s.member.Node
 	s.hub, err = session.New(session.Config{
-		Member: s.config.Name, Cluster: s.cluster(), State: s.store, Consensus: s.node, Tokens: s.ca, Authority: s.ca,
+		Member: s.config.Name, Cluster: s.cluster(), State: s.store, Consensus: s.node, Tokens: s.ca, Authority: s.ca, Keys: s.ca,
 		Peers: func() session.Peers { return s.router }, Secrets: s.ca, HostSigner: s.ca, ServiceSigner: s.ca, Programs: s.agents,
 		Dial: s.config.Simulation.Dial, Differs: s.differs, Logger: s.config.Logger.With("part", "session"),
 	})

@@ -56,7 +56,7 @@ func (l *Link) session(ctx context.Context, conn *grpc.ClientConn) (began bool, 
 	sent := time.Now()
 	hello := &agentv1.Hello{
 		AgentVersion: l.AgentVersion, BootId: l.BootID, Have: l.Store.Have(), Clock: timestamppb.New(sent), Program: l.Program,
-		TakesTurns: true, TakesUpdates: true, Level: version.Current.Level,
+		TakesTurns: true, TakesUpdates: true, Level: version.Current.Level, Receipt: l.Identity.Receipt(),
 	}
 	// If Send fails, Recv returns the cause (grpc.ClientStream).
 	_ = stream.Send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: hello}})
@@ -188,6 +188,11 @@ func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 		s.Outbox.ack(m.ReportAck.Sequence)
 	case *agentv1.ServerMessage_Trust:
 		s.trust(m.Trust)
+	case *agentv1.ServerMessage_Receipt:
+		// A full disk must not end the session, through which an operator can free space.
+		if err := s.Identity.SetReceipt(m.Receipt); err != nil {
+			s.Logger.Error("cannot save the servers' receipt", "error", err)
+		}
 	}
 	return nil
 }

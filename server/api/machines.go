@@ -65,6 +65,13 @@ func (s *machineService) find(ctx context.Context, c provisionrv1.Consistency, n
 }
 
 func (s *machineService) DeleteMachine(ctx context.Context, req *provisionrv1.DeleteMachineRequest) (*provisionrv1.WriteResponse, error) {
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return nil, err
+	}
+	if snapshot.UnknownInstance(req.Name) != nil {
+		return s.written(ctx, req.RequestId, deleteObject("machines", req.Name))
+	}
 	// Commit the id, because the name could pass to a replacement in the meantime.
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	if err != nil {

@@ -95,24 +95,25 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 		}
 	}
 	for next = next.Next(); r.Prefix.Contains(next); next = next.Next() {
-		if r.Usable(next) && s.HolderElsewhere(name, next.String(), "") == "" {
+		if r.Usable(next) && s.HolderElsewhere(name, next.String(), "") == "" && !s.unknownAt(next.String()) {
 			return next, nil
 		}
 	}
-	if free := s.LeastRecentlyReleased(name); free != nil {
+	if free := s.LeastRecentlyReleased(name); free != nil && !s.unknownAt(free.GetAddress()) {
 		if addr, err := netip.ParseAddr(free.GetAddress()); err == nil {
 			return addr, nil
 		}
 	}
 	// A network that was not always managed may have holes below its highest claim. The number of claims bounds the search.
-	claims := 0
+	claims := len(s.LastRestore().GetUnknown())
 	for range s.Claims(name) {
 		if claims++; claims >= maxHoles {
 			break
 		}
 	}
 	for addr, tries := r.Prefix.Addr(), claims+4; r.Prefix.Contains(addr) && tries > 0; addr, tries = addr.Next(), tries-1 {
-		if r.Usable(addr) && s.Claim(name, addr.String()) == nil && s.HolderElsewhere(name, addr.String(), "") == "" {
+		unclaimed := s.Claim(name, addr.String()).GetMachine() == "" && s.HolderElsewhere(name, addr.String(), "") == ""
+		if r.Usable(addr) && unclaimed && !s.unknownAt(addr.String()) {
 			return addr, nil
 		}
 	}

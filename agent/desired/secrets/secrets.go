@@ -175,5 +175,8 @@ func (s *Store) Prune(d *desired.State) error {
 // file returns the path of a value. The name is escaped so that it cannot leave the directory.
 func file(ref *agentv1.SecretRef) string {
 	name := strings.NewReplacer("%", "%25", string(os.PathSeparator), "%2f").Replace(ref.GetName())
+	if ref.GetRestore() != 0 {
+		name += "@" + strconv.FormatInt(ref.GetRestore(), 10) // A restored cluster gives out revisions a second time.
+	}
 	return path.Join(Dir, "s-"+name+"."+strconv.FormatUint(ref.GetRevision(), 10))
 }

@@ -48,6 +48,16 @@ func (a *CA) CheckBeaconToken(machineID string, attempt uint32, token string) er
 	return check("beacon token", want, token)
 }
 
+// MAC returns an HMAC-SHA256 of the data under a key for that purpose. The key stays the same for the life of the cluster.
+func (a *CA) MAC(purpose string, data []byte) ([]byte, error) {
+	_, key, err := a.open(a.config.State())
+	if err != nil {
+		return nil, err
+	}
+	// The input of a join token ends in a digit, so no token is such a key.
+	return mac(mac(key, purpose+"|key"), string(data)), nil
+}
+
 func (a *CA) machineToken(machineID string, attempt uint32) ([]byte, error) {
 	_, key, err := a.open(a.config.State())
 	if err != nil {

@@ -51,7 +51,11 @@ func (a *applier) deleteInstance(c *raftlogv1.DeleteInstance) *errs.Error {
 		why = "provider " + provider + " had launched the machine twice"
 	case a.Bake(c.GetId()) != nil:
 		permission = provisionrv1.Permission_PERMISSION_UNUSED
-	case m.GetStatus().GetLost():
+	case a.Cluster().GetPaused() != "":
+		return errs.New(errs.Conflict, "instance %s is not deleted while the cluster is paused", l.Name)
+	case a.KeepsInstance(c.GetId()):
+		return errs.New(errs.Conflict, "instance %s is not deleted: it may be newer than the restored snapshot", l.Name)
+	case m.GetStatus().GetLost(), a.UnknownInstance(c.GetId()).GetDeleted():
 		permission = provisionrv1.Permission_PERMISSION_COMMAND
 	default:
 		why = "provider " + provider + " listed it with this cluster's tags"

@@ -42,6 +42,8 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	switch name := slot.GetMetadata().GetName(); {
 	case !c.GetHeir() && slot.GetHolder() != "":
 		return errs.New(errs.Conflict, "slot %s is held by machine %s", name, slot.GetHolder())
+	case !c.GetHeir() && a.UnknownInSlot(name):
+		return errs.New(errs.Conflict, "an instance that the restored snapshot lacks still runs as %s", name)
 	case c.GetHeir() && slot.GetHolder() == "":
 		return errs.New(errs.Conflict, "slot %s is free: it needs no replacement", name)
 	case slot.GetHeir() != "":
@@ -64,6 +66,9 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 		},
 		Spec:   spec,
 		Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_PENDING, Reason: "recorded", Since: a.now, Release: release},
+	}
+	if restore := a.RestoreID(); restore != 0 {
+		m.Status.Comparison = &provisionrv1.Comparison{Restore: restore}
 	}
 	if network.GetSpec().GetManaged() {
 		address, err := a.assignAddress(network, c.GetId())

@@ -151,6 +151,10 @@ func (a *applier) deleteObject(kind, name string) *errs.Error {
 	case "pools":
 		return a.deletePool(name)
 	case "machines":
+		if u := a.UnknownInstance(name); u != nil {
+			a.deleteUnknown(u)
+			return nil
+		}
 		if err := rules.DeleteMachine(&a.Snapshot, a.MachineNamed(name)); err != nil {
 			return err
 		}

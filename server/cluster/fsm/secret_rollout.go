@@ -47,7 +47,7 @@ func (a *applier) earlierValues(secret *provisionrv1.Secret) ([]*provisionrv1.Se
 	name := secret.GetMetadata().GetName()
 	values := append(slices.Clone(secret.GetEarlier()), &provisionrv1.Secret{
 		Metadata: &provisionrv1.Metadata{Name: name}, Revision: secret.GetRevision(),
-		Ciphertext: secret.GetCiphertext(), KeyVersion: secret.GetKeyVersion(),
+		Ciphertext: secret.GetCiphertext(), KeyVersion: secret.GetKeyVersion(), Restore: secret.GetRestore(),
 	})
 	if len(values) <= maxEarlierValues {
 		return values, nil

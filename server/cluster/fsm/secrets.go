@@ -55,6 +55,7 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	}
 	secret := &provisionrv1.Secret{
 		Metadata: m, Revision: wanted.GetRevision(), Ciphertext: wanted.GetCiphertext(), KeyVersion: wanted.GetKeyVersion(), Earlier: earlier,
+		Restore: a.RestoreID(),
 	}
 	if a.FeatureLevel() >= state.LevelSecretTimes {
 		secret.Changed = a.now

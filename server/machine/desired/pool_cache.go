@@ -40,7 +40,8 @@ type cachedPool struct {
 	// context holds the values of the references at the time of encoding.
 	context string
 	// level is [State.Level].
-	level uint32
+	level         uint32
+	configuration Configuration
 	// common and basis are checked in each epoch of a view, and were last in this one.
 	common *common
 	basis  *basis
@@ -98,6 +99,7 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 			standBy(component)
 		}
 		known = &cachedPool{reads: readsOf(component, p.GetSpec()), refers: refers, context: context, level: feature.AgentLevel(p.GetSpec())}
+		known.configuration = poolConfiguration(component, p.GetSpec())
 		known.zoned = slices.ContainsFunc(sites.Templates(p.GetSpec()), func(s sites.Site) bool { return tmpl.ReadsZone(s.Text) })
 		if known.part, err = roster.Encode("pool", component); err != nil {
 			return nil, err
@@ -134,7 +136,7 @@ func referencesOf(p *provisionrv1.Pool) references {
 func (v *view) context(secrets []*agentv1.SecretRef, roles []string) string {
 	var b strings.Builder
 	for _, ref := range secrets {
-		b.WriteString(ref.Name + "=" + strconv.FormatUint(ref.Revision, 10) + ";")
+		b.WriteString(ref.Name + "=" + strconv.FormatUint(ref.Revision, 10) + "/" + strconv.FormatInt(ref.Restore, 10) + ";")
 	}
 	for _, role := range roles {
 		b.WriteString(role + ":" + strings.Join(v.poolsOf(role), ",") + ";")
@@ -147,7 +149,8 @@ func (v *view) secretRefs(p *provisionrv1.Pool, names []string) []*agentv1.Secre
 	r := v.s.CurrentRevision(p)
 	var refs []*agentv1.SecretRef
 	for _, name := range names {
-		refs = append(refs, &agentv1.SecretRef{Name: name, Revision: v.s.SecretRevision(r, name)})
+		revision := v.s.SecretRevision(r, name)
+		refs = append(refs, &agentv1.SecretRef{Name: name, Revision: revision, Restore: v.s.SecretAt(name, revision).GetRestore()})
 	}
 	return refs
 }

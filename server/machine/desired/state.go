@@ -42,6 +42,9 @@ type common struct {
 	ring *roster.Roster
 	// readsAny is set if they may change with a pool that has no roster here: through a role, a VPN or a repository of backups.
 	readsAny bool
+	// configuration has the pool's parts of a [Configuration], and members is the part of wanted that is about members.
+	configuration Configuration
+	members       []byte
 
 	differences differences
 }

@@ -197,7 +197,11 @@ func (v *view) common(pool *provisionrv1.Pool, in networks, cached *cachedPool) 
 	roster.Sort(wanted)
 	for _, p := range wanted {
 		c.wanted = appendWanted(c.wanted, p)
+		if !slices.ContainsFunc(c.settings, func(setting roster.Part) bool { return samePart(setting, p) }) {
+			c.members = appendWanted(c.members, p)
+		}
 	}
+	c.configuration, c.members = cached.configuration, appendMembers(c.members, selected)
 	c.wanted = appendMembers(c.wanted, selected)
 	return c, nil
 }

@@ -216,7 +216,7 @@ func start(t testing.TB, edit func(*Config)) *member {
 	}
 	m := &member{log: newLog(t), ca: authority{ca}, records: &records{}}
 	cfg := Config{
-		Member: "s1", Cluster: clusterID, State: m.log.store, Consensus: m.log, Tokens: m.ca, Authority: m.ca,
+		Member: "s1", Cluster: clusterID, State: m.log.store, Consensus: m.log, Tokens: m.ca, Authority: m.ca, Keys: testKeys{},
 		Logger: slog.New(slog.NewTextHandler(m.records, nil)), PushInterval: time.Millisecond, ReportInterval: time.Millisecond,
 	}
 	if edit != nil {
@@ -313,6 +313,7 @@ type agent struct {
 	// takesTurns says that it knows of turns.
 	takesTurns bool
 	level      uint32
+	receipt    []byte
 	stream     agentv1.AgentService_SessionClient
 }
 
@@ -354,7 +355,9 @@ func (a *agent) connect(m *member, from, boot string, have ...[]byte) (*agentv1.
 		return nil, errs.FromRPC(err)
 	}
 	a.stream = stream
-	a.say(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: &agentv1.Hello{AgentVersion: "1.0", BootId: boot, Have: have, Program: a.program, TakesTurns: a.takesTurns, Level: a.level}}})
+	a.say(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: &agentv1.Hello{
+		AgentVersion: "1.0", BootId: boot, Have: have, Program: a.program, TakesTurns: a.takesTurns, Level: a.level, Receipt: a.receipt,
+	}}})
 	first, err := stream.Recv()
 	if err != nil {
 		return nil, errs.FromRPC(err)
@@ -382,6 +385,9 @@ func (a *agent) hear(want func(*agentv1.ServerMessage) bool) *agentv1.ServerMess
 		m, err := a.stream.Recv()
 		if err != nil {
 			a.t.Fatalf("session ended: %v", err)
+		}
+		if m.GetReceipt() != nil {
+			a.receipt = m.GetReceipt()
 		}
 		if want(m) {
 			return m

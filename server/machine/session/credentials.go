@@ -108,6 +108,9 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 		if record == nil || ref.GetRevision() != revision && !poolUses(s, s.Machine(machineID).GetSpec().GetPool(), ref) {
 			return nil, errs.New(errs.Conflict, "the secret %q has revision %d now, not %d", name, revision, ref.GetRevision())
 		}
+		if record.GetRestore() != ref.GetRestore() {
+			return nil, errs.New(errs.Conflict, "revision %d of the secret %q was lost in a restore", ref.GetRevision(), name)
+		}
 		value, err := h.cfg.Secrets.OpenSecret(record)
 		if err != nil {
 			return nil, errs.New(errs.KindOf(err), "cannot open the secret %q: %w", name, err)

@@ -43,7 +43,8 @@ func (f *follower) Sync(context.Context, provisionrv1.Consistency) error {
 func sessionAtFollower(t *testing.T) (*follower, *session, context.Context) {
 	f := &follower{log: newLog(t)}
 	h, err := New(Config{
-		Member: "s1", Cluster: clusterID, State: f.store, Consensus: f, Tokens: authority{}, Authority: noRoots{}, Logger: slog.New(slog.DiscardHandler),
+		Member: "s1", Cluster: clusterID, State: f.store, Consensus: f, Tokens: authority{}, Authority: noRoots{}, Keys: testKeys{},
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/machine/desired"
+	"github.com/provisionr/provisionr/server/machine/receipt"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -83,11 +84,12 @@ type Programs interface {
 type Config struct {
 	// Member is this member's name, Cluster the cluster's id. Required.
 	Member, Cluster string
-	// State, Consensus, Tokens, Authority and Logger are required.
+	// State, Consensus, Tokens, Authority, Keys and Logger are required.
 	State     State
 	Consensus Consensus
 	Tokens    Tokens
 	Authority Authority
+	Keys      receipt.Keys
 	Logger    *slog.Logger
 	// Peers returns access to the agents of all members. It is first called when agents are served, so the result may be built
 	// from this Hub. Default: the agents of this member.
@@ -127,9 +129,12 @@ type Hub struct {
 
 	// opened is signalled when a session begins.
 	opened chan struct{}
+	// withheld is signalled when a session gets no desired state because of a restore.
+	withheld chan struct{}
 	// fresh wakes Run to send new sessions their first desired state.
 	fresh    chan struct{}
 	compiler desired.Compiler
+	notary   *receipt.Notary
 	reports  reports
 	delays   delays
 	// checked is the state that endOverwritten saw last.
@@ -142,8 +147,9 @@ type Hub struct {
 
 // New makes a Hub. Sessions get their desired state, and reports are committed, while Run runs.
 func New(cfg Config) (*Hub, error) {
-	if cfg.Member == "" || cfg.Cluster == "" || cfg.State == nil || cfg.Consensus == nil || cfg.Tokens == nil || cfg.Authority == nil || cfg.Logger == nil {
-		return nil, errors.New("session: member, cluster, state, consensus, tokens, authority and logger are required")
+	hasKeys := cfg.Tokens != nil && cfg.Authority != nil && cfg.Keys != nil
+	if cfg.Member == "" || cfg.Cluster == "" || cfg.State == nil || cfg.Consensus == nil || !hasKeys || cfg.Logger == nil {
+		return nil, errors.New("session: member, cluster, state, consensus, tokens, authority, keys and logger are required")
 	}
 	cfg.PushInterval = cmp.Or(cfg.PushInterval, 100*time.Millisecond)
 	cfg.ReportInterval = cmp.Or(cfg.ReportInterval, 50*time.Millisecond)
@@ -156,12 +162,13 @@ func New(cfg Config) (*Hub, error) {
 		// A member that restarted must not repeat revisions that others remember.
 		revision: uint64(time.Now().UnixNano()),
 		sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}),
-		behind: map[*session]bool{}, caughtUp: map[*session]bool{},
+		behind: map[*session]bool{}, caughtUp: map[*session]bool{}, withheld: make(chan struct{}, 1),
 		opened: make(chan struct{}, 1), fresh: make(chan struct{}, 1), reports: reports{pending: map[string]*report{}, wake: make(chan struct{}, 1)},
 		confirms: limitCalls("confirmations", maxConfirms), fetches: limitCalls("transfers of programs", maxFetches),
 		callLimit: newRateLimit(callEvery, callBurst), reportLimit: newRateLimit(reportEvery, reportBurst),
 		eventLimit: newRateLimit(eventEvery, eventBurst), factsLimit: newRateLimit(factsEvery, factsBurst),
 	}
+	h.notary = receipt.NewNotary(cfg.Keys, &h.compiler)
 	if h.cfg.Programs != nil {
 		h.compiler.Programs = h.cfg.Programs.Helpers()
 	}
@@ -180,6 +187,7 @@ func (h *Hub) Run(ctx context.Context) error {
 	group.Go(func() { h.commitReports(ctx) })
 	group.Go(func() { h.keepCurrent(ctx) })
 	group.Go(func() { h.watchDelays(ctx) })
+	group.Go(func() { h.compareRestored(ctx) })
 	h.push(ctx)
 	group.Wait()
 	for _, s := range h.all() {

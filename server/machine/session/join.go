@@ -97,6 +97,11 @@ func (h *Hub) renew(ctx context.Context, id string, cert *x509.Certificate, req 
 	if err != nil {
 		return nil, err
 	}
+	if s := h.cfg.State.Read(); s.UnknownInstance(id) != nil && s.KeepsInstance(id) && fingerprint == pki.CertFingerprint(cert) {
+		// A machine that a restore has lost needs a valid certificate to show its receipt.
+		chain, err := h.cfg.Authority.Issue(pki.ID{Cluster: h.cfg.Cluster, Kind: pki.Agent, Name: id}, key, pki.AgentTTL)
+		return &agentv1.JoinResponse{Certificate: chain, ServerTime: timestamppb.Now()}, err
+	}
 	m, err := h.admit(ctx, id, cert)
 	if err != nil {
 		return nil, err

@@ -24,10 +24,11 @@ const (
 type outbox struct {
 	mu sync.Mutex
 	// wake needs only one slot, because the sender drains all queues when it wakes.
-	wake   chan struct{}
-	queue  []*agentv1.ServerMessage
-	trust  *agentv1.Trust
-	wanted [][]byte
+	wake    chan struct{}
+	queue   []*agentv1.ServerMessage
+	trust   *agentv1.Trust
+	receipt []byte
+	wanted  [][]byte
 	// offered is the newest desired state. sent is the one that the agent has once it has got the messages in sending. Until
 	// there is one, it has the components in cached.
 	offered, sent *desired.State
@@ -117,6 +118,14 @@ func (o *outbox) offerTrust(t *agentv1.Trust) {
 	wake(o.wake)
 }
 
+// offerReceipt queues a receipt in place of any earlier one. It leaves before the desired state, so that no machine is ahead of its receipt.
+func (o *outbox) offerReceipt(signed []byte) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.receipt = signed
+	wake(o.wake)
+}
+
 func sameTrust(a, b *agentv1.Trust) bool {
 	return a != nil && b != nil && bytes.Equal(a.Roots, b.Roots) && slices.Equal(a.Endpoints, b.Endpoints)
 }
@@ -151,6 +160,10 @@ func (o *outbox) next() (*agentv1.ServerMessage, error) {
 	case o.trust != nil:
 		m := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Trust{Trust: o.trust}}
 		o.trust = nil
+		return m, nil
+	case o.receipt != nil:
+		m := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Receipt{Receipt: o.receipt}}
+		o.receipt = nil
 		return m, nil
 	case len(o.sending) == 0 && o.offered != o.sent:
 		o.sending = o.transition()

@@ -161,7 +161,11 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 	for _, s := range sessions {
 		m := snapshot.Machine(s.machine)
 		if m == nil {
-			s.end(errs.New(errs.Denied, "machine %s is not known any more", s.machine))
+			kind := errs.Denied
+			if snapshot.KeepsInstance(s.machine) {
+				kind = errs.Unavailable // The agent then returns soon, with its receipt.
+			}
+			s.end(errs.New(kind, "machine %s is not known any more", s.machine))
 			continue
 		}
 		if err := checkStanding(m); err != nil {
@@ -177,8 +181,18 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 			trusts[s.network] = h.trust(snapshot, s.network)
 		}
 		s.out.offerTrust(trusts[s.network])
+		if s.withholds(snapshot, m) {
+			wake(h.withheld)
+			continue
+		}
 		// An agent would apply the part that it understands and ignore the rest. It keeps its last state until the leader has upgraded it.
-		if compiled.Level > s.level || !s.out.offer(compiled) {
+		if compiled.Level > s.level {
+			continue
+		}
+		if err := h.offerReceipt(snapshot, s, m); err != nil {
+			h.cfg.Logger.Error("cannot issue a receipt", "machine", s.machine, "error", err)
+		}
+		if !s.out.offer(compiled) {
 			continue
 		}
 		if sent++; sent%offerBatch == 0 {

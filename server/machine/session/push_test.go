@@ -50,7 +50,7 @@ func (o *outbox) started() bool {
 func pusherOf(t *testing.T) (*log, *pusher, []*session) {
 	l := newLog(t)
 	h, err := New(Config{
-		Member: "s1", Cluster: clusterID, State: l.store, Consensus: l, Tokens: authority{}, Authority: noRoots{},
+		Member: "s1", Cluster: clusterID, State: l.store, Consensus: l, Tokens: authority{}, Authority: noRoots{}, Keys: testKeys{},
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

@@ -247,6 +247,7 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	c := &raftlogv1.ReportMachine{Id: s.machine, Agent: r.status, Events: r.events, Proofs: slices.Collect(maps.Values(r.proofs))}
 	snapshot := h.cfg.State.Read()
 	s.checkStatus(snapshot)
+	c.Agent.PoolGeneration = h.notary.Generation(snapshot, s.machine, c.Agent)
 	// No other report can then slip in between the check and the commit, and this one cannot replace a newer one.
 	c.Follows, c.Facts = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported(), r.facts
 	if snapshot.FeatureLevel() < state.LevelSubjects {

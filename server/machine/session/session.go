@@ -40,6 +40,12 @@ type session struct {
 	current bool
 	// compiled is the state that push compiled last, or nil.
 	compiled *desired.State
+	// receipt describes the configuration that the agent has. If it began without one, cached has the hashes of its components.
+	receipt atomic.Pointer[raftlogv1.Receipt]
+	cached  [][]byte
+	// keepsReceipts is set if the agent stores them, and withheld while it gets no desired state. Only push uses these three.
+	keepsReceipts, withheld bool
+	receiptBasis            receiptBasis
 	// last is the time of the agent's latest message, in Unix nanoseconds.
 	last atomic.Int64
 	end  context.CancelCauseFunc
@@ -93,12 +99,17 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 	if pki.Expired(cert, time.Now()) {
 		return nil, errs.New(errs.Unauthenticated, "the certificate of machine %s has expired: renew it", id)
 	}
-	m, err := h.admit(ctx, id, cert)
+	hello, err := receiveHello(stream)
 	if err != nil {
 		h.logRefusal(ctx, "session", id, err)
 		return nil, err
 	}
-	hello, err := receiveHello(stream)
+	shown, err := h.readReceipt(ctx, id, cert, hello)
+	if err != nil {
+		h.logRefusal(ctx, "session", id, err)
+		return nil, err
+	}
+	m, err := h.admit(ctx, id, cert)
 	if err != nil {
 		h.logRefusal(ctx, "session", id, err)
 		return nil, err
@@ -107,8 +118,11 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 		machine: id, slot: m.GetSpec().GetSlot(), network: m.GetSpec().GetNetwork(),
 		boot: text.Head(hello.GetBootId(), maxBoot), version: hello.GetAgentVersion(),
 		program:    hex.EncodeToString(hello.GetProgram()[:min(len(hello.GetProgram()), sha256.Size)]),
-		takesTurns: hello.GetTakesTurns(), level: hello.GetLevel(),
+		takesTurns: hello.GetTakesTurns(), level: hello.GetLevel(), keepsReceipts: hello.Receipt != nil,
 		address: remote(ctx), waiting: map[string]*exchange{}, out: newOutbox(hello),
+	}
+	if s.receipt.Store(shown); shown == nil {
+		s.cached = hello.GetHave()
 	}
 	if host, _, err := net.SplitHostPort(s.address); err == nil {
 		s.address = host

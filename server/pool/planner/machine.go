@@ -45,7 +45,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		p.recordNotice(m)
 		p.drain(ps, m)
 		return
-	case p.planReclaim(ps, m):
+	case p.planReclaim(ps, m), p.planAhead(m):
 		return
 	case status.GetHold() != nil:
 		p.recordNotice(m) // It is not removed, and only its phase is kept true.

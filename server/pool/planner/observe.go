@@ -58,7 +58,7 @@ func (known *MachineMemory) trackDown(m *provisionrv1.Machine, l Listing) bool {
 // trackOrphans notes since when the complete lists of a provider have shown instances without a record.
 func (mem *Memory) trackOrphans(s *state.Snapshot, providerName string, l Listing) {
 	for id := range l.Instances {
-		if LiveRecord(s.Machine(id)) || s.Baking(id) {
+		if LiveRecord(s.Machine(id)) || s.Baking(id) || s.KeepsInstance(id) {
 			continue
 		}
 		if key := providerName + "/" + id; mem.Unexplained[key].IsZero() {
@@ -81,7 +81,7 @@ func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv
 		s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName())
 	// The wait for an upgrade of the agent, which is long in a large wave, does not count towards the change's deadline.
 	withheld := status.GetAgent() != nil && status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
-	if arrived || withheld {
+	if arrived || withheld || s.Ahead(m) {
 		known.BehindSince = time.Time{}
 	} else if known.BehindSince.IsZero() {
 		known.BehindSince = now

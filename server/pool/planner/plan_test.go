@@ -325,7 +325,7 @@ func TestPlan(t *testing.T) {
 }
 
 // TestOrphansOfARestore: machines that were made after the snapshot are not lost before a person can restore a newer one.
-// Safeguard: After a restore, an instance without a record outlasts the usual grace period, and an event announces an hour.
+// Safeguard: After a restore below feature level 8, an instance without a record outlasts the usual grace period, and an event announces an hour.
 func TestOrphansOfARestore(t *testing.T) {
 	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that is not on record, " +
 		"perhaps because it is newer than the snapshot that was restored: it is terminated after 1h0m0s"} {

@@ -162,7 +162,7 @@ func (p *planner) endRound(ps *poolState) {
 // planFreeSlots plans to create a machine for each member slot that has none.
 func (p *planner) planFreeSlots(ps *poolState) {
 	for _, s := range ps.stale {
-		if !s.member || s.row == nil || s.row.GetHolder() != "" {
+		if !s.member || s.row == nil || s.row.GetHolder() != "" || p.Snapshot.UnknownInSlot(s.row.GetMetadata().GetName()) {
 			continue
 		}
 		if generation := ps.generationOf(p, s.index); ps.hasRoom(p, s, generation) {

@@ -74,7 +74,7 @@ func (ps *poolState) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
 // interrupt starts a machine's turn: a replacement, a reboot or a change in place.
 func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	m := p.Snapshot.Machine(s.Machine)
-	if s.Kind == rollout.Replace && p.awaitsBackupBeforeTurn(ps, m) {
+	if p.Snapshot.Ahead(m) || s.Kind == rollout.Replace && p.awaitsBackupBeforeTurn(ps, m) {
 		return
 	}
 	if slot := ps.slots[m.GetSpec().GetIndex()]; slot.awaitsReplacement(m) && (s.Kind == rollout.Replace || s.Kind == rollout.HandOver) {

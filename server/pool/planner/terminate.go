@@ -71,18 +71,23 @@ func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 // planOrphans plans to terminate instances that carry this cluster's tags but have no machine record.
 func (p *planner) planOrphans() {
 	grace, whose := OrphanGrace, "that is not on record"
-	if p.Snapshot.Cluster().GetIncarnation() > 1 {
+	if p.Snapshot.Cluster().GetIncarnation() > 1 && p.Snapshot.LastRestore() == nil { // Servers of an earlier release have restored it.
 		grace, whose = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.Unexplained)) {
 		name, id, _ := strings.Cut(key, "/")
 		instance, listed := p.Listings[name].Instances[id]
-		if !p.Listings[name].Known || !listed || LiveRecord(p.Snapshot.Machine(id)) {
+		if !p.Listings[name].Known || !listed || LiveRecord(p.Snapshot.Machine(id)) || p.Snapshot.KeepsInstance(id) {
 			continue
 		}
 		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
+		if p.Snapshot.Cluster().GetPaused() != "" {
+			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is kept while the cluster is paused")
+			continue
+		}
 		// A machine that was declared lost gets no grace period: its replacement may already be running.
-		if !p.Snapshot.Machine(id).GetStatus().GetLost() && !p.due(p.Unexplained[key].Add(grace)) {
+		givenUp := p.Snapshot.Machine(id).GetStatus().GetLost() || p.Snapshot.UnknownInstance(id).GetDeleted()
+		if !givenUp && !p.due(p.Unexplained[key].Add(grace)) {
 			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
 			continue
 		}

@@ -225,7 +225,7 @@ func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool
 		// The record is also written with each change of DNS.
 		was, is := before.Cluster(), after.Cluster()
 		return was.GetFeatureLevel() == is.GetFeatureLevel() && was.GetPaused() == is.GetPaused() &&
-			was.GetIncarnation() == is.GetIncarnation()
+			was.GetIncarnation() == is.GetIncarnation() && was.GetLastRestore() == is.GetLastRestore()
 	case state.TableClaims:
 		clear(t.firewalls)
 	case state.TablePools, state.TableRevisions:

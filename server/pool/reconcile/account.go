@@ -166,7 +166,9 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 			continue
 		}
 		last, kicked = time.Now(), false
+		restore := t.Store.Read().RestoreID()
 		l, err := t.listOnce(ctx, name, last, now.timeout, expected)
+		caller{Loop: t.Loop}.compareListing(ctx, name, l, restore)
 		expected = len(l.Instances)
 		select {
 		case t.results <- result{listing: &listed{name, l}, at: last, err: err}:

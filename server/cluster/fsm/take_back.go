@@ -1,0 +1,158 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
+)
+
+// takeBack puts a machine that is newer than the restored snapshot into its slot, or records why that is not possible. The proposer has
+// verified the receipt.
+func (a *applier) takeBack(r *raftlogv1.Receipt) *errs.Error {
+	id, made := r.GetMachine().GetMetadata().GetName(), r.GetMachine().GetSpec()
+	if id == "" || r.GetMachine().GetStatus() == nil || !restored.Returns(&a.Snapshot, r) {
+		return errs.New(errs.Conflict, "machine %q is not one that a restore has lost", clip(id, maxName))
+	}
+	if obstacle := restored.Obstacle(&a.Snapshot, r); obstacle != "" {
+		a.keepAsUnknown(r.GetMachine(), obstacle)
+		return nil
+	}
+	if err := cmp.Or(a.Full(), a.makeMember(a.Pool(made.GetPool()), made.GetIndex())); err != nil {
+		return err
+	}
+	if a.Slot(made.GetSlot()) == nil {
+		return rules.NotFound("slot", made.GetSlot())
+	}
+	if r.GetHolder() {
+		a.returnSlot(r)
+	} else if slot := a.Slot(made.GetSlot()); slot.GetHolder() != id {
+		a.assignSlot(slot, slot.GetHolder(), id)
+	}
+	m := a.returningMachine(r)
+	if err := a.reclaimAddresses(m); err != nil {
+		return err
+	}
+	a.Put(m)
+	a.replaceUnknown(func(u *provisionrv1.UnknownInstance) bool { return u.GetId() == id })
+	a.event("MachineTakenBack", fmt.Sprintf("%s is machine %s, which is newer than the restored snapshot", made.GetSlot(), id), false, "", m)
+	return nil
+}
+
+func (a *applier) keepAsUnknown(m *provisionrv1.Machine, obstacle string) {
+	a.putUnknown(&provisionrv1.UnknownInstance{
+		Id: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Slot: m.GetSpec().GetSlot(),
+		Address: m.GetStatus().GetAddress(), Obstacle: obstacle,
+	})
+}
+
+// makeMember gives a pool the slot with a number. If the pool is too small for that, it grows by this slot alone, because lower numbers
+// may have been scaled away.
+func (a *applier) makeMember(pool *provisionrv1.Pool, number uint32) *errs.Error {
+	if state.IsMember(pool, number) {
+		return nil
+	}
+	if number == 0 || number > MaxPoolSize {
+		return errs.New(errs.Invalid, "no pool has a slot %d", number)
+	}
+	grows := !state.Stays(pool, number)
+	if grows {
+		if err := a.resize(pool, pool.GetSpec().GetSize()+1, 0); err != nil {
+			return err
+		}
+	}
+	next, err := a.editRollout(pool.GetMetadata().GetName(), 0)
+	if err != nil {
+		return err
+	}
+	r := next.Rollout
+	if grows {
+		r.Members, r.Away, r.Top = next.GetSpec().GetSize(), nil, 0
+		top := slices.Max(slices.AppendSeq([]uint32{number}, state.FinalNumbers(pool)))
+		for n := uint32(1); n < top; n++ {
+			if n != number && !state.Stays(pool, n) {
+				r.Away, r.Top = append(r.Away, n), top
+			}
+		}
+	}
+	for !state.IsMember(next, number) {
+		r.Members++ // A stepwise resize had got this far.
+	}
+	a.Put(next)
+	return a.fitSlots(next)
+}
+
+// returnSlot gives a slot's name and kept disks to the machine of a receipt. Earlier machines that still exist become unknown instances.
+func (a *applier) returnSlot(r *raftlogv1.Receipt) {
+	id, made := r.GetMachine().GetMetadata().GetName(), r.GetMachine().GetSpec()
+	slot := proto.CloneOf(a.Slot(made.GetSlot()))
+	if slot.GetHolder() != id {
+		a.assignSlot(slot, slot.GetHolder(), "") // No replacement may take over when the holder is retired.
+		why := fmt.Sprintf("the newer machine %s is %s now", id, made.GetSlot())
+		for _, earlier := range []string{slot.GetHeir(), slot.GetHolder()} {
+			if earlier == "" || earlier == id {
+				continue
+			}
+			a.retire(earlier, why)
+			if m := a.Machine(earlier); a.Unaccounted(earlier) && restored.CanList(&a.Snapshot, m.GetSpec().GetProvider()) {
+				a.keepAsUnknown(m, why)
+			}
+		}
+		slot = proto.CloneOf(a.Slot(made.GetSlot()))
+	}
+	if slot.Fallback = ""; state.Served(r.GetMachine()) {
+		slot.Served, slot.DisksWith = true, nil
+	} else if slot.DisksWith != nil && r.GetDisks().GetMachine() != nil {
+		slot.DisksWith = r.GetDisks().GetMachine()
+	}
+	a.assignSlot(slot, id, slot.GetHeir())
+	if home := proto.CloneOf(r.GetDisks()); home != nil {
+		home.PoolUid = a.Pool(made.GetPool()).GetMetadata().GetUid()
+		a.Put(home)
+	}
+}
+
+// returningMachine returns the record for the machine of a receipt. The receipt's generation numbers mean nothing in the restored state.
+// The machine counts as made for the newest generation, so that no consent in the snapshot permits replacing it.
+func (a *applier) returningMachine(r *raftlogv1.Receipt) *provisionrv1.Machine {
+	m := proto.CloneOf(r.GetMachine())
+	pool, meta, status := a.Pool(m.GetSpec().GetPool()), m.Metadata, m.Status
+	meta.Uid, meta.Generation, meta.Version, meta.Labels = meta.GetName(), 1, a.version, pool.GetMetadata().GetLabels()
+	m.Spec.PoolGeneration = pool.GetMetadata().GetGeneration()
+	status.Phase, status.Reason, status.Since = provisionrv1.Phase_PHASE_CONVERGING, "taken back after a restore", a.now
+	status.SessionSeen = true
+	if state.Served(m) {
+		status.Phase, status.ProvenGeneration, status.ProvenAt = provisionrv1.Phase_PHASE_READY, state.Wanted(pool, nil), a.now
+	}
+	if r.GetHolder() {
+		status.Standby = nil // The move that it had stopped its services for is not on record.
+	}
+	return m
+}
+
+// reclaimAddresses claims the addresses in a machine's record. If its VPN address is taken, it gets another with its next report.
+func (a *applier) reclaimAddresses(m *provisionrv1.Machine) *errs.Error {
+	id, status := m.GetMetadata().GetName(), m.Status
+	a.releaseAddresses(id)
+	for _, address := range []string{status.GetAddress(), status.GetAddress6()} {
+		if addr, err := netip.ParseAddr(address); err == nil {
+			if _, err := a.exchangeAddress(m, "", addr); err != nil {
+				return err
+			}
+		}
+	}
+	addr, err := netip.ParseAddr(status.GetVpnAddress())
+	if err == nil && a.Machine(id).GetStatus().GetVpnAddress() != addr.String() && slices.Contains(a.VpnAddresses(status.GetVpn()), addr) {
+		status.Vpn, status.VpnAddress = "", ""
+	}
+	return nil
+}

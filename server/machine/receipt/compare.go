@@ -1,0 +1,113 @@
+package receipt
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/machine/desired"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
+)
+
+// TakeBack returns the command that records the machine of a verified receipt, or nil if there is nothing to record. r may be nil.
+func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
+	if !restored.Returns(s, r) {
+		return nil
+	}
+	if known := s.UnknownInstance(r.GetMachine().GetMetadata().GetName()).GetObstacle(); known != "" && known == restored.Obstacle(s, r) {
+		return nil
+	}
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_TakeBack{TakeBack: &raftlogv1.TakeBack{Receipt: r}}}
+}
+
+// Compare returns the command that records how a machine's configuration differs from the restored state, or nil if the record is right.
+// An agent without a receipt is judged by the hashes of the components in its cache.
+func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cached [][]byte) (*raftlogv1.Command, error) {
+	m := s.Machine(id)
+	pool := s.Pool(m.GetSpec().GetPool())
+	if pool == nil || !s.KeepsConfiguration(m) {
+		return nil, nil
+	}
+	differs, err := n.differences(s, m, n.released, r, cached)
+	if err != nil {
+		return nil, err
+	}
+	c := &raftlogv1.RecordComparison{Id: id}
+	if newest := pool.GetMetadata().GetGeneration(); len(differs) > 0 && newest != state.Wanted(pool, m) {
+		fromNewest, err := n.differences(s, m, n.newest, r, cached)
+		if err != nil {
+			return nil, err
+		}
+		// A machine that has left the snapshot's generation must not return to it on its way to one that a person has applied since.
+		appliedSince := s.CurrentRevision(pool).GetAt().AsTime().UnixNano() >= s.RestoreID()
+		if len(fromNewest) < len(differs) || appliedSince && slices.ContainsFunc(differs, partOfGeneration) {
+			differs, c.Generation = fromNewest, newest
+		}
+	}
+	c.Comparison = &provisionrv1.Comparison{Restore: s.RestoreID(), Differs: differs}
+	if c.Generation == 0 && proto.Equal(c.Comparison, m.GetStatus().GetComparison()) {
+		return nil, nil
+	}
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordComparison{RecordComparison: c}}, nil
+}
+
+func partOfGeneration(part string) bool {
+	return part == partSpec || part == partLock || strings.HasPrefix(part, partSecret)
+}
+
+// differences returns the sorted names of the parts in which a compiler's state could take a machine back.
+func (n *Notary) differences(
+	s *state.Snapshot, m *provisionrv1.Machine, c *desired.Compiler, r *raftlogv1.Receipt, cached [][]byte,
+) ([]string, error) {
+	if r == nil {
+		return differencesFromCache(s, m, c, cached)
+	}
+	if !s.Recovering() && !restored.Newer(s, r) {
+		return nil, nil // The machine is only behind.
+	}
+	wanted, err := n.configuration(s, m.GetMetadata().GetName(), c)
+	parts := slices.AppendSeq(slices.Collect(maps.Keys(wanted)), maps.Keys(r.GetConfiguration()))
+	slices.Sort(parts)
+	return slices.DeleteFunc(slices.Compact(parts), func(part string) bool { return bytes.Equal(wanted[part], r.GetConfiguration()[part]) }), err
+}
+
+// differencesFromCache serves agents of earlier releases. Their members may differ whenever the provider could have newer machines.
+func differencesFromCache(s *state.Snapshot, m *provisionrv1.Machine, c *desired.Compiler, cached [][]byte) (parts []string, err error) {
+	compiled, err := c.Compile(s, m.GetMetadata().GetName())
+	if err != nil || len(cached) == 0 {
+		return nil, err
+	}
+	if !slices.ContainsFunc(cached, func(hash []byte) bool { return bytes.Equal(hash, compiled.PoolHash()) }) {
+		parts = append(parts, partSpec)
+	}
+	provider := m.GetSpec().GetProvider()
+	if len(s.LastRestore().GetUnknown()) > 0 || restored.CanList(s, provider) && !s.ListedSinceRestore(provider) {
+		parts = append(parts, partMembers)
+	}
+	return parts, nil
+}
+
+// Generation returns the generation to record for an agent's report. After a restore the agent's own number may stand for another spec,
+// so the hash of its state decides.
+func (n *Notary) Generation(s *state.Snapshot, id string, reported *provisionrv1.AgentStatus) uint64 {
+	if s.RestoreID() == 0 || reported.GetDesiredHash() == "" {
+		return reported.GetPoolGeneration()
+	}
+	m := s.Machine(id)
+	wanted := s.PoolOf(m).GetMetadata().GetGeneration()
+	switch stored := m.GetStatus().GetAgent(); {
+	case reported.GetDesiredHash() == n.released.Hash(s, id):
+		return wanted
+	case reported.GetDesiredHash() == stored.GetDesiredHash():
+		return stored.GetPoolGeneration()
+	case s.KeepsConfiguration(m), reported.GetPoolGeneration() > wanted:
+		return m.GetStatus().GetProvenGeneration()
+	}
+	return reported.GetPoolGeneration()
+}

@@ -1,0 +1,254 @@
+package session
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
+)
+
+// testKeys stores secrets unencrypted.
+type testKeys struct{}
+
+func (testKeys) MAC(purpose string, data []byte) ([]byte, error) {
+	sum := sha256.Sum256(append([]byte(purpose), data...))
+	return sum[:], nil
+}
+
+func (testKeys) OpenSecret(s *provisionrv1.Secret) ([]byte, error) { return s.GetCiphertext(), nil }
+
+// restorable is a server whose state can be saved and restored. Its pool db has one slot and reads a secret.
+type restorable struct {
+	*member
+	t     *testing.T
+	saved bytes.Buffer
+}
+
+func startRestorable(t *testing.T) *restorable {
+	r := &restorable{member: start(t, nil), t: t}
+	r.log.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
+	r.setSecret("old")
+	r.applyPool("db", 1, "UTC")
+	return r
+}
+
+func (r *restorable) read() *state.Snapshot { return r.log.store.Read() }
+
+func (r *restorable) applyPool(name string, size uint32, timezone string) {
+	r.log.must(r.t, apply(poolObject(name, &provisionrv1.PoolSpec{
+		Size: size, Timezone: timezone, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
+		Files: []*provisionrv1.File{{Path: "/etc/password", Secret: "password"}},
+	})))
+}
+
+func (r *restorable) setSecret(value string) {
+	r.log.must(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{PutSecret: &raftlogv1.PutSecret{Secret: &provisionrv1.Secret{
+		Metadata: named("password"), Revision: r.read().Secret("password").GetRevision() + 1, Ciphertext: []byte(value), KeyVersion: 1,
+	}}}})
+}
+
+func (r *restorable) create(id, pool string, index uint32) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
+		Id: id, Pool: pool, Index: index, PoolGeneration: r.read().Pool(pool).GetMetadata().GetGeneration(),
+	}}}
+}
+
+// serving returns the agent of a new ready machine, which has its receipt and is disconnected.
+func (r *restorable) serving(id, pool string, index uint32) *agent {
+	r.log.must(r.t, r.create(id, pool, index), &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
+		Launch: &provisionrv1.LaunchRequest{MachineId: id, Attempt: 1},
+	}}})
+	a := r.join(r.t, id)
+	a.level, a.receipt = fsm.Level, []byte{}
+	r.log.must(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
+		Id: id, From: []provisionrv1.Phase{r.read().Machine(id).GetStatus().GetPhase()}, To: provisionrv1.Phase_PHASE_READY, ProvenGeneration: 1,
+	}}})
+	r.update(a)
+	return a
+}
+
+// update gives an agent its pool's newest generation in a short session.
+func (r *restorable) update(a *agent) *agentv1.Desired {
+	release := &raftlogv1.ReleaseGeneration{Pool: r.read().Machine(a.id).GetSpec().GetPool()}
+	r.log.must(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: release}})
+	a.mustConnect(r.member)
+	d := a.hearDesired()
+	_ = a.stream.CloseSend()
+	_ = a.end()
+	return d
+}
+
+func (r *restorable) save() {
+	if err := r.read().Save(&r.saved); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// restore brings the saved state back, and has the provider list some instances that it lacks.
+func (r *restorable) restore(unknown ...string) {
+	listing := &raftlogv1.RecordListing{Provider: "local"}
+	for _, id := range unknown {
+		listing.Unknown = append(listing.Unknown, &provisionrv1.UnknownInstance{Id: id, Address: r.read().Machine(id).GetStatus().GetAddress()})
+	}
+	if err := r.log.fsm.Restore(&r.saved); err != nil {
+		r.t.Fatal(err)
+	}
+	r.log.must(r.t,
+		&raftlogv1.Command{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{Incarnation: 2}}},
+		&raftlogv1.Command{Kind: &raftlogv1.Command_BeginRecovery{BeginRecovery: &raftlogv1.BeginRecovery{}}})
+	listing.Restore = r.read().RestoreID()
+	r.log.must(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordListing{RecordListing: listing}})
+}
+
+func (r *restorable) try(c *raftlogv1.Command) error {
+	_, err := r.log.Do(r.t.Context(), &provisionrv1.Caller{Name: "ann", Kind: "user"}, "", c)
+	return err
+}
+
+func (r *restorable) resume() {
+	end := &raftlogv1.EndRecovery{Fingerprint: restored.Fingerprint(r.read())}
+	if err := r.try(&raftlogv1.Command{Kind: &raftlogv1.Command_EndRecovery{EndRecovery: end}}); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *restorable) awaitDifference(a *agent, part string) {
+	r.t.Helper()
+	r.eventually(r.t, "the machine differs in "+part, func(s *state.Snapshot) bool {
+		return s.Ahead(s.Machine(a.id)) && slices.Equal(s.Machine(a.id).GetStatus().GetComparison().GetDiffers(), []string{part})
+	})
+}
+
+// Safeguard: After a restore, a machine keeps a newer configuration until the servers have the same.
+func TestRestoreSendsNoOlderConfiguration(t *testing.T) {
+	r := startRestorable(t)
+	a := r.serving("m-a", "db", 1)
+	r.save()
+	r.applyPool("db", 1, "Europe/Oslo")
+	r.applyPool("db", 1, "Europe/Rome")
+	has := r.update(a)
+	r.restore()
+	a.mustConnect(r.member)
+	r.awaitDifference(a, "its spec")
+	r.applyPool("db", 1, "Europe/Rome")
+	if got := a.hearDesired(); !bytes.Equal(got.GetHash(), has.GetHash()) {
+		t.Errorf("the machine's first state, of generation %d, is not the one that it has", got.GetPoolGeneration())
+	}
+}
+
+func TestRestoreTellsTwoValuesOfOneRevisionApart(t *testing.T) {
+	r := startRestorable(t)
+	a := r.serving("m-a", "db", 1)
+	r.save()
+	r.setSecret("lost")
+	has := r.update(a)
+	r.restore()
+	r.setSecret("other")
+	a.mustConnect(r.member)
+	r.awaitDifference(a, "the secret password")
+	r.resume()
+	if got := a.hearDesired(); got.GetPoolGeneration() != 2 || bytes.Equal(got.GetHash(), has.GetHash()) {
+		t.Errorf("the machine does not learn of the other value from generation %d", got.GetPoolGeneration())
+	}
+}
+
+func TestRestoreProtectsAnAgentThatWasAway(t *testing.T) {
+	r := startRestorable(t)
+	a := r.serving("m-a", "db", 1)
+	r.save()
+	r.setSecret("new")
+	r.update(a)
+	r.restore()
+	r.resume()
+	a.mustConnect(r.member)
+	r.awaitDifference(a, "the secret password")
+	r.setSecret("new")
+	if got := a.hearDesired().GetPoolGeneration(); got != 2 {
+		t.Errorf("the machine went to generation %d", got)
+	}
+}
+
+func TestRestoreTakesBackAReplacementAndAnAddedSlot(t *testing.T) {
+	r := startRestorable(t)
+	r.serving("m-old", "db", 1)
+	r.save()
+	r.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_LoseMachines{LoseMachines: &raftlogv1.LoseMachines{Provider: "local"}}})
+	r.applyPool("db", 3, "UTC")
+	agents, before := map[string]*agent{"db-1": r.serving("m-new", "db", 1), "db-3": r.serving("m-added", "db", 3)}, r.read()
+	r.restore("m-new", "m-added")
+	for slot, a := range agents {
+		a.mustConnect(r.member)
+		s, address := r.read(), before.Machine(a.id).GetStatus().GetAddress()
+		if s.Slot(slot).GetHolder() != a.id || s.Claim("local", address).GetMachine() != a.id || !state.Served(s.Machine(a.id)) {
+			t.Errorf("%s is not back at %s: %v", slot, address, s.Machine(a.id))
+		}
+	}
+	if got := slices.Collect(state.FinalNumbers(r.read().Pool("db"))); !slices.Equal(got, []uint32{1, 3}) {
+		t.Errorf("the pool has the slots %v", got)
+	}
+}
+
+func TestRestoreTakesNothingBackWithoutItsOwnReceipt(t *testing.T) {
+	r := startRestorable(t)
+	r.save()
+	a, other := r.serving("m-a", "db", 1), r.serving("m-b", "zk", 1)
+	r.restore("m-a", "m-b")
+	for name, shown := range map[string][]byte{
+		"no": {}, "another machine's": other.receipt, "an altered": bytes.ReplaceAll(a.receipt, []byte("db"), []byte("zk")),
+	} {
+		a.receipt = shown
+		if _, err := a.connect(r.member, "127.0.0.1", "boot-1"); err == nil || r.read().MachineCount() > 0 {
+			t.Errorf("%s receipt was accepted", name)
+		}
+	}
+}
+
+func TestRestoreKeepsASlotAndAddressForAMachineOfAMissingPool(t *testing.T) {
+	r := startRestorable(t)
+	r.save()
+	r.applyPool("web", 1, "UTC")
+	a := r.serving("m-a", "web", 1)
+	r.restore("m-a")
+	if _, err := a.connect(r.member, "127.0.0.1", "boot-1"); !errs.Is(err, errs.Unavailable) {
+		t.Fatalf("the agent is told %v", err)
+	}
+	r.resume()
+	r.serving("m-b", "db", 1) // It would get the same address.
+	if r.applyPool("web", 1, "UTC"); r.try(r.create("m-double", "web", 1)) == nil {
+		t.Fatal("web-1 was doubled")
+	}
+	a.mustConnect(r.member)
+	a.hearDesired()
+}
+
+// Safeguard: An instance that a restored snapshot lacks is deleted only at a person's request, and not while the cluster is paused.
+func TestRestoreKeepsAnUnknownInstance(t *testing.T) {
+	r := startRestorable(t)
+	r.save()
+	r.restore("m-a")
+	r.resume()
+	if all, _ := restored.Differences(r.read()); len(all) != 1 || !strings.Contains(all[0].GetMessage(), "provisionr delete machine m-a") {
+		t.Errorf("the differences are %v", all)
+	}
+	pause := func(by string) *raftlogv1.Command {
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Paused: &by}}}
+	}
+	giveUp := &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteObject{DeleteObject: &raftlogv1.DeleteObject{Kind: "machines", Name: "m-a"}}}
+	reap := &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: &raftlogv1.DeleteInstance{Id: "m-a", Provider: "local"}}}
+	if r.try(reap) == nil {
+		t.Error("it is deleted unasked")
+	}
+	if r.log.must(t, giveUp, pause("ann")); r.try(reap) == nil {
+		t.Error("it is deleted during a pause")
+	}
+	r.log.must(t, pause(""), reap)
+}

@@ -1,0 +1,45 @@
+package planner_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
+	"github.com/provisionr/provisionr/server/provider"
+)
+
+func TestOrphanOutlastsAPauseAndARestore(t *testing.T) {
+	givenUp := []*provisionrv1.UnknownInstance{{Id: "m-orphan", Deleted: true}}
+	for cluster, reaped := range map[*provisionrv1.Cluster]bool{
+		{Paused: "ann"}: false,
+		{LastRestore: &provisionrv1.LastRestore{Id: 1}}:                   false,
+		{LastRestore: &provisionrv1.LastRestore{Id: 1, Unknown: givenUp}}: true,
+	} {
+		s := newScene(0, nil)
+		s.tx.PutCluster(cluster)
+		s.view.Listings["local"].Instances["m-orphan"] = provider.Instance{MachineID: "m-orphan", State: provider.Running}
+		s.view.Unexplained["local/m-orphan"] = epoch
+		if got := s.plan(t, epoch.Add(24*time.Hour)); slices.Contains(got, "reap m-orphan") != reaped {
+			t.Errorf("%v: %q", cluster, got)
+		}
+	}
+}
+
+func TestOnlyACompleteListRetiresRestoredRecords(t *testing.T) {
+	s := newScene(2, nil).machine(1, provisionrv1.Phase_PHASE_READY, nil).machine(2, provisionrv1.Phase_PHASE_READY, nil)
+	s.tx.PutCluster(&provisionrv1.Cluster{Recovery: &provisionrv1.Recovery{}, LastRestore: &provisionrv1.LastRestore{Id: 1}})
+	s.tx.Put(&provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "local"}})
+	list := s.view.Listings["local"]
+	delete(list.Instances, "m-web-2")
+	list.Add(provider.Instance{MachineID: "m-new", State: provider.Running})
+	got := planner.CompareListing(&s.tx.Snapshot, "local", list)
+	if !slices.Equal(got.GetGone(), []string{"m-web-2"}) || len(got.GetUnknown()) != 1 || got.Unknown[0].GetId() != "m-new" {
+		t.Errorf("a complete list shows %v", got)
+	}
+	list.Known = false
+	if got := planner.CompareListing(&s.tx.Snapshot, "local", list); got != nil {
+		t.Errorf("a partial list shows %v", got)
+	}
+}

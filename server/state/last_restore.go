@@ -1,0 +1,72 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// LastRestore returns what the cluster remembers of the latest restore of its state, or nil.
+func (s *Snapshot) LastRestore() *provisionrv1.LastRestore { return s.Cluster().GetLastRestore() }
+
+// RestoreID identifies the latest restore. It is 0 if there has been none.
+func (s *Snapshot) RestoreID() int64 { return s.LastRestore().GetId() }
+
+// ListedSinceRestore reports whether a complete list of a provider's instances has been compared with the restored state.
+func (s *Snapshot) ListedSinceRestore(provider string) bool {
+	return slices.Contains(s.LastRestore().GetListed(), provider)
+}
+
+// Compared reports whether the servers know which configuration a machine has. After a restore they do not until its agent has connected.
+func (s *Snapshot) Compared(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetComparison().GetRestore() == s.RestoreID()
+}
+
+// Ahead reports whether a machine has a configuration that the restored state lacks, and no person has decided to replace that.
+func (s *Snapshot) Ahead(m *provisionrv1.Machine) bool {
+	c := m.GetStatus().GetComparison()
+	return len(c.GetDiffers()) > 0 && !c.GetOverruled() && s.Compared(m)
+}
+
+// KeepsConfiguration reports whether a machine must get no desired state, because that could be older than the one that it has.
+func (s *Snapshot) KeepsConfiguration(m *provisionrv1.Machine) bool {
+	return !s.Compared(m) || s.Ahead(m)
+}
+
+// Unaccounted reports whether an instance with this machine ID may have lost its record in a restore: no record says that it is in use,
+// and none that it was to be deleted.
+func (s *Snapshot) Unaccounted(id string) bool {
+	if s.RestoreID() == 0 || s.Bake(id) != nil {
+		return false
+	}
+	status := s.Machine(id).GetStatus()
+	permitted := status.GetLost() || status.GetDeletedBy() != provisionrv1.Permission_PERMISSION_UNSPECIFIED
+	return status == nil || status.GetPhase() == provisionrv1.Phase_PHASE_GONE && !permitted
+}
+
+// UnknownInstance returns the entry of an instance that the restored state lacks, or nil.
+func (s *Snapshot) UnknownInstance(id string) *provisionrv1.UnknownInstance {
+	all := s.LastRestore().GetUnknown()
+	if i, ok := slices.BinarySearchFunc(all, id, func(u *provisionrv1.UnknownInstance, id string) int { return cmp.Compare(u.GetId(), id) }); ok {
+		return all[i]
+	}
+	return nil
+}
+
+// KeepsInstance reports whether an instance without a record stays until a person deletes it.
+func (s *Snapshot) KeepsInstance(id string) bool {
+	return s.Unaccounted(id) && !s.UnknownInstance(id).GetDeleted()
+}
+
+// UnknownInSlot reports whether an unknown instance runs under a slot's name, so that a new machine would double it.
+func (s *Snapshot) UnknownInSlot(slot string) bool {
+	return slices.ContainsFunc(s.LastRestore().GetUnknown(), func(u *provisionrv1.UnknownInstance) bool {
+		return u.GetSlot() == slot && !u.GetDeleted()
+	})
+}
+
+// unknownAt reports whether an unknown instance has an address.
+func (s *Snapshot) unknownAt(address string) bool {
+	return slices.ContainsFunc(s.LastRestore().GetUnknown(), func(u *provisionrv1.UnknownInstance) bool { return u.GetAddress() == address })
+}

@@ -1,0 +1,123 @@
+// Package restored compares a state that was restored from a snapshot with what providers and agents have reported since. It says which
+// machines can be taken back into their slots, and what still differs. It reads only the state, so every server gives the same answer.
+package restored
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+type difference = provisionrv1.RecoveryDifference
+
+// Differences returns how the machines differ from the restored state, in a stable order. complete is false while a provider or an agent
+// has yet to answer. Once the cluster has resumed, only unknown instances and machines with a newer configuration remain.
+func Differences(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference, complete bool) {
+	if s.LastRestore() == nil {
+		return nil, true
+	}
+	for _, u := range s.LastRestore().GetUnknown() {
+		if !u.GetDeleted() {
+			all = append(all, unknownInstance(u))
+		}
+	}
+	for m := range s.Machines() {
+		if s.Ahead(m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
+			message := "it keeps its configuration, which differs from the restored one in " +
+				strings.Join(m.GetStatus().GetComparison().GetDiffers(), ", ") + "; apply your current manifests and set changed secrets again"
+			all = append(all, ofMachine(m, message, "it gets the configuration that the servers have, which may restart its services"))
+		}
+	}
+	if !s.Recovering() {
+		return all, true
+	}
+	silent := unanswered(s)
+	return slices.Concat(pendingDeletions(s), all, pendingLaunches(s), silent), len(silent) == 0
+}
+
+func ofMachine(m *provisionrv1.Machine, message, onResume string) *difference {
+	return &difference{Kind: "machine", Name: m.GetSpec().GetSlot(), Pool: m.GetSpec().GetPool(), Message: message, OnResume: onResume}
+}
+
+func unknownInstance(u *provisionrv1.UnknownInstance) *difference {
+	pool, _ := state.SplitSlot(u.GetSlot())
+	message := fmt.Sprintf("provider %s has it, but the snapshot does not, and its agent has not shown which machine it is", u.GetProvider())
+	if u.GetObstacle() != "" {
+		message = fmt.Sprintf("it cannot be taken back as %s: %s", u.GetSlot(), u.GetObstacle())
+	}
+	message += fmt.Sprintf("; if you do not need it, run `provisionr delete machine %s`", u.GetId())
+	return &difference{Kind: "instance", Name: u.GetId(), Pool: pool, Message: message, OnResume: "it is kept"}
+}
+
+// unanswered returns the providers and agents that have not been heard since the restore.
+func unanswered(s *state.Snapshot) (all []*difference) {
+	for p := range s.Providers() {
+		if name := p.GetMetadata().GetName(); CanList(s, name) && !s.ListedSinceRestore(name) {
+			all = append(all, &difference{
+				Kind: "provider", Name: name, Message: "it has not listed its instances yet",
+				OnResume: "its newer machines are taken back when it answers, unless their slots have been filled",
+			})
+		}
+	}
+	for m := range s.Machines() {
+		if m.GetStatus().GetSessionSeen() && !findings.Leaves(m) && !s.Compared(m) {
+			all = append(all, ofMachine(m, "its agent has not connected yet",
+				"it keeps any newer configuration; if it stays silent, it is repaired or replaced as its pool's safety settings say"))
+		}
+	}
+	return all
+}
+
+// pendingLaunches returns the slots that would get a machine. They may have been scaled away since the snapshot.
+func pendingLaunches(s *state.Snapshot) (all []*difference) {
+	for pool := range s.Pools() {
+		if pool.GetMetadata().GetDeleted() != nil {
+			continue
+		}
+		for number := range state.FinalNumbers(pool) {
+			name := state.SlotNamed(pool.GetMetadata().GetName(), number)
+			holder := s.Machine(s.Slot(name).GetHolder())
+			if holder.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING || s.UnknownInSlot(name) {
+				continue
+			}
+			all = append(all, &difference{
+				Kind: "slot", Name: name, Pool: pool.GetMetadata().GetName(), OnResume: "a new machine is launched",
+				Message: "it has no machine; if you had scaled its pool down or deleted it, do that again",
+			})
+		}
+	}
+	return all
+}
+
+// pendingDeletions returns the machines that the state is about to delete. A person may have called that off since the snapshot.
+func pendingDeletions(s *state.Snapshot) (all []*difference) {
+	restoredAt := time.Unix(0, s.RestoreID())
+	for m := range s.Machines() {
+		pool := s.Pool(m.GetSpec().GetPool())
+		if pool == nil || !state.Served(m) || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
+			continue
+		}
+		l := loss.Of(pool, m, replace.Decide(s, replace.Slot{Pool: pool, Index: m.GetSpec().GetIndex(), Old: m, Now: restoredAt}))
+		var d *difference
+		switch {
+		case findings.Leaves(m), m.GetMetadata().GetDeleted() != nil, pool.GetMetadata().GetDeleted() != nil, l.Surplus:
+			d = ofMachine(m, "it is due to be deleted", l.String())
+		case l.Decision.Cause != replace.None:
+			d = ofMachine(m, "it is due to be replaced: "+l.Decision.Why, l.String())
+		default:
+			continue
+		}
+		if d.Loss = l.Wait(s, restoredAt) == nil; !d.Loss {
+			d.OnResume = "it stays until you approve its loss"
+		}
+		all = append(all, d)
+	}
+	return all
+}

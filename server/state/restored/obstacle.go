@@ -1,0 +1,92 @@
+package restored
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Newer reports whether a receipt may tell of changes that the latest restore has lost.
+func Newer(s *state.Snapshot, r *raftlogv1.Receipt) bool {
+	last := s.LastRestore()
+	inSnapshot := r.GetRestore() == last.GetPrevious() && r.GetIndex() <= last.GetIndex()
+	return r != nil && last != nil && r.GetRestore() != last.GetId() && !inSnapshot
+}
+
+// Returns reports whether a receipt shows a machine that the restored state lacks, or knows only from before it began to serve.
+func Returns(s *state.Snapshot, r *raftlogv1.Receipt) bool {
+	id := r.GetMachine().GetMetadata().GetName()
+	if r == nil || r.GetRestore() == s.RestoreID() {
+		return false
+	}
+	if s.KeepsInstance(id) {
+		// A receipt outlives its machine, so the provider must confirm that the machine exists, if it can.
+		return s.UnknownInstance(id) != nil || !CanList(s, r.GetMachine().GetSpec().GetProvider()) && Newer(s, r)
+	}
+	m := s.Machine(id)
+	if m == nil || s.Compared(m) || state.Served(m) || findings.Leaves(m) || m.GetStatus().GetQuarantined() != "" || !Newer(s, r) {
+		return false
+	}
+	tookOver := r.GetHolder() && s.Slot(m.GetSpec().GetSlot()).GetHolder() != id
+	joined := m.GetStatus().GetKeyFingerprint() != r.GetMachine().GetStatus().GetKeyFingerprint()
+	return (state.Served(r.GetMachine()) || tookOver || joined) && Obstacle(s, r) == ""
+}
+
+// CanList reports whether a provider's list says which machines exist. That of adopted machines only repeats the records.
+func CanList(s *state.Snapshot, provider string) bool {
+	p := s.Provider(provider)
+	return p != nil && p.GetSpec().GetStatic() == nil
+}
+
+// Obstacle returns why the machine of a receipt cannot be taken back into its slot now, or "". The state machine stores the text.
+func Obstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
+	made, vpn := r.GetMachine().GetSpec(), r.GetMachine().GetStatus().GetVpn()
+	missing := func(kind, name string) string {
+		return fmt.Sprintf("%s %s is missing, so apply its manifest", kind, name)
+	}
+	switch pool := s.Pool(made.GetPool()); {
+	case s.Provider(made.GetProvider()) == nil:
+		return missing("provider", made.GetProvider())
+	case made.GetNetwork() != "" && s.Network(made.GetNetwork()) == nil:
+		return missing("network", made.GetNetwork())
+	case vpn != "" && s.Vpn(vpn) == nil:
+		return missing("vpn", vpn)
+	case pool == nil:
+		return missing("pool", made.GetPool())
+	case pool.GetMetadata().GetDeleted() != nil:
+		return fmt.Sprintf("pool %s is being deleted", made.GetPool())
+	}
+	return cmp.Or(slotObstacle(s, r), addressObstacle(s, r))
+}
+
+func slotObstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
+	own, name := r.GetMachine().GetMetadata(), r.GetMachine().GetSpec().GetSlot()
+	slot := s.Slot(name)
+	holder := s.Machine(slot.GetHolder())
+	switch {
+	case slot.GetHolder() == own.GetName(), slot.GetHeir() == own.GetName():
+	case holder != nil && !holder.GetMetadata().GetCreated().AsTime().Before(own.GetCreated().AsTime()):
+		return fmt.Sprintf("the newer machine %s is %s now", slot.GetHolder(), name)
+	case !r.GetHolder() && (holder == nil || slot.GetHeir() != "" || state.Served(r.GetMachine())):
+		return "another machine had the name " + name
+	}
+	return ""
+}
+
+func addressObstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
+	m := r.GetMachine()
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	for _, address := range []string{status.GetAddress(), status.GetAddress6()} {
+		if address == "" {
+			continue
+		}
+		other := s.HolderElsewhere("", address, id)
+		if predecessor := r.GetHolder() && other == s.Slot(m.GetSpec().GetSlot()).GetHolder(); other != "" && !predecessor {
+			return fmt.Sprintf("%s has its address %s", s.NameOf(other), address)
+		}
+	}
+	return ""
+}
