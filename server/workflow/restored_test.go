@@ -14,7 +14,7 @@ import (
 // command's deadline has passed and the cluster has resumed, but nobody has decided on the run.
 func (w *world) restoreWithCommandUnderWay() {
 	w.outage()
-	w.launch(onWeb("steps: [{run: wipe}], undo: [{run: unwipe}]"))
+	w.launch(onWeb("steps: [{run: [wipe]}], undo: [{run: [unwipe]}]"))
 	for len(inState(state.CurrentStep(w.run()), runstate.Running)) == 0 {
 		change := next(view{snapshot: w.Read(), now: time.Now()}, w.run()).change
 		w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: change}}))

@@ -1,0 +1,18 @@
+package attention
+
+import (
+	"strings"
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestDifferencesAndReviewOutlastTheRecovery(t *testing.T) {
+	got := ofRecovery(&provisionrv1.Cluster{LastRecovery: &provisionrv1.Recovery{
+		Differences: []*provisionrv1.RecoveryDifference{{Kind: "machine", Name: "db-1"}},
+		Review:      []*provisionrv1.RecoveryDifference{{Kind: "token", Name: "ci"}},
+	}})
+	if len(got) != 2 || !strings.Contains(got[0].Title, "db-1") || got[0].Command != resumeCommand || got[1].Detail != "token ci" {
+		t.Errorf("concerns: %+v", got)
+	}
+}
