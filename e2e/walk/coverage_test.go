@@ -27,11 +27,10 @@ var exempt = map[string][]string{
 	"it is refused for what a pool uses":             {"DeleteVpn", "DeleteSecret"},
 	"it only decides whether a schedule starts runs": {"SteerWorkflow"},
 	"it needs real servers, with Raft and keys": {
-		"CreateJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreSnapshot", "RestoreLockFiles", "SetLogLevel",
+		"CreateJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreLockFiles", "SetLogLevel",
 	},
-	"it concerns the storage of backups, which only real agents reach": {
-		"SetDefaultRepository", "RevealRepository",
-	},
+	"it needs Raft; the verb `snapshot restore` prepares the state with the same code": {"RestoreSnapshot"},
+	"it concerns where backups are stored, and the model's machines store none":        {"SetDefaultRepository", "RevealRepository"},
 	"it needs signed indexes and files on disk; the walk's locks have no packages": {
 		"UpdateLock", "ExportLock", "ImportLock", "SaveLockFiles", "RestoreLockFiles",
 	},

@@ -117,6 +117,8 @@ var repaired = regexp.MustCompile(`the agent (is|has been) .*silent|could not be
 // checkDeletion judges the end of a machine, and so of all that it had outside kept disks.
 func (w *walk) checkDeletion(m *machine) {
 	switch status := w.Read().Machine(m.id).GetStatus(); {
+	case w.frozen() && !m.doomed:
+		w.fail("a machine is deleted during a recovery", "%s (%.6s)", m.slot, m.id)
 	case !m.served, m.doomed:
 	case m.off && repaired.MatchString(status.GetReason()):
 		w.fail("a stopped machine that can be started is lost", "%s (%.6s): %s", m.slot, m.id, status.GetReason())

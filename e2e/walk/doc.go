@@ -10,6 +10,7 @@
 //   - A machine that is switched off, and can be started, is not replaced for that unless its pool says so.
 //   - What a plan predicts happens, and a command or run reaches each slot once, or names it.
 //   - While the clouds answer, no machine is interrupted while a load balancer sends it requests.
+//   - After the state is restored from a snapshot, no machine is deleted, doubled or given an older configuration unasked, and no run acts.
 //   - Once faults stop, every pool settles, or waits with a true reason and a command that ends the wait.
 //
 // A seed yields a script, and a script decides its run. One that fails is shrunk and printed; in testdata it becomes a test.

@@ -57,6 +57,16 @@ type machine struct {
 	// copied is the progress of its order, on which it has spent copying ticks.
 	copied  *provisionrv1.CopyProgress
 	copying int
+
+	// secret is the value that came with its desired state, and generation is the last one that it has converged to.
+	secret     string
+	generation uint64
+	receipt    *raftlogv1.Receipt
+	// ahead means that it runs a later generation than a restored snapshot has. configAtRestore is what it had been told to run.
+	ahead           bool
+	configAtRestore string
+	// provesAgain means that its next report has all proofs.
+	provesAgain bool
 }
 
 func (w *walk) machine(id string) *machine {
@@ -77,6 +87,7 @@ func (w *walk) followClouds() {
 			m := w.machine(i.MachineID)
 			if m == nil {
 				m = w.boot(name, i.Request)
+				w.checkLaunch(m)
 			}
 			if m.off && i.State == provider.Running {
 				w.count("seen", "stopped machines that were started")
@@ -128,6 +139,9 @@ func (w *walk) work(m *machine) {
 	if m.boots != boots {
 		w.checkDrained(m, "reboots")
 	}
+	if !m.off && !m.silent {
+		w.showReceipt(m)
+	}
 	switch status := w.Read().Machine(m.id).GetStatus(); {
 	case m.off, m.silent, m.boots != boots, status.GetPhase() == provisionrv1.Phase_PHASE_GONE:
 		m.boots, m.seen = boots, nil
@@ -136,6 +150,7 @@ func (w *walk) work(m *machine) {
 		result := httptest.NewRequest(http.MethodPost, cloudinit.BakePath+m.id, nil)
 		bake.Handler{Config: w.bakeConfig()}.ServeHTTP(httptest.NewRecorder(), result)
 		w.clouds[m.provider].PowerOff(m.id)
+	case status == nil: // A restore has lost its record.
 	case status.GetKeyFingerprint() == "":
 		bind := &raftlogv1.BindKey{Id: m.id, Attempt: status.GetAttempt(), KeyFingerprint: m.id}
 		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: bind}})
@@ -160,12 +175,13 @@ func (w *walk) work(m *machine) {
 const restartTakes = 20 * time.Second
 
 func (w *walk) runAgent(m *machine) {
-	if !w.fetch(m) {
+	if w.keepsConfiguration(m) || !w.fetch(m) {
 		return
 	}
 	before := m.config
 	if m.converge(); before != "" && m.config != before {
 		w.checkDrained(m, "stops its service")
+		w.checkReconfiguration(m, before)
 	}
 	if before != "" && m.config != "" && m.config != before {
 		m.busy, m.seen = time.Now().Add(restartTakes), nil
@@ -183,7 +199,7 @@ func (w *walk) runAgent(m *machine) {
 func (w *walk) reportBusy(m *machine) {
 	if status := proto.CloneOf(w.Read().Machine(m.id).GetStatus().GetAgent()); status != nil {
 		status.Converged, status.Failed, status.Message, status.Reported = false, false, "changing service/app", timestamppb.Now()
-		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{Id: m.id, Agent: status}}})
+		w.reportStatus(m, status)
 	}
 }
 
@@ -199,6 +215,9 @@ func (w *walk) fetch(m *machine) bool {
 	if err != nil {
 		return false
 	}
+	if w.needsReceipts {
+		m.receipt = must(w.notary.Issue(m.seen, m.id, m.receipt))
+	}
 	before, order := m.desired, m.own.GetCopy()
 	if m.desired = compiled.Desired(); bytes.Equal(before.GetHash(), m.desired.Hash) {
 		return true
@@ -209,6 +228,9 @@ func (w *walk) fetch(m *machine) bool {
 			body, _ := compiled.Body(ref.Hash)
 			must(into, proto.Unmarshal(body, into))
 		}
+	}
+	for _, ref := range m.pool.Secrets {
+		m.secret = string(m.seen.SecretAt(ref.Name, ref.Revision).GetCiphertext())
 	}
 	if !proto.Equal(order, m.own.Copy) {
 		m.copied, m.copying = nil, 0
@@ -223,7 +245,7 @@ func (m *machine) wantedConfig() string {
 	}
 	file := m.pool.Files[slices.IndexFunc(m.pool.Files, func(f *agentv1.File) bool { return f.Path == "/etc/app.conf" })]
 	if file.GetSecret() != "" {
-		return fmt.Sprint("secret ", m.pool.Secrets)
+		return "secret " + m.secret
 	}
 	return string(file.GetContent())
 }
@@ -252,6 +274,7 @@ func (m *machine) converge() {
 		m.mount(mounts)
 		m.status.StartedServices = m.status.StartedServices || config != m.config && config != ""
 		m.mounts, m.config, m.status.Converged = mounts, config, true
+		m.generation = m.desired.PoolGeneration
 	}
 }
 
@@ -354,7 +377,8 @@ func (w *walk) report(m *machine) {
 	record := s.Machine(m.id)
 	last := record.GetStatus().GetAgent()
 	m.status.Copy, m.status.Reported = m.copied, last.GetReported()
-	changed := !proto.Equal(m.status, last)
+	changed := !proto.Equal(m.status, last) || m.provesAgain
+	m.provesAgain = false
 	if changed {
 		prove(m.id, "services", m.config != badConfig)
 		prove(m.id, "filesystems", !m.status.Failed)

@@ -76,7 +76,19 @@ func draw(seed uint64) []string {
 			script = append(script, fmt.Sprintf("wait %ds", dice.IntN(longest)))
 		}
 	}
+	if seed%3 == 0 {
+		return withRestore(dice, script)
+	}
 	return script
+}
+
+// withRestore saves the state at any point of a script, and restores it up to eight verbs later.
+func withRestore(dice *rand.Rand, script []string) []string {
+	save := 3 + dice.IntN(len(script)-3)
+	restore := min(save+dice.IntN(17), len(script))
+	const recovery = "snapshot restore<| after all servers are lost>,wait <4|90|600>s<|,catch up|,catch up>,wait 20s<|,cluster resume|,settle>"
+	lines := strings.Split(pick(dice, expand(recovery)), ",")
+	return slices.Concat(script[:save], []string{"snapshot save"}, script[save:restore], lines, script[restore:])
 }
 
 // shrink leaves out lines and edits of a script for as long as it fails.

@@ -85,7 +85,7 @@ func (w *walk) serveAPI() {
 			w.clients = clients{
 				provisionrv1.NewManifestServiceClient(c), provisionrv1.NewPoolServiceClient(c), provisionrv1.NewRolloutServiceClient(c),
 				provisionrv1.NewMachineServiceClient(c), provisionrv1.NewInfraServiceClient(c), provisionrv1.NewSecretServiceClient(c),
-				provisionrv1.NewWorkflowServiceClient(c),
+				provisionrv1.NewWorkflowServiceClient(c), provisionrv1.NewClusterServiceClient(c),
 			}
 			return http.NotFoundHandler(), nil
 		},
@@ -114,7 +114,7 @@ func (w *walk) configure(c *reconcile.Config) {
 		return changes.Machines, changes.Shared
 	}
 	c.Audit = func(difference string) { w.fail("the tracker misses a change", "%s", difference) }
-	if w.Order%8 != 0 {
+	if w.Order%8 != 0 && !*trace {
 		c.Audit = nil // It makes a walk take half as long again.
 	}
 	c.ListInterval, c.ChangingInterval = time.Minute, 15*time.Second // Lists are most of what idle time costs.

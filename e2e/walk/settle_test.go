@@ -36,7 +36,7 @@ func (w *walk) settle() {
 		unsettled := slices.DeleteFunc(slices.Clone(pools), w.settled)
 		active := slices.Collect(seen.ActiveRuns())
 		switch {
-		case len(unsettled)+len(active) == 0:
+		case len(unsettled)+len(active) == 0 && !seen.Recovering():
 			for _, name := range pools {
 				w.checkSettled(w.pools[name])
 			}
@@ -44,6 +44,10 @@ func (w *walk) settle() {
 		case time.Since(began) > patience:
 			w.fail("a wait does not end", "after %v: %s", tried, w.describe(unsettled, active))
 		case time.Since(changed) >= calm, time.Since(looked) >= restless:
+			if w.attendRestore() {
+				looked, changed = time.Now(), time.Now()
+				continue
+			}
 			for _, name := range unsettled {
 				w.attend(w.pools[name], tried, time.Since(began) > lastResort)
 			}
@@ -227,7 +231,10 @@ func (w *walk) checkReason(p *pool, rollout *provisionrv1.RolloutStatus) {
 
 func (w *walk) attendRuns(active []*provisionrv1.WorkflowRun) {
 	for _, r := range active {
-		if verb := map[string]string{runstate.Waiting: "approve", runstate.Paused: "resume"}[r.State]; verb != "" {
+		if r.RestoredState != "" {
+			w.count("waits", "restored until workflow cancel")
+			must(r, w.steerRun("cancel", r.Metadata.Name))
+		} else if verb := map[string]string{runstate.Waiting: "approve", runstate.Paused: "resume"}[r.State]; verb != "" {
 			w.count("waits", r.State+" until workflow "+verb)
 			if w.steerRun(verb, r.Metadata.Name) != nil {
 				w.log("  skip: %v", w.steerRun("skip", r.Metadata.Name))

@@ -51,6 +51,10 @@ func verbs() []verb {
 		{"cloud", "<down|full|deaf|well> PROVIDER", 5, two((*walk).disturb)},
 		{"lose", "PROVIDER", 1, (*walk).lose},
 		{"leader", "<dies|resigns>", 5, (*walk).changeLeader},
+		{"snapshot save", "", 0, (*walk).saveState}, // [withRestore] draws these four, because only their order makes them useful.
+		{"snapshot restore", "", 0, (*walk).restoreState},
+		{"catch up", "", 0, (*walk).catchUp},
+		{"cluster resume", "", 0, (*walk).resumeCluster},
 		{"wait", "", 0, func(w *walk, d string) error { w.pass(must(time.ParseDuration(d))); return nil }},
 		{"settle", "", 0, func(w *walk, _ string) error { w.settle(); return nil }},
 	}
@@ -76,6 +80,7 @@ func (w *walk) step(line string) {
 				w.count("steps", v.name)
 			}
 			w.checkRuns()
+			w.checkRestoredRuns()
 			w.checkHalts()
 			w.checkProtection()
 			return
@@ -104,16 +109,20 @@ func (w *walk) planned(r *provisionrv1.PlanRequest, carryOut func(fingerprint st
 }
 
 func (w *walk) apply(name, edits string) error {
-	objects := w.objects(name)
-	s := objects[0].GetPool().Spec
+	o := w.objects(name)[0]
 	for e := range strings.SplitSeq(edits, "; ") {
-		edit(s, e)
+		edit(o.GetPool().Spec, e)
 	}
+	return w.applyPool(o)
+}
+
+func (w *walk) applyPool(o *provisionrv1.Object) error {
+	objects := []*provisionrv1.Object{o}
 	return w.planned(proto.CloneOf(&provisionrv1.PlanRequest{Objects: objects}), func(fingerprint string) error {
 		request := &provisionrv1.ApplyRequest{Objects: objects, Fingerprint: fingerprint}
 		_, err := w.ManifestServiceClient.Apply(w.ctx, proto.CloneOf(request))
 		if err == nil {
-			w.countFields(s)
+			w.countFields(o.GetPool().Spec)
 		}
 		return err
 	})

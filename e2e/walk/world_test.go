@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api"
 	"github.com/provisionr/provisionr/server/machine/desired"
+	"github.com/provisionr/provisionr/server/machine/receipt"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
@@ -43,6 +44,8 @@ type walk struct {
 	actor    *api.Actor
 	leader   *reconciletest.Server
 	compiler desired.Compiler
+	notary   *receipt.Notary
+	restores
 
 	machines []*machine
 	// disks are the kept ones, by diskKey.
@@ -75,12 +78,14 @@ type clients struct {
 	provisionrv1.InfraServiceClient
 	provisionrv1.SecretServiceClient
 	provisionrv1.WorkflowServiceClient
+	provisionrv1.ClusterServiceClient
 }
 
 // play runs a script, whose first line is "order N", and then lets the pools settle.
 func play(t *testing.T, script []string) result {
 	w := &walk{t: t, clouds: map[string]*sim.Cloud{}, disks: map[string]*disk{}, slots: map[string]*slot{}, pools: map[string]*pool{}}
 	w.counts, w.requests = map[string]int{}, newRequests()
+	w.notary, w.needsReceipts = receipt.NewNotary(server{}, &w.compiler), slices.Contains(script, "snapshot save")
 	c := reconciletest.Config{Providers: map[string]provider.Provider{}, Objects: infrastructure(), NoAgents: true, Loop: w.configure}
 	must(fmt.Sscanf(script[0], "order %d", &c.Order))
 	for _, name := range providers {

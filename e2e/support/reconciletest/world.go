@@ -1,6 +1,7 @@
 package reconciletest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -194,6 +195,18 @@ func (w *World) Edit(edit func(*state.Store)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	edit(w.Store())
+}
+
+// Restore replaces the state with a snapshot, as Raft would.
+func (w *World) Restore(s *state.Snapshot) {
+	w.t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var file bytes.Buffer
+	if err := cmp.Or(s.Save(&file), w.fsm.Restore(&file)); err != nil {
+		w.t.Fatal(err)
+	}
+	w.index = max(w.index, s.Version().GetIndex())
 }
 
 // DoAs is Do on behalf of a caller.

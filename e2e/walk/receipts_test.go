@@ -1,0 +1,44 @@
+package walk
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/machine/receipt"
+)
+
+func (server) MAC(purpose string, data []byte) ([]byte, error) {
+	return append([]byte(purpose), data...), nil
+}
+
+// showReceipt follows server/machine/session, which takes back a machine that a restore has lost.
+func (w *walk) showReceipt(m *machine) {
+	if c := receipt.TakeBack(w.Read(), m.receipt); c != nil && w.Do(c) == nil && w.Read().UnknownInstance(m.id) == nil {
+		w.count("seen", "machines taken back after a restore")
+	}
+}
+
+// keepsConfiguration compares a machine with a restored state, and reports whether it gets no desired state for now.
+func (w *walk) keepsConfiguration(m *machine) bool {
+	if c, _ := w.notary.Compare(w.Read(), m.id, m.receipt, nil); c != nil { // After an error, the next change brings another try.
+		_ = w.Do(c)
+	}
+	s := w.Read()
+	if !s.KeepsConfiguration(s.Machine(m.id)) {
+		return false
+	}
+	m.seen = s
+	if m.status != nil {
+		status := proto.CloneOf(m.status)
+		status.PoolGeneration = w.notary.Generation(s, m.id, status)
+		if stored := s.Machine(m.id).GetStatus().GetAgent(); stored.GetDesiredHash() != status.DesiredHash {
+			w.reportStatus(m, status)
+		}
+	}
+	return true
+}
+
+func (w *walk) reportStatus(m *machine, status *provisionrv1.AgentStatus) {
+	_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{Id: m.id, Agent: status}}})
+}

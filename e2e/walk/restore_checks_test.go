@@ -1,0 +1,48 @@
+package walk
+
+import (
+	"strconv"
+	"time"
+)
+
+// frozen reports whether the cluster waits after a restore, and all earlier calls to clouds have ended.
+func (w *walk) frozen() bool { return w.Read().Recovering() && time.Since(w.restoredAt) > tick }
+
+// checkLaunch judges a new instance. It must not run beside one of its slot that the servers have forgotten.
+func (w *walk) checkLaunch(m *machine) {
+	if w.frozen() {
+		w.fail("a machine is launched during a recovery", "%s (%.6s)", m.slot, m.id)
+	}
+	for _, other := range w.machines {
+		forgotten := w.Read().Machine(other.id) == nil && w.Read().Machine(m.id) != nil
+		if forgotten && other.slot == m.slot && other.serves() && !other.doomed {
+			w.fail("a machine is doubled", "%s is %.6s and %.6s", m.slot, other.id, m.id)
+		}
+	}
+}
+
+// checkReconfiguration judges a service that has been restarted or stopped.
+func (w *walk) checkReconfiguration(m *machine, before string) {
+	if !m.ahead || m.config == "" {
+		return
+	}
+	m.ahead = false
+	if m.desired.PoolGeneration <= w.saved.state.Pool(m.launch.Pool).GetMetadata().GetGeneration() && m.config != m.configAtRestore {
+		w.fail("a machine is taken back unasked", "%s (%.6s) went from %q to %q", m.slot, m.id, before, m.config)
+	}
+}
+
+// checkRestoredRuns fails if a run from before the restore has acted since. The operator resumes none of them.
+func (w *walk) checkRestoredRuns() {
+	w.mu.Lock()
+	acted := ""
+	for mark, slots := range w.marks {
+		if must(strconv.Atoi(mark)) <= w.stampAtRestore && len(slots) > len(w.marksAtRestore[mark]) {
+			acted = slots[len(slots)-1]
+		}
+	}
+	w.mu.Unlock()
+	if acted != "" {
+		w.fail("a restored run acts", "on %s", acted)
+	}
+}

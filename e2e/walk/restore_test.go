@@ -1,0 +1,187 @@
+package walk
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// snapshot is a saved state, with what the operator knew of the pools at the time.
+type snapshot struct {
+	state *state.Snapshot
+	pools map[string]pool
+}
+
+// restores is what the walk remembers about snapshots.
+type restores struct {
+	// needsReceipts is false for a script that restores nothing, which saves the time to issue them.
+	needsReceipts bool
+	saved         *snapshot
+	// lost is the state that a restore has replaced, until the operator has caught up with it.
+	lost *state.Snapshot
+	// The time of the last restore, and the stamp and the marks of runs at that time.
+	restoredAt     time.Time
+	stampAtRestore int
+	marksAtRestore map[string][]string
+}
+
+func (w *walk) saveState(string) error {
+	w.saved = &snapshot{w.Read(), map[string]pool{}}
+	for name, p := range w.pools {
+		w.saved.pools[name] = *p
+	}
+	return nil
+}
+
+// restoreState puts the saved state into the running cluster, or into a new server if how is "after all servers are lost".
+func (w *walk) restoreState(how string) error {
+	if w.saved == nil {
+		return errors.New("no snapshot was saved")
+	}
+	replaced := w.Read()
+	if how != "" {
+		w.leader.Kill()
+		replaced = nil
+		defer w.lead()
+	}
+	for _, m := range w.machines {
+		m.seen = nil
+		w.Connect(m.id, false)
+	}
+	w.followClouds()
+	w.noteRestore()
+	w.Restore(prepared(w.saved.state, replaced))
+	time.Sleep(tick) // Calls that had left the servers still reach clouds and agents.
+	w.followClouds()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.marksAtRestore = maps.Clone(w.marks)
+	return nil
+}
+
+// prepared returns a snapshot as a server hands it to Raft. replaced is nil if all servers were lost.
+func prepared(saved, replaced *state.Snapshot) *state.Snapshot {
+	var file bytes.Buffer
+	scratch, caller := state.New(), &provisionrv1.Caller{Name: "s1", Kind: "server"}
+	must(scratch, errors.Join(saved.Save(&file), scratch.Restore(&file)))
+	begin := &raftlogv1.BeginIncarnation{Incarnation: cmp.Or(replaced, saved).Cluster().GetIncarnation() + 1}
+	entry := &raftlogv1.Entry{Requests: []*raftlogv1.Request{{
+		Id: time.Now().String(), Time: timestamppb.Now(), Caller: caller, FeatureLevel: fsm.Level,
+		Command: &raftlogv1.Command{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: begin}},
+	}}}
+	if err := fsm.New(scratch, fsm.Level, discard).Apply(saved.Version().GetIndex()+1, must(proto.Marshal(entry)))[0].Err; err != nil {
+		panic(err)
+	}
+	return must(scratch, consensus.BeginRecovery(scratch, replaced, caller)).Read()
+}
+
+// noteRestore tells the checks what the operator expects of a restore: later plans and runs are forgotten, and the earlier rules are back.
+func (w *walk) noteRestore() {
+	w.lost, w.runs, w.restoredAt, w.marksAtRestore = cmp.Or(w.lost, w.Read()), nil, time.Now(), nil
+	w.stampAtRestore = w.stamp
+	for name, p := range w.pools {
+		then := w.saved.pools[name]
+		p.protected, p.protectedSize, p.predictions = then.protected, then.protectedSize, nil
+		p.turnsOver, p.troubled, p.undrained = p.turnsOver || then.turnsOver, p.troubled || then.troubled, p.undrained || then.undrained
+	}
+	for _, m := range w.machines {
+		m.ahead = m.serves() && m.generation > w.saved.state.Pool(m.launch.Pool).GetMetadata().GetGeneration()
+		if m.provesAgain = true; m.ahead {
+			m.configAtRestore = m.wantedConfig()
+		}
+		m.doomed = m.doomed || w.Read().Machine(m.id).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_TERMINATING
+	}
+}
+
+// catchUp follows the manual: it sets the secret and applies the manifests as they were before the restore.
+func (w *walk) catchUp(string) (err error) {
+	if w.lost == nil {
+		return errors.New("nothing was lost")
+	}
+	lost := w.lost
+	w.lost = nil
+	if value := lost.Secret("password").GetCiphertext(); value != nil && !bytes.Equal(value, w.Read().Secret("password").GetCiphertext()) {
+		err = w.setSecret(string(value))
+	}
+	for _, name := range pools {
+		if newest := lost.Pool(name); newest != nil && newest.Metadata.Deleted == nil {
+			o := manifest(name)
+			o.GetPool().Spec = proto.CloneOf(newest.Spec)
+			err = errors.Join(err, w.applyPool(o))
+		}
+	}
+	return err
+}
+
+// resumeCluster resumes with the fingerprint of a dry run, and accepts what that has shown.
+func (w *walk) resumeCluster(string) error {
+	shown, err := w.ResumeCluster(w.ctx, &provisionrv1.ResumeClusterRequest{DryRun: true})
+	if err != nil {
+		return err
+	}
+	if _, err := w.ResumeCluster(w.ctx, &provisionrv1.ResumeClusterRequest{Fingerprint: shown.Fingerprint}); err != nil {
+		return err
+	}
+	for _, d := range shown.Recovery.GetDifferences() {
+		w.log("  %s %s: %s; %s", d.Kind, d.Name, d.Message, d.OnResume)
+		if d.Loss {
+			w.slot(d.Name).mayGo = true
+			w.accept(d.OnResume)
+		}
+		for _, m := range w.machines {
+			if m.slot == d.Name && strings.Contains(d.OnResume, "it gets the configuration that the servers have") {
+				m.ahead = false
+				w.count("seen", "named returns to an older configuration")
+			}
+		}
+	}
+	return nil
+}
+
+// attendRestore ends a recovery as the manual says, or else deletes an instance that could not be taken back. It reports whether it did.
+func (w *walk) attendRestore() bool {
+	s := w.Read()
+	switch {
+	case s.Recovering() && w.lost != nil:
+		w.step("catch up")
+		return true
+	case s.Recovering(), slices.ContainsFunc(w.machines, func(m *machine) bool { return s.Ahead(s.Machine(m.id)) }):
+		w.step("cluster resume")
+		return true
+	}
+	for _, u := range s.LastRestore().GetUnknown() {
+		if m := w.machine(u.Id); m != nil && !u.Deleted {
+			w.log("  unknown: %v", u)
+			w.count("waits", "an unknown instance until delete machine")
+			if m.doomed = true; m.served {
+				w.writeOff(m)
+			}
+			w.step("delete machine " + u.Id)
+			return true
+		}
+	}
+	return false
+}
+
+// writeOff accepts the loss of what a machine was the last to write.
+func (w *walk) writeOff(m *machine) {
+	w.pools[m.launch.Pool].undrained = true
+	for _, v := range w.slot(m.slot).volumes {
+		if v.by == m {
+			v.mayBeLost, v.mayBeOutdated = true, true
+		}
+	}
+}
