@@ -129,7 +129,7 @@ func (a *applier) returningMachine(r *raftlogv1.Receipt) *provisionrv1.Machine {
 	meta.Uid, meta.Generation, meta.Version, meta.Labels = meta.GetName(), 1, a.version, pool.GetMetadata().GetLabels()
 	m.Spec.PoolGeneration = pool.GetMetadata().GetGeneration()
 	status.Phase, status.Reason, status.Since = provisionrv1.Phase_PHASE_CONVERGING, "taken back after a restore", a.now
-	status.SessionSeen = true
+	status.SessionSeen, status.Comparison = true, &provisionrv1.Comparison{}
 	if state.Served(m) {
 		status.Phase, status.ProvenGeneration, status.ProvenAt = provisionrv1.Phase_PHASE_READY, state.Wanted(pool, nil), a.now
 	}

@@ -29,9 +29,10 @@ func poolConfiguration(c *agentv1.PoolComponent, s *provisionrv1.PoolSpec) Confi
 		bare.Backups = state.ShallowCopy(c.Backups)
 		bare.Backups.Uid, bare.Backups.Creates = "", false
 	}
-	// Agents do not get these fields, but older values would have the machine replaced.
+	// Agents do not get these fields, but older values would have the machine replaced or taken out of service.
 	launch := &provisionrv1.PoolSpec{
 		Provider: s.GetProvider(), Network: s.GetNetwork(), Os: s.GetOs(), Hardware: s.GetHardware(), Image: s.GetImage(),
+		Placement: s.GetPlacement(), Spot: s.GetSpot(), LoadBalancers: s.GetLoadBalancers(),
 	}
 	return Configuration{Spec: digestOf(bare, launch), Lock: c.GetPackageLock().GetId(), Secrets: c.Secrets}
 }

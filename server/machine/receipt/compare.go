@@ -8,10 +8,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
@@ -26,13 +28,16 @@ func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_TakeBack{TakeBack: &raftlogv1.TakeBack{Receipt: r}}}
 }
 
-// Compare returns the command that records how a machine's configuration differs from the restored state, or nil if the record is right.
+// Compare returns the next command that records how a machine differs from the restored state, or nil if the record is right.
 // An agent without a receipt is judged by the hashes of the components in its cache.
 func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cached [][]byte) (*raftlogv1.Command, error) {
 	m := s.Machine(id)
 	pool := s.Pool(m.GetSpec().GetPool())
 	if pool == nil || !s.KeepsConfiguration(m) {
 		return nil, nil
+	}
+	if record := lostMemberships(s, m, r); record != nil {
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordMemberships{RecordMemberships: record}}, nil
 	}
 	differs, err := n.differences(s, m, n.released, r, cached)
 	if err != nil {
@@ -55,6 +60,21 @@ func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cac
 		return nil, nil
 	}
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordComparison{RecordComparison: c}}, nil
+}
+
+// lostMemberships adds to a machine's record the load balancers that it has joined since the snapshot, so that it is drained from them
+// before it is interrupted. It returns nil if there are none.
+func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Receipt) *raftlogv1.RecordMemberships {
+	recorded := m.GetStatus().GetLoadBalancers()
+	lost := slices.DeleteFunc(slices.Clone(r.GetMachine().GetStatus().GetLoadBalancers()), func(shown *provisionrv1.Membership) bool {
+		return slices.ContainsFunc(recorded, func(known *provisionrv1.Membership) bool {
+			return spec.GroupName(known.GetGroup()) == spec.GroupName(shown.GetGroup())
+		})
+	})
+	if len(lost) == 0 || s.Compared(m) || poolview.Withdrawn(m) {
+		return nil
+	}
+	return &raftlogv1.RecordMemberships{Id: m.GetMetadata().GetName(), Memberships: slices.Concat(recorded, lost)}
 }
 
 func partOfGeneration(part string) bool {

@@ -75,7 +75,7 @@ func lasting(m *provisionrv1.Machine) *provisionrv1.Machine {
 			Address: s.GetAddress(), Address6: s.GetAddress6(), PublicAddress: s.GetPublicAddress(), Vpn: s.GetVpn(), VpnAddress: s.GetVpnAddress(),
 			ProviderId: s.GetProviderId(), Attempt: s.GetAttempt(), Launch: s.GetLaunch(), LaunchedAt: s.GetLaunchedAt(),
 			KeyFingerprint: s.GetKeyFingerprint(), GrownDisks: s.GetGrownDisks(), Standby: s.GetStandby(),
-			Hold: s.GetHold(), Retries: s.GetRetries(),
+			Hold: s.GetHold(), Retries: s.GetRetries(), LoadBalancers: s.GetLoadBalancers(),
 			ProvenGeneration: min(1, s.GetProvenGeneration()), // It only says whether the machine has served.
 		},
 	}

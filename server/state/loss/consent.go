@@ -31,7 +31,9 @@ func Allow(to *provisionrv1.Consents, kind Kind, permission provisionrv1.Permiss
 
 // consentIn returns the permission that a revision has for a kind of loss of a machine, or [None].
 func consentIn(r *provisionrv1.Revision, kind Kind, m *provisionrv1.Machine) provisionrv1.Permission {
-	if r.GetConsents() == nil {
+	// A machine that was taken back after a restore may differ from a generation without any change having been accepted.
+	takenBack := m.GetStatus().GetComparison() != nil && m.GetSpec().GetPoolGeneration() >= r.GetGeneration()
+	if r.GetConsents() == nil && (kind == Remove || !takenBack) {
 		return provisionrv1.Permission_PERMISSION_PLAN // An earlier release accepted the change, which must go on after the upgrade.
 	}
 	for _, c := range r.GetConsents().GetGiven() {

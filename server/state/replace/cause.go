@@ -26,7 +26,9 @@ const (
 )
 
 func (d *decision) decideCause() {
-	if d.Old.GetSpec().GetPoolGeneration() != d.Pool.GetMetadata().GetGeneration() {
+	// A machine that was taken back after a restore was made for a generation that is lost, whatever number its record has.
+	mayBeTakenBack := d.s.RestoreID() != 0 && state.Served(d.Old) && d.Old.GetMetadata().GetCreated().AsTime().UnixNano() < d.s.RestoreID()
+	if mayBeTakenBack || d.Old.GetSpec().GetPoolGeneration() != d.Pool.GetMetadata().GetGeneration() {
 		d.compare()
 	}
 	end, mortal := state.EndOfLife(d.newest, d.Old)
