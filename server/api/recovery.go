@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
@@ -13,7 +15,7 @@ import (
 )
 
 func (s *clusterService) ResumeCluster(ctx context.Context, req *provisionrv1.ResumeClusterRequest) (*provisionrv1.ResumeClusterResponse, error) {
-	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	snapshot, err := s.readAfterComparison(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -28,6 +30,24 @@ func (s *clusterService) ResumeCluster(ctx context.Context, req *provisionrv1.Re
 		return nil, err
 	}
 	return resp, nil
+}
+
+// comparisonTime is how long the servers get to compare machines with a pool's new generation before the cluster can be resumed.
+const comparisonTime = 5 * time.Second
+
+// readAfterComparison reads the state, but first waits if a pool has just changed. A machine that is not yet known to match the change
+// would otherwise be taken back to the snapshot's configuration.
+func (s *clusterService) readAfterComparison(ctx context.Context) (*state.Snapshot, error) {
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil || snapshot.LastRestore() == nil {
+		return snapshot, err
+	}
+	var wait time.Duration
+	for pool := range snapshot.Pools() {
+		wait = max(wait, time.Until(snapshot.CurrentRevision(pool).GetAt().AsTime().Add(comparisonTime)))
+	}
+	times.Sleep(ctx, min(wait, comparisonTime))
+	return s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 }
 
 // lastRecovery returns the latest recovery that has ended, or nil. Its differences are those that remain: an agent may connect much later.

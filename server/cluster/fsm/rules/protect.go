@@ -19,11 +19,24 @@ func Shrink(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, to, least).
 			WithHint("%s", keepAtLeastHint(s))
 	}
+	if s.Cluster().GetRecovery().GetCompared() && keepsAllMachines(s, pool) {
+		return nil // The pool had shrunk after the restored snapshot, so there is nothing to protect.
+	}
 	if state.Protected(pool) && !state.Protected(present) {
 		return errs.New(errs.Conflict, "cannot shrink pool %s from %d to %d in the change that sets safety.protect", name, from, to).
 			WithHint("shrink it first, for example with `provisionr scale %s %d --wait`, and protect it afterwards", name, to)
 	}
 	return state.RefuseIfProtected(present, fmt.Sprintf("shrink pool %s from %d to %d", name, from, to))
+}
+
+// keepsAllMachines reports whether every machine that exists has a slot in the pool.
+func keepsAllMachines(s *state.Snapshot, pool *provisionrv1.Pool) bool {
+	for m := range s.MachinesOf(pool.GetMetadata().GetName()) {
+		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && !state.Stays(pool, m.GetSpec().GetIndex()) {
+			return false
+		}
+	}
+	return true
 }
 
 // keepAtLeastHint depends on the feature level, because the state stores the errors of requests.
