@@ -123,7 +123,7 @@ func acts(c *raftlogv1.Command) bool {
 	switch c.GetKind().(type) {
 	case *raftlogv1.Command_CreateMachine, *raftlogv1.Command_BeginLaunch, *raftlogv1.Command_HandOver,
 		*raftlogv1.Command_ReleaseGeneration, *raftlogv1.Command_BeginTurn, *raftlogv1.Command_StageTurn,
-		*raftlogv1.Command_BeginReboot, *raftlogv1.Command_RecordRestart, *raftlogv1.Command_RecordStart,
+		*raftlogv1.Command_BeginReboot, *raftlogv1.Command_RecordRestart, *raftlogv1.Command_RecordStart, *raftlogv1.Command_RecordLastBackup,
 		*raftlogv1.Command_DeleteInstance, *raftlogv1.Command_DeleteDisk, *raftlogv1.Command_ForgetLocks,
 		*raftlogv1.Command_ExpirePool, *raftlogv1.Command_Autoscale, *raftlogv1.Command_AdvanceRun, *raftlogv1.Command_SeeTriggers:
 		return true

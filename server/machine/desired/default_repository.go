@@ -15,7 +15,8 @@ import (
 func (v *view) withRepositorySecrets(p *provisionrv1.Pool, refs []*agentv1.SecretRef) (_ []*agentv1.SecretRef, settings string) {
 	add := func(name, stored string) {
 		if !slices.ContainsFunc(refs, func(r *agentv1.SecretRef) bool { return r.Name == name }) {
-			refs = append(refs, &agentv1.SecretRef{Name: name, Revision: v.s.Secret(stored).GetRevision()})
+			secret := v.s.Secret(stored)
+			refs = append(refs, &agentv1.SecretRef{Name: name, Revision: secret.GetRevision(), Restore: secret.GetRestore()})
 		}
 	}
 	for _, r := range repository.Readable(v.s, p) {
