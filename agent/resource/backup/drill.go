@@ -45,7 +45,7 @@ func (j *Job) drill(ctx context.Context, id string) error {
 		result.NotShown = append(result.NotShown, "that command "+name+" works (it failed, but may need the network)")
 	}
 	if err := j.restoreAndJudge(ctx, id, &result); err != nil && failed != nil {
-		return fmt.Errorf("%w; before that, command %s failed: a drill has no network, so fetch software with packages or downloads", err, failed[0])
+		return fmt.Errorf("%w; before that, command %s failed: if it needs the network, set backups.drill.onlineSetup", err, failed[0])
 	} else if err != nil {
 		return err
 	}

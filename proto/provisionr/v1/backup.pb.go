@@ -412,7 +412,10 @@ type Drill struct {
 	// When drills begin, as in crontab(5). The slots take turns. Default: only by command.
 	Schedule string `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// The slot that the temporary machine stands in for. A drill sets it in the pool that it makes.
-	Of            string `protobuf:"bytes,3,opt,name=of,proto3" json:"of,omitempty"`
+	Of string `protobuf:"bytes,3,opt,name=of,proto3" json:"of,omitempty"`
+	// Leave the temporary machine connected until it has fetched the snapshot, for commands that download software. Daemons and cron jobs
+	// can call out until then too. Default: it is cut off before it gets the pool's files and commands.
+	OnlineSetup   bool `protobuf:"varint,4,opt,name=online_setup,json=onlineSetup,proto3" json:"online_setup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -466,6 +469,13 @@ func (x *Drill) GetOf() string {
 		return x.Of
 	}
 	return ""
+}
+
+func (x *Drill) GetOnlineSetup() bool {
+	if x != nil {
+		return x.OnlineSetup
+	}
+	return false
 }
 
 // Snapshot is one backup in a repository.
@@ -839,11 +849,12 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\x05daily\x18\x03 \x01(\rR\x05daily\x12\x16\n" +
 	"\x06weekly\x18\x04 \x01(\rR\x06weekly\x12\x18\n" +
 	"\amonthly\x18\x05 \x01(\rR\amonthly\x12\x16\n" +
-	"\x06yearly\x18\x06 \x01(\rR\x06yearly\"\x8c\x01\n" +
+	"\x06yearly\x18\x06 \x01(\rR\x06yearly\"\xb5\x01\n" +
 	"\x05Drill\x12\x1f\n" +
 	"\x05check\x18\x01 \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04R\x05check\x12$\n" +
 	"\bschedule\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\bschedule\x12<\n" +
-	"\x02of\x18\x03 \x01(\tB,\xbaH)r'\x18?2#^([a-z0-9][-a-z0-9]*-[1-9][0-9]*)?$R\x02of\"\xcc\x01\n" +
+	"\x02of\x18\x03 \x01(\tB,\xbaH)r'\x18?2#^([a-z0-9][-a-z0-9]*-[1-9][0-9]*)?$R\x02of\x12'\n" +
+	"\fonline_setup\x18\x04 \x01(\bB\x04\xb0\xed\x18\bR\vonlineSetup\"\xcc\x01\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\tR\x04slot\x12.\n" +

@@ -1641,7 +1641,8 @@ func (x *StartAttempt) GetTryingSince() *timestamppb.Timestamp {
 
 // LastBackup is an attempt to back a machine up before it is replaced, moved or deleted.
 type LastBackup struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset if the machine has begun to drain and no attempt has started since.
 	Started *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=started,proto3" json:"started,omitempty"`
 	// The attempt fails if it has no result by this time.
 	Deadline *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=deadline,proto3" json:"deadline,omitempty"`
@@ -1649,7 +1650,7 @@ type LastBackup struct {
 	Ended *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=ended,proto3" json:"ended,omitempty"`
 	// Why the attempt failed. While an attempt is under way, why the one before it failed.
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// True if the machine was draining when the attempt started. Otherwise it was still in service.
+	// True from when the machine begins to drain. An earlier attempt is made while it is still in service.
 	Draining      bool `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

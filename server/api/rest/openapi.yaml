@@ -7355,6 +7355,9 @@ components:
         of:
           description: The slot that the temporary machine stands in for. A drill sets it in the pool that it makes.
           type: string
+        onlineSetup:
+          description: 'Leave the temporary machine connected until it has fetched the snapshot, for commands that download software. Daemons and cron jobs can call out until then too. Default: it is cut off before it gets the pool''s files and commands.'
+          type: boolean
         schedule:
           description: 'When drills begin, as in crontab(5). The slots take turns. Default: only by command.'
           type: string
@@ -7362,6 +7365,7 @@ components:
         - check
         - schedule
         - of
+        - onlineSetup
       type: object
     DrillInput:
       additionalProperties: false
@@ -7379,6 +7383,11 @@ components:
           pattern: ^([a-z0-9][-a-z0-9]*-[1-9][0-9]*)?$
           type:
             - string
+            - "null"
+        onlineSetup:
+          description: 'Leave the temporary machine connected until it has fetched the snapshot, for commands that download software. Daemons and cron jobs can call out until then too. Default: it is cut off before it gets the pool''s files and commands.'
+          type:
+            - boolean
             - "null"
         schedule:
           description: 'When drills begin, as in crontab(5). The slots take turns. Default: only by command.'
@@ -9554,7 +9563,7 @@ components:
           format: date-time
           type: string
         draining:
-          description: True if the machine was draining when the attempt started. Otherwise it was still in service.
+          description: True from when the machine begins to drain. An earlier attempt is made while it is still in service.
           type: boolean
         ended:
           description: Unset while the attempt is under way.
@@ -9564,6 +9573,7 @@ components:
           description: Why the attempt failed. While an attempt is under way, why the one before it failed.
           type: string
         started:
+          description: Unset if the machine has begun to drain and no attempt has started since.
           format: date-time
           type: string
       required:
@@ -9581,7 +9591,7 @@ components:
             - string
             - "null"
         draining:
-          description: True if the machine was draining when the attempt started. Otherwise it was still in service.
+          description: True from when the machine begins to drain. An earlier attempt is made while it is still in service.
           type:
             - boolean
             - "null"
@@ -9597,6 +9607,7 @@ components:
             - string
             - "null"
         started:
+          description: Unset if the machine has begun to drain and no attempt has started since.
           format: date-time
           type:
             - string

@@ -35,6 +35,9 @@ func addDrill(c *agentv1.PoolComponent, p *provisionrv1.Pool, source *provisionr
 		// It is the pool's own software that mounts a shared directory.
 		out.Name = "software"
 		b.DrillNotShown = append(b.DrillNotShown, "a setup without network (the repository is a mount, so the cut came after the fetch)")
+	} else if p.GetSpec().GetBackups().GetDrill().GetOnlineSetup() {
+		out.Name = "software"
+		b.DrillNotShown = append(b.DrillNotShown, "a setup without network (drill.onlineSetup is set, so the cut came after the fetch)")
 	}
 	if state.Locked(source) && !state.Locked(p.GetSpec()) {
 		b.DrillNotShown = append(b.DrillNotShown, "that the locked packages work (no lock of the pool fitted, so the newest were installed)")

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/internal/machine/drill"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -20,5 +21,16 @@ func TestDrillIsToldWhatItCannotShow(t *testing.T) {
 	}
 	if !c.Backups.DrillLacksPeers {
 		t.Error("the checks of three machines must pass on one")
+	}
+}
+
+func TestOnlineSetupLetsCommandsOut(t *testing.T) {
+	for _, online := range []bool{false, true} {
+		backups := &provisionrv1.Backups{Drill: &provisionrv1.Drill{Of: "db-1", OnlineSetup: online}}
+		c := &agentv1.PoolComponent{Firewall: &agentv1.Firewall{}, Backups: &agentv1.Backups{Repository: "s3:host/bucket"}}
+		addDrill(c, &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Backups: backups}}, &provisionrv1.PoolSpec{})
+		if onlyRestic := c.Firewall.Egress[1].Name == drill.ResticRule; onlyRestic == online {
+			t.Errorf("with onlineSetup: %t, the way out is only for restic: %t, want the opposite", online, onlyRestic)
+		}
 	}
 }
