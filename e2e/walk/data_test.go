@@ -46,6 +46,8 @@ type slot struct {
 	// mayGo means that the loss of its machine was accepted, and mayWait that a plan warned of a wait.
 	mayGo, mayWait bool
 	faults         int
+	// needsApproval means that `cluster resume` has said that its machine stays until its loss is approved.
+	needsApproval bool
 }
 
 var labels = []string{"data", "wal"}

@@ -182,7 +182,7 @@ func (w *walk) checkSettled(p *pool) {
 			return
 		}
 		slot := w.slot(m.slot)
-		slot.mayGo, slot.mayWait, slot.faults, m.doomed = false, false, 0, false
+		slot.mayGo, slot.mayWait, slot.needsApproval, slot.faults, m.doomed = false, false, false, 0, false
 		for _, f := range s.Filesystems {
 			if m.mounts[f.Path].kept && s.Hardware.Disks[f.Disk-1].Keep {
 				slot.volumes[f.Label].mayBeLost, slot.volumes[f.Label].mayBeOutdated = false, false

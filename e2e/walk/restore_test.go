@@ -137,6 +137,10 @@ func (w *walk) resumeCluster(string) error {
 	}
 	for _, d := range shown.Recovery.GetDifferences() {
 		w.log("  %s %s: %s; %s", d.Kind, d.Name, d.Message, d.OnResume)
+		if strings.Contains(d.OnResume, "until you approve its loss") {
+			w.slot(d.Name).needsApproval = true
+			w.pools[d.Pool].troubled = true // The restored spec may ask for disks that the machine lacks.
+		}
 		if d.Loss {
 			w.slot(d.Name).mayGo = true
 			w.accept(d.OnResume)
@@ -170,6 +174,22 @@ func (w *walk) attendRestore() bool {
 				w.writeOff(m)
 			}
 			w.step("delete machine " + u.Id)
+			return true
+		}
+	}
+	return false
+}
+
+// approveAfterRestore runs an advised command that approves a loss of which `cluster resume` has told, and reports whether there was one.
+func (w *walk) approveAfterRestore(commands []string) bool {
+	for _, c := range commands {
+		approves := strings.HasPrefix(c, "machine replace") || strings.HasPrefix(c, "machine remove")
+		if slot := slotName.FindString(c); approves && w.slot(slot).needsApproval {
+			w.count("waits", "a restored machine until its loss is approved")
+			if pool, _ := state.SplitSlot(slot); w.pools[pool].protected {
+				w.step("unprotect " + pool)
+			}
+			w.step(c)
 			return true
 		}
 	}

@@ -114,6 +114,9 @@ func (w *walk) attend(p *pool, tried map[string]int, late bool) {
 	rollout, commands := w.advice(p.name)
 	w.checkReason(p, rollout)
 	w.checkForeseen(p)
+	if w.approveAfterRestore(commands) {
+		return
+	}
 	if e := correction(rollout); e != "" && tried[e] < 2 {
 		w.count("waits", rollout.State+" until a corrected apply")
 		tried[e]++
@@ -205,7 +208,7 @@ func (w *walk) checkHalts() {
 func (w *walk) checkForeseen(p *pool) {
 	for m := range w.Read().MachinesOf(p.name) {
 		for _, warning := range m.Status.Warnings {
-			if strings.HasPrefix(warning.Cause, "nobody has approved") {
+			if strings.HasPrefix(warning.Cause, "nobody has approved") && !w.slot(m.Spec.Slot).needsApproval {
 				w.fail("no plan foresaw a loss", "%s", warning.Cause)
 			}
 		}
