@@ -102,7 +102,13 @@ func (d *dev) data() string { return filepath.Join(d.disk, "data") }
 
 func (d *dev) start() {
 	d.t.Helper()
-	_ = os.Remove(filepath.Join(d.data(), "ready"))
+	d.startUntil(filepath.Join(d.data(), "ready"))
+}
+
+// startUntil starts the server, and waits until it has written a file.
+func (d *dev) startUntil(readyFile string) {
+	d.t.Helper()
+	_ = os.Remove(readyFile)
 	log, err := os.OpenFile(filepath.Join(d.dir, "server.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		d.t.Fatal(err)
@@ -128,7 +134,7 @@ func (d *dev) start() {
 			d.t.Fatalf("the server ended: %v\n%s", err, d.log())
 		default:
 		}
-		_, err := os.Stat(filepath.Join(d.data(), "ready"))
+		_, err := os.Stat(readyFile)
 		return err
 	})
 }
