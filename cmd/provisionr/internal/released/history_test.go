@@ -52,6 +52,7 @@ func recordFolders(t *testing.T) {
 	m.run("", "cluster", "snapshot", "save", saved)
 	// The state goes on from a snapshot, and a log after it.
 	m.run("", "cluster", "snapshot", "restore", "--yes", saved)
+	m.until("get events", "ClusterResumed")
 	m.run(second, "apply", "--yes", "--no-wait", "-f", "-")
 	m.run("", "delete", "pool", "old", "--yes")
 	m.run("only for tests, too", "secret", "set", "db-password", "-")
