@@ -28,7 +28,8 @@ func Backups(s *provisionrv1.BackupStatus, now time.Time) string {
 	}
 	saved, restored := "last backed up "+Span(now.Sub(s.Oldest.AsTime()))+" ago", "no drill has proven a restore"
 	if s.Oldest == nil {
-		saved = "no backup yet"
+		// The cluster forgets the backups of a slot that is scaled away, but the repository keeps them.
+		saved = "no backup yet of its present machines (`backup list` shows any earlier snapshots)"
 	} else if s.Without > 0 {
 		saved += fmt.Sprintf(", but there is no backup of %d of the %d machines", s.Without, s.Slots)
 	}
