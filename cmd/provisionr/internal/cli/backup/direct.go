@@ -22,6 +22,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -79,17 +81,13 @@ and may have been deleted. The command needs the role admin, and is recorded in 
 	})
 }
 
-// listDirectly lists the snapshots of one pool or machine with this computer's restic, if asking machines has failed because they are
+// listDirectly lists the snapshots of one pool or slot with this computer's restic, if asking machines has failed because they are
 // missing or silent. Otherwise it returns that failure.
 func listDirectly(ctx context.Context, c *session.Client, t target.Name, failure error) (*provisionrv1.ListSnapshotsResponse, error) {
 	if !slices.Contains([]errs.Kind{errs.NotFound, errs.Unavailable, errs.Timeout}, errs.KindOf(errs.FromRPC(failure))) {
 		return nil, failure
 	}
-	var m *provisionrv1.Machine
-	if t.Kind != target.Pool {
-		m, _ = c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: t.Name}) // If there is none, the name is a pool's.
-	}
-	pool := cmp.Or(m.GetSpec().GetPool(), t.Name)
+	pool, slot := poolAndSlot(ctx, c, t)
 	r, err := reveal(ctx, c, pool)
 	switch {
 	case errs.Is(err, errs.Denied):
@@ -100,8 +98,8 @@ func listDirectly(ctx context.Context, c *session.Client, t target.Name, failure
 		return nil, failure
 	}
 	args := []string{"snapshots", "--json", "--no-lock", "--no-cache", "--tag=pool=" + pool}
-	if m != nil {
-		args = append(args, "--host="+m.GetSpec().GetSlot())
+	if slot != "" {
+		args = append(args, "--host="+slot)
 	}
 	listing, err := runRestic(ctx, r.Environment, args)
 	if err != nil {
@@ -109,7 +107,30 @@ func listDirectly(ctx context.Context, c *session.Client, t target.Name, failure
 		return nil, errs.New(errs.Conflict, "cannot ask a machine of pool %s, and cannot read its repository from here: %w", pool, err).
 			WithHint("%s", cmp.Or(directoryNote(r), hint))
 	}
-	return parseSnapshots(listing, r.Uid)
+	list, err := parseSnapshots(listing, r.Uid)
+	if err == nil && slot != "" && len(list.Snapshots) == 0 && errs.Is(errs.FromRPC(failure), errs.NotFound) {
+		return nil, failure // A name with neither a machine nor a snapshot is probably mistyped.
+	}
+	return list, err
+}
+
+// poolAndSlot returns what a target names. The slot need not have a machine, and is "" for a whole pool, which may have been deleted.
+func poolAndSlot(ctx context.Context, c *session.Client, t target.Name) (pool, slot string) {
+	if t.Kind == target.Pool {
+		return t.Name, ""
+	}
+	if m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: t.Name}); err == nil {
+		return m.GetSpec().GetPool(), m.GetSpec().GetSlot()
+	}
+	find := func(name string) *provisionrv1.Pool {
+		p, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name}) // If the servers fail, the caller's next request does too.
+		return p
+	}
+	pool, index := firewall.SplitSlot(t.Name)
+	if index > 0 && spec.BackedUp(find(pool).GetSpec()) && (t.Kind == target.Machine || find(t.Name) == nil) {
+		return pool, t.Name
+	}
+	return t.Name, ""
 }
 
 func runRestic(ctx context.Context, environment map[string]string, args []string) ([]byte, error) {

@@ -1,0 +1,70 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	apiclient "github.com/provisionr/provisionr/client"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+var errMissing = errs.New(errs.NotFound, "cannot find it")
+
+// scaledAway is a cluster whose pools ldap and ldap-2 have backups and no machines.
+type scaledAway struct{ grpc.ClientConnInterface }
+
+func (scaledAway) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
+	switch r := request.(type) {
+	case *provisionrv1.GetPoolRequest:
+		if r.Name == "ldap" || r.Name == "ldap-2" {
+			reply.(*provisionrv1.Pool).Spec = &provisionrv1.PoolSpec{Backups: &provisionrv1.Backups{}}
+			return nil
+		}
+	case *provisionrv1.RevealRepositoryRequest:
+		reply.(*provisionrv1.RevealRepositoryResponse).Environment = map[string]string{"RESTIC_REPOSITORY": "/" + r.Pool}
+		return nil
+	}
+	return errMissing
+}
+
+// echoingRestic lists one snapshot whose ID is the repository and the filters. The slot ldap-9 has none.
+const echoingRestic = `#!/bin/sh
+shift 4
+case "$*" in
+*ldap-9) echo '[]' ;;
+*) printf '[{"short_id": "%s"}]' "$RESTIC_REPOSITORY $*" ;;
+esac
+`
+
+func TestSlotIsListedWithoutItsMachine(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	if err := os.WriteFile(filepath.Join(dir, "restic"), []byte(echoingRestic), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	c, cluster := &session.Client{Client: &apiclient.Client{}}, scaledAway{}
+	c.Cluster, c.Pools = provisionrv1.NewClusterServiceClient(cluster), provisionrv1.NewPoolServiceClient(cluster)
+	c.Machines = provisionrv1.NewMachineServiceClient(cluster)
+	for name, want := range map[string]string{
+		"ldap-1":    "/ldap --tag=pool=ldap --host=ldap-1",
+		"ldap":      "/ldap --tag=pool=ldap",
+		"ldap-2":    "/ldap-2 --tag=pool=ldap-2",
+		"deleted-1": "/deleted-1 --tag=pool=deleted-1",
+	} {
+		list, err := listDirectly(t.Context(), c, target.Name{Name: name}, errMissing)
+		if all := list.GetSnapshots(); len(all) != 1 || all[0].Id != want {
+			t.Errorf("%s: got %v, want %q: %v", name, all, want, err)
+		}
+	}
+	if _, err := listDirectly(t.Context(), c, target.Name{Name: "ldap-9"}, errMissing); !errors.Is(err, errMissing) {
+		t.Errorf("a slot without snapshots: got %v, want %v", err, errMissing)
+	}
+}
