@@ -127,11 +127,29 @@ func (s *stored) checkPool(pool *provisionrv1.Pool, add note) {
 		add("endpoints-proven", "`verify` fails if a port in its endpoints listens only on localhost or IPv6, and a change that closes one halts",
 			"no machine leaves service; after the upgrade, run `provisionr verify "+pool.GetMetadata().GetName()+"`")
 	}
+	if s.level <= level040 && spec.BackedUp(p) {
+		checkBackups(p, add)
+	}
 	for _, u := range p.GetUsers() {
 		if s.level < level020 && strings.Contains(strings.Join(u.GetSudo(), ""), "*") {
 			add("sudo-wildcard", "a * in the sudo commands of "+u.GetName()+" matches anything but spaces and slashes, instead of only itself",
 				"write the arguments out if that allows too much")
 		}
+	}
+}
+
+func checkBackups(p *provisionrv1.PoolSpec, add note) {
+	runsInDrill := func(c *provisionrv1.Command) bool { return len(c.GetAfter()) == 0 && c.GetOncePer() != "pool" }
+	// A drill whose repository is a mounted directory keeps its network until it has the snapshot.
+	repository := p.GetBackups().GetRepository()
+	mounted := strings.HasPrefix(repository, "/") && repository != spec.LocalRepository
+	if !mounted && slices.ContainsFunc(p.GetCommands(), runsInDrill) {
+		add("drill-offline", "its commands have no network in a drill of its backups",
+			"if they download software, set backups.drill.onlineSetup after the upgrade")
+	}
+	if p.GetTtl() != nil {
+		add("ttl-last-backup", "its machines are backed up when its ttl ends, and stay if that fails and the data exists nowhere else",
+			"check that its backups work; `provisionr delete machine` removes a machine without a last backup")
 	}
 }
 
