@@ -36,7 +36,7 @@ func (s *clusterService) ResumeCluster(ctx context.Context, req *provisionrv1.Re
 const comparisonTime = 5 * time.Second
 
 // readAfterComparison reads the state, but first waits if a pool has just changed. A machine that is not yet known to match the change
-// would otherwise be taken back to the snapshot's configuration.
+// would otherwise be listed and treated as one that differs.
 func (s *clusterService) readAfterComparison(ctx context.Context) (*state.Snapshot, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil || snapshot.LastRestore() == nil {
@@ -62,7 +62,7 @@ func lastRecovery(s *state.Snapshot) *provisionrv1.Recovery {
 	return last
 }
 
-// visibleRecovery returns what the caller may see of a recovery, which may be nil. Only admins see users, tokens and keys.
+// visibleRecovery returns what the caller may see of a recovery, which may be nil. Only admins see users, tokens, keys and forgotten runs.
 func visibleRecovery(ctx context.Context, r *provisionrv1.Recovery) *provisionrv1.Recovery {
 	if r == nil || auth.CallerOf(ctx).GetRole() == provisionrv1.Role_ROLE_ADMIN {
 		return r

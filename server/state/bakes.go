@@ -7,6 +7,9 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// BakePrefix begins the ID of every baking machine, and of no machine of a pool.
+const BakePrefix = "b-"
+
 // Bake returns the bake whose machine has the id, or nil.
 func (s *Snapshot) Bake(id string) *raftlogv1.Bake {
 	return get[*raftlogv1.Bake](s, TableBakes, key(id))

@@ -18,7 +18,7 @@ func ofRecovery(cluster *provisionrv1.Cluster) (concerns []Concern) {
 		c := Concern{
 			State: "paused", Title: "The cluster was restored from a snapshot, and changes no machine until it resumes",
 			Detail: "Apply your newest manifests. It resumes by itself once nothing differs.",
-			Since:  recovery.GetStarted(), URL: "/cluster#recovery", Command: resumeCommand,
+			Since:  recovery.GetStarted(), URL: "/cluster#recovery", Command: resumeCommand + " --dry-run",
 		}
 		if !recovery.GetCompared() {
 			c.Detail = "Not all providers and agents have reported yet. " + c.Detail

@@ -16,3 +16,12 @@ func TestDifferencesAndReviewOutlastTheRecovery(t *testing.T) {
 		t.Errorf("concerns: %+v", got)
 	}
 }
+
+func TestARecoveryAdvisesADryRunAndShowsForgottenRuns(t *testing.T) {
+	got := ofRecovery(&provisionrv1.Cluster{Recovery: &provisionrv1.Recovery{
+		Differences: []*provisionrv1.RecoveryDifference{{Kind: "forgotten run", Name: "slow-1"}},
+	}})
+	if len(got) != 2 || got[0].Command != "provisionr cluster resume --dry-run" || !strings.Contains(got[1].Title, "slow-1") {
+		t.Errorf("concerns: %+v", got)
+	}
+}

@@ -24,7 +24,7 @@ func BeginRecovery(scratch *state.Store, before *state.Snapshot, caller *provisi
 	if before == nil {
 		begin.Review = shortened(accessToReview(saved))
 	} else {
-		begin.Revived = shortened(revivedAccess(before, saved))
+		begin.Revived = append(forgottenRuns(before, saved), shortened(revivedAccess(before, saved))...)
 		if err := keepAccessRevoked(scratch, before); err != nil || before.FeatureLevel() < state.LevelRecovery {
 			return err
 		}
@@ -115,6 +115,20 @@ func revivedAccess(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryD
 	for user := range saved.Users() {
 		if name := user.GetMetadata().GetName(); before.User(name) == nil {
 			add("user", name, "the user had been deleted, and is back but disabled; delete or apply it", "the user stays disabled")
+		}
+	}
+	return all
+}
+
+// forgottenRuns lists the unfinished runs that a snapshot lacks. Agents go on with the scripts that those have started.
+func forgottenRuns(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
+	for run := range before.ActiveRuns() {
+		if name := run.GetMetadata().GetName(); saved.Run(name).GetMetadata().GetUid() != run.GetMetadata().GetUid() {
+			all = append(all, &provisionrv1.RecoveryDifference{
+				Kind: "forgotten run", Name: name,
+				Message:  "it was unfinished and is not in the snapshot; a script that it has started may still be running, so check its machines",
+				OnResume: "nothing stops or waits for that script, and neither its remaining steps nor its undo steps run",
+			})
 		}
 	}
 	return all

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -66,5 +68,17 @@ func TestRecoveryRefusesDeletionsUntilResumed(t *testing.T) {
 	must(t, resume(restored.Fingerprint(store.Read())))
 	if s := store.Read(); s.Recovering() || len(s.Cluster().GetLastRecovery().GetReview()) != 1 {
 		t.Errorf("want a resumed cluster with a user to review, got %v", s.Cluster())
+	}
+}
+
+func TestRestoreNamesTheUnfinishedRunsThatItForgets(t *testing.T) {
+	run := func(name string, ended *timestamppb.Timestamp) *provisionrv1.WorkflowRun {
+		return &provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: name, Uid: name}, Ended: ended}
+	}
+	running := stateWith(t, run("saved-1", nil), run("ended-1", timestamppb.Now()), run("slow-1", nil))
+	s, _, err := prepared(t, running, stateWith(t, run("saved-1", nil)))
+	must(t, err)
+	if got := s.Cluster().GetRecovery().GetRevived(); len(got) != 1 || got[0].GetKind() != "forgotten run" || got[0].GetName() != "slow-1" {
+		t.Errorf("the restore names %v", got)
 	}
 }

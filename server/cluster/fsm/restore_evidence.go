@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,6 +14,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
 )
 
 // rememberRestore starts a new comparison of the state with providers and agents.
@@ -82,6 +84,8 @@ func (a *applier) recordListing(c *raftlogv1.RecordListing) *errs.Error {
 		u := proto.CloneOf(cmp.Or(a.UnknownInstance(id), &provisionrv1.UnknownInstance{Id: id, Provider: name}))
 		if a.Unaccounted(id) && u.GetProvider() == name {
 			u.Address = cmp.Or(clip(listed.GetAddress(), maxName), u.GetAddress())
+			// A baking machine holds nobody's data. It is listed only so that no other machine gets its address before it is gone.
+			u.Deleted = u.GetDeleted() || strings.HasPrefix(id, state.BakePrefix)
 			unknown = append(unknown, u)
 		}
 	}
@@ -156,6 +160,11 @@ func (a *applier) overruleComparisons() {
 		if a.Ahead(m) {
 			m = proto.CloneOf(m)
 			m.Status.Comparison.Overruled, m.Metadata.Version = true, a.version
+			if restored.SkipsToNewest(&a.Snapshot, m, m.Status.Comparison.GetDiffers()) {
+				pool := a.Pool(m.GetSpec().GetPool())
+				m.Status.Release = pool.GetMetadata().GetGeneration()
+				a.joinVpn(pool, m)
+			}
 			a.Put(m)
 		}
 	}

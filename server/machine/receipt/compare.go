@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"maps"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -49,9 +48,7 @@ func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cac
 		if err != nil {
 			return nil, err
 		}
-		// A machine that has left the snapshot's generation must not return to it on its way to one that a person has applied since.
-		appliedSince := s.CurrentRevision(pool).GetAt().AsTime().UnixNano() >= s.RestoreID()
-		if len(fromNewest) < len(differs) || appliedSince && slices.ContainsFunc(differs, partOfGeneration) {
+		if len(fromNewest) < len(differs) || restored.SkipsToNewest(s, m, differs) {
 			differs, c.Generation = fromNewest, newest
 		}
 	}
@@ -77,10 +74,6 @@ func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Re
 	return &raftlogv1.RecordMemberships{Id: m.GetMetadata().GetName(), Memberships: slices.Concat(recorded, lost)}
 }
 
-func partOfGeneration(part string) bool {
-	return part == partSpec || part == partLock || strings.HasPrefix(part, partSecret)
-}
-
 // differences returns the sorted names of the parts in which a compiler's state could take a machine back.
 func (n *Notary) differences(
 	s *state.Snapshot, m *provisionrv1.Machine, c *desired.Compiler, r *raftlogv1.Receipt, cached [][]byte,
@@ -104,11 +97,11 @@ func differencesFromCache(s *state.Snapshot, m *provisionrv1.Machine, c *desired
 		return nil, err
 	}
 	if !slices.ContainsFunc(cached, func(hash []byte) bool { return bytes.Equal(hash, compiled.PoolHash()) }) {
-		parts = append(parts, partSpec)
+		parts = append(parts, restored.PartSpec)
 	}
 	provider := m.GetSpec().GetProvider()
 	if len(s.LastRestore().GetUnknown()) > 0 || restored.CanList(s, provider) && !s.ListedSinceRestore(provider) {
-		parts = append(parts, partMembers)
+		parts = append(parts, restored.PartMembers)
 	}
 	return parts, nil
 }

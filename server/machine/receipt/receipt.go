@@ -15,6 +15,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
 )
 
 // Keys gives access to the cluster's keys.
@@ -23,17 +24,6 @@ type Keys interface {
 	MAC(purpose string, data []byte) ([]byte, error)
 	OpenSecret(*provisionrv1.Secret) ([]byte, error)
 }
-
-// The names of the parts of a configuration. People read them, and receipts store them, so they cannot be reworded.
-const (
-	partSpec     = "its spec"
-	partSettings = "its network settings or certificate authorities"
-	partLock     = "its package lock"
-	partSecret   = "the secret "
-	partMembers  = "the machines that it knows"
-	partVpn      = "its VPN peers"
-	partHold     = "its maintenance hold"
-)
 
 // Notary issues receipts and compares them with the state. It is safe for concurrent use.
 type Notary struct {
@@ -88,9 +78,12 @@ func (n *Notary) configuration(s *state.Snapshot, id string, compiler *desired.C
 		return nil, err
 	}
 	c := compiled.Configuration()
-	parts := map[string][]byte{partSpec: c.Spec, partSettings: c.Settings, partLock: []byte(c.Lock), partMembers: c.Members, partVpn: c.Vpn}
+	parts := map[string][]byte{
+		restored.PartSpec: c.Spec, restored.PartSettings: c.Settings, restored.PartLock: []byte(c.Lock),
+		restored.PartMembers: c.Members, restored.PartVpn: c.Vpn,
+	}
 	if s.Machine(id).GetStatus().GetHold() != nil {
-		parts[partHold] = []byte{1}
+		parts[restored.PartHold] = []byte{1}
 	}
 	for _, ref := range c.Secrets {
 		secret := s.SecretAt(ref.GetName(), ref.GetRevision())
@@ -101,7 +94,7 @@ func (n *Notary) configuration(s *state.Snapshot, id string, compiler *desired.C
 		if err != nil {
 			return nil, err
 		}
-		if parts[partSecret+ref.GetName()], err = n.keys.MAC("secret "+ref.GetName(), value); err != nil {
+		if parts[restored.PartSecret+ref.GetName()], err = n.keys.MAC("secret "+ref.GetName(), value); err != nil {
 			return nil, err
 		}
 	}

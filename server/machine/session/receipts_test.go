@@ -252,3 +252,41 @@ func TestRestoreKeepsAnUnknownInstance(t *testing.T) {
 	}
 	r.log.must(t, pause(""), reap)
 }
+
+func TestResumingBeforeTheNextComparisonSkipsTheRestoredGeneration(t *testing.T) {
+	r := startRestorable(t)
+	a := r.serving("m-a", "db", 1)
+	r.save()
+	r.applyPool("db", 1, "Europe/Rome")
+	has := r.update(a)
+	r.restore()
+	// The agent stays away, so that nothing compares it with the manifest that is applied next.
+	r.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordComparison{RecordComparison: &raftlogv1.RecordComparison{
+		Id: a.id, Comparison: &provisionrv1.Comparison{Restore: r.read().RestoreID(), Differs: []string{restored.PartSpec}},
+	}}})
+	r.applyPool("db", 1, "Europe/Rome")
+	if wanted := state.Wanted(r.read().Pool("db"), r.read().Machine(a.id)); wanted != 1 {
+		t.Fatalf("generation %d is released before the cluster resumes", wanted)
+	}
+	r.resume()
+	a.mustConnect(r.member)
+	if got := a.hearDesired(); !bytes.Equal(got.GetHash(), has.GetHash()) {
+		t.Errorf("the machine's first state, of generation %d, is not the one that it has", got.GetPoolGeneration())
+	}
+}
+
+func TestRestoreGivesUpABakingMachine(t *testing.T) {
+	r := startRestorable(t)
+	r.save()
+	r.restore("b-a")
+	all, _ := restored.Differences(r.read())
+	if slices.ContainsFunc(all, func(d *provisionrv1.RecoveryDifference) bool { return d.GetName() == "b-a" }) {
+		t.Errorf("it holds up the recovery: %v", all)
+	}
+	if r.read().UnknownInstance("b-a") == nil {
+		t.Error("nothing reserves its address")
+	}
+	r.resume()
+	reap := &raftlogv1.DeleteInstance{Id: "b-a", Provider: "local"}
+	r.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: reap}})
+}

@@ -54,7 +54,7 @@ func (t *site) anyMachine(s *state.Snapshot, meets func(*provisionrv1.Machine) b
 
 // begin commits a bake, whose launch request so far only claims an address.
 func (t *site) begin(ctx context.Context, s *state.Snapshot, r *recipe.Recipe, previous *raftlogv1.Bake) (err error) {
-	id, network := "b-"+strings.ToLower(rand.Text()[:16]), s.NetworkOf(r.Pool)
+	id, network := state.BakePrefix+strings.ToLower(rand.Text()[:16]), s.NetworkOf(r.Pool)
 	b := &raftlogv1.Bake{
 		Id: id, Provider: t.name, Key: r.Key, Pool: r.Pool.GetMetadata().GetName(), Phase: raftlogv1.Bake_PHASE_INSTALLING,
 		Launch: &provisionrv1.LaunchRequest{MachineId: id, Network: network.GetMetadata().GetName()},

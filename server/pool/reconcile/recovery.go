@@ -108,7 +108,7 @@ func restoredRuns(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 	return all
 }
 
-// stillRevived returns the revived users and keys that nobody has dealt with since the restore.
+// stillRevived returns the revived users and keys that nobody has dealt with since the restore, and all forgotten runs.
 func stillRevived(s *state.Snapshot) []*provisionrv1.RecoveryDifference {
 	deletedOrApplied := func(m *provisionrv1.Metadata) bool {
 		return m == nil || m.GetVersion().GetIncarnation() == s.Cluster().GetIncarnation()

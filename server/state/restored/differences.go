@@ -5,7 +5,6 @@ package restored
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/status/findings"
@@ -30,8 +29,7 @@ func Differences(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference, com
 	}
 	for m := range s.Machines() {
 		if s.Ahead(m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			message := "it keeps its configuration, which differs from the restored one in " +
-				strings.Join(m.GetStatus().GetComparison().GetDiffers(), ", ") + "; apply your current manifests and set changed secrets again"
+			message := describeParts(m.GetStatus().GetComparison().GetDiffers())
 			all = append(all, ofMachine(m, message, "it gets the configuration that the servers have, which may restart its services"))
 		}
 	}

@@ -105,3 +105,11 @@ func TestANarrowScreenCutsNoSentence(t *testing.T) {
 	s.poolTable([]poolLine{{Name: "ci", Message: long}, {Name: "web", Message: "short"}})
 	contains(t, out.String(), "why:  "+long, "next: "+long, "\n    "+long+"\n  web ", " short\n")
 }
+
+func TestAConcernWithoutACommandHasNoLineForIt(t *testing.T) {
+	var b strings.Builder
+	screen{Writer: &b}.concerns([]item{{Title: "After the restore: slot db-1", Detail: "it has no machine"}})
+	if !strings.HasSuffix(b.String(), "why:  it has no machine\n") {
+		t.Errorf("got:\n%s", &b)
+	}
+}

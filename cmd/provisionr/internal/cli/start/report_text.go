@@ -77,12 +77,11 @@ func (s screen) concerns(items []item) {
 				style = render.Yellow
 			}
 			fmt.Fprintf(s, "  %s%s\n", style.Paint(render.Clean(i.Title), s.colour), i.age())
-			for _, line := range [][2]string{{"why: ", i.Detail}, {"next:", i.Next}} {
+			for _, line := range [][2]string{{"why: ", i.Detail}, {"next:", i.Next}, {"run: ", i.Command}} {
 				if line[1] != "" {
 					fmt.Fprintf(s, "    %s %s\n", line[0], render.Clean(line[1]))
 				}
 			}
-			fmt.Fprintf(s, "    run:  %s\n", render.Clean(i.Command))
 		}
 	})
 }

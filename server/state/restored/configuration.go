@@ -1,0 +1,44 @@
+package restored
+
+import (
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// The names of the parts of a configuration. People read them, and receipts store them, so they cannot be reworded.
+const (
+	PartSpec     = "its spec"
+	PartSettings = "its network settings or certificate authorities"
+	PartLock     = "its package lock"
+	PartSecret   = "the secret "
+	PartMembers  = "the machines that it knows"
+	PartVpn      = "its VPN peers"
+	PartHold     = "its maintenance hold"
+)
+
+// SkipsToNewest reports whether a machine that differs in these parts must get its pool's newest generation without waiting for its wave.
+// A machine that has left the snapshot's generation must not return to it on its way to one that a person has applied since the restore.
+func SkipsToNewest(s *state.Snapshot, m *provisionrv1.Machine, differs []string) bool {
+	pool := s.Pool(m.GetSpec().GetPool())
+	if pool == nil || state.Wanted(pool, m) == pool.GetMetadata().GetGeneration() {
+		return false
+	}
+	appliedSince := s.CurrentRevision(pool).GetAt().AsTime().UnixNano() >= s.RestoreID()
+	return appliedSince && slices.ContainsFunc(differs, partOfGeneration)
+}
+
+func partOfGeneration(part string) bool {
+	return part == PartSpec || part == PartLock || strings.HasPrefix(part, PartSecret)
+}
+
+// describeParts says in which parts a machine's configuration differs, and what a person can do about it.
+func describeParts(differs []string) string {
+	advice := "apply your current manifests and set changed secrets again"
+	if slices.Equal(differs, []string{PartMembers}) {
+		advice = "this comes from other machines, so deal with any other differences first"
+	}
+	return "it keeps its configuration, which differs from the restored one in " + strings.Join(differs, ", ") + "; " + advice
+}
