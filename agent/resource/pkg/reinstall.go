@@ -116,7 +116,7 @@ func (r *reinstaller) offered(ctx context.Context, damage []shipped.Damage) erro
 		return err
 	}
 	return errs.New(errs.NotFound, "%s, and no repository offers version %s to restore it from", damage[0], damage[0].Version).
-		WithHint("give the package a version that is on offer, or keep the change with: dpkg-divert --no-rename %s", damage[0].Path)
+		WithHint("give the package a version that is on offer, or keep the change with `dpkg-divert --no-rename %s`", damage[0].Path)
 }
 
 // Interrupts implements converge.Interrupting.

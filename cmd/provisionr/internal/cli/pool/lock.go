@@ -36,7 +36,7 @@ func newLockShow(o *session.Options) *cobra.Command {
 	var output render.Output
 	var generation uint64
 	cmd := &cobra.Command{
-		Use:   "show POOL|ID",
+		Use:   "show POOL-OR-ID",
 		Short: "Print a package lock, with one package on each line",
 		Long: `Print a pool's package lock, or the lock with an ID. The text reads well in a diff.
 

@@ -16,7 +16,7 @@ import (
 
 func newLockExport(o *session.Options) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "export POOL|ID FILE",
+		Use:     "export POOL-OR-ID FILE",
 		Short:   "Save a package lock with its packages, downloads and signed indexes, for another cluster",
 		Example: "  provisionr lock export web web-lock.tar",
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
