@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -58,6 +59,17 @@ func undo(ctx context.Context, h *host.Host, why string, pause time.Duration) (*
 	return p, r.recordVerdict(p, &Rejected{Fingerprint: p.Fingerprint, Why: why, Until: time.Now().Add(pause)})
 }
 
+var (
+	removalCommand = regexp.MustCompile(`^(ip (route|address|link) del|systemctl stop )`)
+	absenceMessage = regexp.MustCompile(`No such process|Address not found|Cannot assign requested address|Cannot find device|not loaded`)
+)
+
+// nothingToRemove reports whether a command failed only because the route, address, interface or unit that it removes does not exist.
+// That is normal when the change failed halfway, when the machine has rebooted, and when the undo is repeated.
+func nothingToRemove(argv []string, stderr string) bool {
+	return removalCommand.MatchString(strings.Join(argv, " ")) && absenceMessage.MatchString(stderr)
+}
+
 // revert restores files and then runs commands, continuing past failures.
 func revert(ctx context.Context, h *host.Host, u converge.Undo) error {
 	var failed []error
@@ -75,7 +87,7 @@ func revert(ctx context.Context, h *host.Host, u converge.Undo) error {
 			continue
 		}
 		r, err := h.Commands.Run(ctx, host.Command{Path: argv[0], Args: argv[1:], Timeout: commandTimeout})
-		if err == nil && r.Exit != 0 {
+		if err == nil && r.Exit != 0 && !nothingToRemove(argv, string(r.Stderr)) {
 			err = fmt.Errorf("%s: exit %d: %s", strings.Join(argv, " "), r.Exit, strings.TrimSpace(string(r.Stderr)))
 		}
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
@@ -101,5 +102,30 @@ func TestCorruptRecordBlocksNoChange(t *testing.T) {
 		if status := ReadStatus(&w.host); w.content() != "changed" || len(status.Confirmed) != 1 {
 			t.Errorf("with a corrupt %s, the rules are %q and the status is %+v", path, w.content(), status)
 		}
+	}
+}
+
+func TestUndoAcceptsThatSomethingWasNeverCreated(t *testing.T) {
+	for _, tt := range []struct {
+		name, command, stderr string
+		wantError             bool
+	}{
+		{"missing route", "ip route del 10.0.0.0/8 dev eth0", "RTNETLINK answers: No such process", false},
+		{"missing address", "ip address del 10.0.0.1/8 dev eth0", "Error: ipv4: Address not found.", false},
+		{"missing interface", "ip link delete dev wg0", `Cannot find device "wg0"`, false},
+		{"missing unit", "systemctl stop vpn.service", "Failed to stop vpn.service: Unit vpn.service not loaded.", false},
+		{"refused removal", "ip link delete dev wg0", "RTNETLINK answers: Operation not permitted", true},
+		{"route that cannot come back", "ip route replace 10.0.0.0/8 dev eth0", `Cannot find device "eth0"`, true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			h, commands, _ := hosttest.New(t)
+			commands.On(tt.command, func(hosttest.Call) (host.Result, error) {
+				return host.Result{Exit: 2, Stderr: []byte(tt.stderr)}, nil
+			})
+			err := revert(t.Context(), &h, converge.Undo{Commands: [][]string{strings.Fields(tt.command)}})
+			if (err != nil) != tt.wantError {
+				t.Errorf("the undo returned %v, want an error: %v", err, tt.wantError)
+			}
+		})
 	}
 }

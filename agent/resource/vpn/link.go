@@ -175,10 +175,10 @@ func (n *linkChange) undo() [][]string {
 		all = append(all, []string{"ip", "link", "set", "dev", Link, "mtu", strconv.Itoa(n.link.MTU)})
 	}
 	for _, a := range n.oldAddresses {
-		address("add", a.Prefix)
+		address("replace", a.Prefix)
 	}
 	for _, r := range n.oldRoutes {
-		route("add", r)
+		route("replace", r)
 	}
 	return all
 }
