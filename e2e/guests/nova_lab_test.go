@@ -49,7 +49,7 @@ func startNovaLab(w *world) *novaLab {
 	l.addImage(image)
 	l.awaitMention(novaURL+"/os-hypervisors/detail", "QEMU")
 	l.awaitMention(neutronURL+"/agents", "neutron-linuxbridge-agent")
-	l.awaitMention(neutronURL+"/agents", "neutron-dhcp-agent")
+	l.awaitDHCPAgent()
 	l.post(novaURL+"/flavors", `{"flavor": {"name": "m1.guest", "vcpus": 1, "ram": 1024, "disk": 10}}`)
 	network := l.post(neutronURL+"/networks", `{"network": {"name": "private", "shared": true, "mtu": 1450,
 		"provider:network_type": "flat", "provider:physical_network": "machines"}}`).Network.ID
@@ -152,6 +152,19 @@ func (l *novaLab) awaitMention(url, word string) {
 		if time.Now().After(deadline) {
 			l.t.Fatalf("%s does not list %s", url, word)
 		}
+	}
+}
+
+// awaitDHCPAgent waits until the DHCP agent takes messages. The API lists it earlier, but it misses a network that is created then,
+// and no server on that network ever starts.
+func (l *novaLab) awaitDHCPAgent() {
+	started := pollUntil(clusterPatience, func() bool {
+		log, err := os.ReadFile(l.files + "/log/neutron.log")
+		l.check(err)
+		return strings.Contains(string(log), "DHCP agent started")
+	})
+	if !started {
+		l.t.Fatal("Neutron's DHCP agent did not start")
 	}
 }
 
