@@ -7,18 +7,28 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+	"time"
 
 	"github.com/miekg/dns"
 
 	"github.com/provisionr/provisionr/internal/machine/ntp"
 )
 
+const (
+	// packageProxy is an HTTP proxy that leads only to the mirror.
+	packageProxy = internetAddress + ":3142"
+	// wrongClockAddress has a time server that is a minute ahead.
+	wrongClockAddress = "198.51.100.9"
+)
+
 // startInternet serves what a Debian machine expects of the internet: names, time and packages.
 func (w *world) startInternet() {
 	w.addAddress(internetAddress)
+	w.addAddress(wrongClockAddress)
 	w.addName("mirror.example.org", internetAddress)
 	w.makeMirror()
 	files := http.StripPrefix("/debian", http.FileServer(http.Dir(w.mirror())))
+	w.serve(packageProxy, files)
 	w.serve(internetAddress+":80", http.HandlerFunc(func(response http.ResponseWriter, r *http.Request) {
 		address, _, _ := net.SplitHostPort(r.RemoteAddr)
 		if g := w.guestAt(address); g != nil {
@@ -44,7 +54,11 @@ func (w *world) addAddress(address string) {
 	tcp, err := net.Listen("tcp4", address+":53")
 	w.check(err)
 	w.t.Cleanup(func() { clock.Close(); udp.Close(); tcp.Close() })
-	go new(ntp.Responder).Serve(w.t.Context(), clock)
+	var timeServer ntp.Responder
+	if address == wrongClockAddress {
+		timeServer.Offset = time.Minute
+	}
+	go timeServer.Serve(w.t.Context(), clock)
 	go dns.ActivateAndServe(nil, udp, dns.HandlerFunc(w.answerName))
 	go dns.ActivateAndServe(tcp, nil, dns.HandlerFunc(w.answerName))
 }

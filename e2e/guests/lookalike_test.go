@@ -12,8 +12,16 @@ import (
 	"time"
 )
 
-// lookalikePool changes the machine's network, and lets it reach nothing but the package mirror.
+// lookalikePool changes the machine's network. Its egress rules name neither the package proxy nor the metadata service, so both
+// must be exempt from them.
 const lookalikePool = `
+apiVersion: provisionr/v1
+kind: Network
+metadata: {name: aws}
+spec:
+  provider: aws
+  httpProxy: http://` + packageProxy + `
+---
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: app}
@@ -29,7 +37,7 @@ spec:
     routes: [{to: 192.0.2.128/25, via: 172.31.0.1}]
   firewall:
     rules: [{name: web, ports: ["8080"], from: [any]}]
-    egress: [{name: mirror, ports: ["80"], to: [` + internetAddress + `/32]}]
+    egress: [{name: https, ports: ["443"], to: [any]}]
   ntp: {servers: [` + internetAddress + `]}
   osPolicy: {reboot: coordinated}
 `
