@@ -40,9 +40,6 @@ const (
 	BakePath = "/boot/v1/bake/"
 )
 
-// hostKeyTypes is the line of user-data that says which SSH host keys cloud-init generates.
-const hostKeyTypes = "ssh_genkeytypes: [ed25519]\n"
-
 //go:embed bootstrap.sh
 var bootstrapScript string
 
@@ -81,7 +78,7 @@ func Render(s Seed) ([]byte, error) {
 	b.WriteString("fqdn: '" + s.FQDN + "'\n")
 	// The agent owns /etc/hosts and the accounts; generating locales and RSA keys costs seconds. The schema of cloud-init 22
 	// accepts only a string as the locale.
-	b.WriteString("manage_etc_hosts: false\nlocale: 'false'\n" + hostKeyTypes)
+	b.WriteString("manage_etc_hosts: false\nlocale: 'false'\n" + settingsFor(s.ProviderKind))
 	b.WriteString("package_update: false\npackage_upgrade: false\n")
 	b.WriteString("write_files:\n")
 	for _, f := range files {

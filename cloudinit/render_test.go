@@ -93,6 +93,17 @@ func TestRenderGolden(t *testing.T) {
 	}
 }
 
+func renderFor(t *testing.T, providerKind string) []byte {
+	t.Helper()
+	s := seed()
+	s.ProviderKind = providerKind
+	userData, err := cloudinit.Render(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return userData
+}
+
 func TestNovasEphemeralDiskIsMountedByItsLabel(t *testing.T) {
 	userData, err := cloudinit.Render(seed())
 	if err != nil {
@@ -100,7 +111,7 @@ func TestNovasEphemeralDiskIsMountedByItsLabel(t *testing.T) {
 	}
 	want := parse(t, userData)
 	want.DeviceAliases = map[string]string{"ephemeral0": "/dev/disk/by-label/ephemeral0"}
-	if diff := cmp.Diff(want, parse(t, cloudinit.ForNova(userData))); diff != "" {
+	if diff := cmp.Diff(want, parse(t, renderFor(t, "openstack"))); diff != "" {
 		t.Errorf("user-data (-want +got):\n%s", diff)
 	}
 }
@@ -112,7 +123,7 @@ func TestWaagentGetsAnRSAKeyAndTheShortName(t *testing.T) {
 	}
 	want := parse(t, userData)
 	want.SSHGenKeyTypes, want.PreferFQDN = []string{"ed25519", "rsa"}, new(false)
-	if diff := cmp.Diff(want, parse(t, cloudinit.ForWaagent(userData))); diff != "" {
+	if diff := cmp.Diff(want, parse(t, renderFor(t, "azure"))); diff != "" {
 		t.Errorf("user-data (-want +got):\n%s", diff)
 	}
 }

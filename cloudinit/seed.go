@@ -29,6 +29,8 @@ type Seed struct {
 	APIEndpoints, AgentEndpoints []string
 	// AgentSHA256 is the hexadecimal hash of the agent by GOARCH: amd64, arm64 or both.
 	AgentSHA256 map[string]string
+	// ProviderKind, such as azure, selects the settings that one cloud needs. It may be empty.
+	ProviderKind string
 	// Bake has the machine bake an image instead of joining.
 	Bake bool
 	// Address, if set, makes the script of [Adopt] warn on a host that lacks it.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
@@ -39,7 +40,9 @@ func (q *inquiry) userData(network *provisionrv1.Network, c provider.Capabilitie
 	if c.Adopted || c.UserDataLimit == 0 {
 		return
 	}
-	data, err := cloudinit.Render(seedOf(seed, q.snapshot, q.pool))
+	longest := seedOf(seed, q.snapshot, q.pool)
+	longest.ProviderKind = spec.ProviderKind(q.after.Provider(state.ProviderName(q.pool)))
+	data, err := cloudinit.Render(longest)
 	switch {
 	case err != nil:
 		q.fail(errs.Invalid, "%s", err)

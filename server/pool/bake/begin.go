@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/machine/boot"
@@ -179,6 +180,6 @@ func (t *site) userData(request *provisionrv1.LaunchRequest) ([]byte, error) {
 		return nil, err
 	}
 	seed := boot.Seed(request, token, beacon)
-	seed.Bake = true
+	seed.Bake, seed.ProviderKind = true, spec.ProviderKind(t.Store.Read().Provider(t.name))
 	return cloudinit.Render(seed)
 }

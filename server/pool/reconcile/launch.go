@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/machine/boot"
@@ -66,7 +67,7 @@ func launchRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv
 }
 
 // userData renders the user-data of a committed request. Every member renders the same bytes.
-func userData(request *provisionrv1.LaunchRequest, tokens Tokens, limit int) ([]byte, error) {
+func userData(request *provisionrv1.LaunchRequest, at *provisionrv1.Provider, tokens Tokens, limit int) ([]byte, error) {
 	join, err := tokens.MachineToken(request.GetMachineId(), request.GetAttempt())
 	if err != nil {
 		return nil, errs.New(errs.Unavailable, "cannot derive the join token of %s: %w", request.GetMachineId(), err)
@@ -75,7 +76,9 @@ func userData(request *provisionrv1.LaunchRequest, tokens Tokens, limit int) ([]
 	if err != nil {
 		return nil, errs.New(errs.Unavailable, "cannot derive the beacon token of %s: %w", request.GetMachineId(), err)
 	}
-	data, err := cloudinit.Render(boot.Seed(request, join, beacon))
+	seed := boot.Seed(request, join, beacon)
+	seed.ProviderKind = spec.ProviderKind(at)
+	data, err := cloudinit.Render(seed)
 	if err != nil {
 		return nil, provider.Errorf(provider.Invalid, "cannot launch %s: %w", request.GetMachineId(), err)
 	}
@@ -110,7 +113,8 @@ func (c caller) launch(ctx context.Context, a planner.Action) result {
 		timeToBoot *= emulatedBootFactor
 	}
 	var instance provider.Instance
-	data, err := userData(m.GetStatus().GetLaunch(), c.Tokens, c.capabilities.UserDataLimit)
+	at := c.Store.Read().Provider(m.GetSpec().GetProvider())
+	data, err := userData(m.GetStatus().GetLaunch(), at, c.Tokens, c.capabilities.UserDataLimit)
 	if err == nil {
 		c.Hook("launch.before")
 		end := c.TraceLaunch(ctx, m)

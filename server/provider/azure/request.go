@@ -10,7 +10,6 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/compute/armcompute/v9"
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/network/armnetwork/v8"
 
-	"github.com/provisionr/provisionr/cloudinit"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -30,7 +29,7 @@ func (p *Provider) vmRequest(launch provider.LaunchRequest, interfaceID string) 
 	r, choice := launch.Request, launch.Request.GetChoice()
 	tags := provider.MachineTags(r)
 	tags[tagAttempt] = strconv.Itoa(int(r.GetAttempt()))
-	customData := base64.StdEncoding.EncodeToString(cloudinit.ForWaagent(launch.UserData))
+	customData := base64.StdEncoding.EncodeToString(launch.UserData)
 	properties := &armcompute.VirtualMachineProperties{
 		HardwareProfile: &armcompute.HardwareProfile{VMSize: new(armcompute.VirtualMachineSizeTypes(choice.GetType()))},
 		StorageProfile:  storageProfile(r),

@@ -14,7 +14,6 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
 
-	"github.com/provisionr/provisionr/cloudinit"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/driver"
@@ -193,7 +192,7 @@ func (s *session) serverBody(request provider.LaunchRequest, portID string) (ser
 		Name: serverName(r), ImageRef: choice.GetImage(), FlavorRef: choice.GetType(), AvailabilityZone: choice.GetZone(),
 		Networks: []servers.Network{{Port: portID}}, Metadata: s.metadata(r), ConfigDrive: new(true),
 		// Encode here, because gophercloud skips data that happens to look like base64.
-		UserData: []byte(base64.StdEncoding.EncodeToString(cloudinit.ForNova(request.UserData))),
+		UserData: []byte(base64.StdEncoding.EncodeToString(request.UserData)),
 	}
 	if s.tags {
 		opts.Tags = s.machineTags(r)
