@@ -1,7 +1,9 @@
 package network
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"net/netip"
 	"slices"
 	"strings"
@@ -211,8 +213,30 @@ func (c change) apply(link int, placed []route) error {
 			add = rtnl.ReplaceRoute
 		}
 		if err := add(r.on(link)); err != nil {
-			return errs.New(errs.Conflict, "%w", err).WithHint("check that %s is a neighbour on the machine's own interface, and no other route to %s has metric %d", r.Via, r.To, r.Metric)
+			addresses, _ := rtnl.Addresses() // They only improve the message.
+			return r.refusal(err, link, addresses)
 		}
 	}
 	return nil
+}
+
+// refusal explains why the kernel has refused the route on an interface. The message has the remedy, because reports may omit hints.
+func (r route) refusal(err error, link int, addresses []rtnl.Address) error {
+	var subnets []string
+	reachable := false
+	for _, a := range addresses {
+		if a.Link != link {
+			continue
+		}
+		reachable = reachable || a.Prefix.Contains(r.Via)
+		if subnet := a.Prefix.Masked().String(); !a.Prefix.Addr().IsLinkLocalUnicast() && !slices.Contains(subnets, subnet) {
+			subnets = append(subnets, subnet)
+		}
+	}
+	if !reachable && len(subnets) > 0 && !errors.Is(err, fs.ErrExist) {
+		return errs.New(errs.Conflict, "%w: gateway %s is outside the machine's subnets (%s): set via in networking.routes to an address inside them",
+			err, r.Via, strings.Join(subnets, ", "))
+	}
+	return errs.New(errs.Conflict, "%w", err).
+		WithHint("check that %s is a neighbour on the machine's own interface, and no other route to %s has metric %d", r.Via, r.To, r.Metric)
 }

@@ -1,7 +1,9 @@
 package network
 
 import (
+	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/e2e/support/need"
+	"github.com/provisionr/provisionr/internal/machine/rtnl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -143,5 +146,15 @@ func TestOnlyAReplacedRouteIsTakenBack(t *testing.T) {
 	for _, other := range []string{"10.9.0.0/16 via 10.0.0.5", "blackhole 10.9.0.0/16"} {
 		sh(t, "ip route replace "+other)
 		settle(t, &h, n, "+route 10.9.0.0/16 via 10.0.0.9")
+	}
+}
+
+func TestRefusedRouteNamesAGatewayOutsideTheSubnets(t *testing.T) {
+	addresses := []rtnl.Address{{Link: 2, Prefix: netip.MustParsePrefix("10.0.0.4/24")}, {Link: 3, Prefix: netip.MustParsePrefix("10.8.0.4/24")}}
+	for via, outside := range map[string]bool{"10.8.0.1": true, "10.0.0.1": false} {
+		err := route{Via: netip.MustParseAddr(via)}.refusal(errors.New("refused"), 2, addresses)
+		if strings.Contains(err.Error(), via+" is outside the machine's subnets (10.0.0.0/24)") != outside {
+			t.Errorf("via %s: %v", via, err)
+		}
 	}
 }
