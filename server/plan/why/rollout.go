@@ -143,7 +143,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 	m, s, generation := slot.Holder, slot.Holder.GetStatus(), p.GetMetadata().GetGeneration()
 	out := &provisionrv1.RolloutMachine{
 		Machine: slot.Name, Id: m.GetMetadata().GetName(), Wanted: slot.Wanted, Proven: s.GetProvenGeneration(), Since: s.GetSince(),
-		Failure: slot.Failure, Deadline: slot.Turn.GetDeadline(),
+		Failure: slot.Failure, Deadline: poolview.TurnDeadline(p, slot.Turn),
 	}
 	said := cmp.Or(findings.Line(slot.Failure), s.GetAgent().GetMessage())
 	starting := slot.StartsUntil(p, now)

@@ -84,7 +84,7 @@ func (r *slotRecord) progresses(p *provisionrv1.Pool, now time.Time) bool {
 	}
 	return slices.ContainsFunc(r.machines, func(m *provisionrv1.Machine) bool {
 		status := m.GetStatus()
-		hasTime := ahead(status.GetDeadline()) || ahead(status.GetTurn().GetDeadline()) || ahead(status.GetReboot().GetDeadline())
+		hasTime := ahead(status.GetDeadline()) || ahead(TurnDeadline(p, status.GetTurn())) || ahead(status.GetReboot().GetDeadline())
 		return recent(now, status.GetSince()) || recent(now, status.GetProvenAt()) || hasTime && !(m == r.Holder && r.Fails())
 	})
 }
@@ -109,13 +109,22 @@ func Deadline(policy *provisionrv1.RolloutPolicy) time.Duration {
 	return 10 * time.Minute
 }
 
+// TurnDeadline returns when a turn is overdue, or nil without one. An undo, a retry or a new generation gives a turn its full time again.
+func TurnDeadline(p *provisionrv1.Pool, turn *provisionrv1.Turn) *timestamppb.Timestamp {
+	renewed := p.GetRollout().GetSince().AsTime().Add(Deadline(p.GetSpec().GetRollout()))
+	if turn.GetDeadline() != nil && renewed.After(turn.GetDeadline().AsTime()) {
+		return timestamppb.New(renewed)
+	}
+	return turn.GetDeadline()
+}
+
 // StartsUntil returns until when a machine may take to come up with a change, or nil if that is not what it is doing.
 func (s Slot) StartsUntil(p *provisionrv1.Pool, now time.Time) *timestamppb.Timestamp {
 	r, since := p.GetRollout(), s.Failure.GetSince().AsTime()
 	if s.Failure == nil || SeverityOf(s.Failure) != Starting || !s.Served || r.GetHalted() != "" {
 		return nil
 	}
-	deadline := s.Turn.GetDeadline()
+	deadline := TurnDeadline(p, s.Turn)
 	if deadline == nil && s.Proven != s.Wanted && since.After(r.GetSince().AsTime()) {
 		deadline = timestamppb.New(since.Add(Deadline(p.GetSpec().GetRollout())))
 	}

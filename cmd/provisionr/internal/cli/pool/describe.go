@@ -272,6 +272,9 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 	d.Field("vpn address", s.GetVpnAddress())
 	d.Field("provider", m.GetSpec().GetProvider())
 	d.Field("provider id", s.GetProviderId())
+	choice := s.GetLaunch().GetChoice()
+	d.Field("type", cmp.Or(choice.GetTypeName(), choice.GetType()))
+	d.Field("zone", choice.GetZone())
 	for _, in := range s.GetLoadBalancers() {
 		d.Field("load balancer", in.GetGroup().GetName()+": "+findings.Membership(in))
 	}

@@ -80,6 +80,9 @@ func (w *steps) newTurns(now scene) (out []string) {
 			case "proven":
 				delete(w.turns, m.GetId())
 				if turn {
+					if since := r.GetSince().AsTime(); since.After(began) {
+						began = since // The turn began with an earlier generation.
+					}
 					out = append(out, fmt.Sprintf("%s has generation %d, proven after %s", m.GetMachine(), r.GetGeneration(), max(time.Since(began), 0).Round(time.Second)))
 				} else if before != "" && before != "changing" {
 					out = append(out, fmt.Sprintf("%s has generation %d", m.GetMachine(), r.GetGeneration()))
