@@ -75,7 +75,7 @@ func (s *manifestService) describe(ctx context.Context, snapshot *state.Snapshot
 	s.warnOfUninstallable(ctx, p)
 	for _, c := range p.Changes {
 		if c.GetKind() == "Pool" {
-			c.Outlook = append(c.Outlook, recipe.Changes(snapshot, p.After, c.GetName())...)
+			c.Outlook = append(c.Outlook, recipe.Changes(snapshot, p.After, c.GetName(), p.CannotBake[c.GetName()])...)
 		}
 	}
 	resp := planAt(snapshot)

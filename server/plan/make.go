@@ -52,6 +52,8 @@ type Plan struct {
 	Losses []Loss
 	// Refused is the state machine's refusal. Rejected is that of a provider, or for want of a route, which Changes also tells.
 	Refused, Rejected error
+	// CannotBake says, by pool and then by provider, why the provider would refuse to bake the pool's image.
+	CannotBake map[string]map[string]string
 
 	// reported are the losses that providers told of.
 	reported []string

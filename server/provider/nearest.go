@@ -23,6 +23,14 @@ func Suggest(name string, candidates []string) string {
 	return ""
 }
 
+// SuggestOrList is [Suggest] for a short list of candidates, all of which it names if none resembles the name.
+func SuggestOrList(name string, candidates []string) string {
+	if len(candidates) == 0 {
+		return "; there are none to choose from"
+	}
+	return cmp.Or(Suggest(name, candidates), "; choose from "+strings.Join(candidates, ", "))
+}
+
 // Nearest returns up to n candidates that resemble name, best first: those that differ only in case, then prefixes and substrings,
 // then those within a few edits. Ties are sorted by name. The result may be empty.
 func Nearest(name string, candidates []string, n int) []string {

@@ -4,12 +4,17 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // offeredTypes is how many types a wish gets that names none.
 const offeredTypes = 3
+
+// ExtraTemporaryDisk is the key in Choice.extra of the path at which cloud-init mounts a disk that comes with the machine type.
+const ExtraTemporaryDisk = "temporary_disk"
 
 // MachineType is an entry of a cloud's catalogue.
 type MachineType struct {
@@ -57,8 +62,7 @@ func FirstTypes(all []MachineType, h *provisionrv1.Hardware) ([]MachineType, err
 	}
 	picked = slices.DeleteFunc(slices.Clone(all), func(t MachineType) bool { return t.Special || t.unfit(h) != "" })
 	if len(picked) == 0 {
-		return nil, Errorf(Invalid, "no general machine type for %s has %d processors and %d MiB and suits the pool: ask for less, or set hardware.types",
-			Architecture(h), h.GetCpus(), h.GetMemoryMib())
+		return nil, Errorf(Invalid, "no general machine type for %s %s: ask for less, or set hardware.types", Architecture(h), demands(h))
 	}
 	return picked[:min(offeredTypes, len(picked))], nil
 }
@@ -71,4 +75,19 @@ func (t MachineType) unfit(h *provisionrv1.Hardware) string {
 		return fmt.Sprintf("it has %d processors and %d MiB, less than the pool requests", t.CPUs, t.MemoryMiB)
 	}
 	return t.Unfit
+}
+
+// demands says what a type must do, leaving out the sizes that the pool does not set.
+func demands(h *provisionrv1.Hardware) string {
+	var sizes []string
+	if h.GetCpus() > 0 {
+		sizes = append(sizes, text.Count(int(h.GetCpus()), "processor"))
+	}
+	if h.GetMemoryMib() > 0 {
+		sizes = append(sizes, fmt.Sprintf("%d MiB", h.GetMemoryMib()))
+	}
+	if len(sizes) == 0 {
+		return "suits the pool"
+	}
+	return "has " + strings.Join(sizes, " and ") + " and suits the pool"
 }

@@ -26,7 +26,7 @@ func TestPickTypes(t *testing.T) {
 		{&provisionrv1.Hardware{Types: []string{"gpu", "small"}}, "gpu small"},
 		{&provisionrv1.Hardware{Types: []string{"smal"}}, `there is no machine type "smal"; nearest: small`},
 		{&provisionrv1.Hardware{Types: []string{"old"}}, "machine type old is not suitable: it cannot boot the image"},
-		{&provisionrv1.Hardware{Cpus: 9}, "no general machine type for amd64 has 9 processors"},
+		{&provisionrv1.Hardware{Cpus: 9}, "no general machine type for amd64 has 9 processors and suits the pool"},
 	} {
 		picked, err := PickTypes(all, c.hardware)
 		var got []string

@@ -107,14 +107,25 @@ func (w Writer) happens(c *provisionrv1.Change) []Line {
 // Losses returns what the changes remove or expose, for use apart from a plan. Each line names its object.
 func (w Writer) Losses(changes []*provisionrv1.Change) []Line { return w.losses(changes, true) }
 
+// machineGoes matches the loss of one or more machines.
+var machineGoes = regexp.MustCompile(`[Mm]achines? .+ (is|are) (deleted, and|replaced because) `)
+
 func (w Writer) losses(changes []*provisionrv1.Change, named bool) (lines []Line) {
 	for _, c := range changes {
+		var lost []Line
 		if named {
-			lines = append(lines, w.labelled(Bad, "! "+nameOf(c)+": ", c.GetLosses())...)
+			lost = w.labelled(Bad, "! "+nameOf(c)+": ", c.GetLosses())
 		} else {
-			lines = append(lines, w.sentences(Bad, "! ", c.GetLosses())...)
+			lost = w.sentences(Bad, "! ", c.GetLosses())
 		}
-		lines = append(lines, w.sentences(Warn, "  ", c.GetOverview().GetBackups())...)
+		// What the backups hold belongs under the last machine that goes.
+		at := len(lost)
+		for i, line := range lost {
+			if machineGoes.MatchString(line.Text) {
+				at = i + 1
+			}
+		}
+		lines = append(lines, slices.Insert(lost, at, w.sentences(Warn, "  ", c.GetOverview().GetBackups())...)...)
 	}
 	return lines
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -56,4 +58,44 @@ func imageEntries(snapshot *state.Snapshot, name string, images []*provisionrv1.
 		entries = append(entries, e)
 	}
 	return entries
+}
+
+// checkBake asks whether the provider can bake the pool's image, and what that changes about its offer for the base image.
+func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish, base *provisionrv1.Offer) {
+	name := state.ProviderName(q.pool)
+	if !recipe.Bakes(q.after, q.pool, name) {
+		return
+	}
+	wish = proto.CloneOf(wish)
+	wish.Bakes = true
+	if pinned := q.pinnedImage(); pinned != nil && len(base.GetChoices()) > 0 && base.GetChoices()[0].GetImage() == pinned.GetId() {
+		wish = provider.WithImage(wish, pinned.GetId())
+	}
+	offer, err := p.Resolve(ctx, wish)
+	if provider.KindOf(err) == provider.Invalid {
+		q.cannotBake = withoutName(name, err)
+	}
+	if !q.grows && recipe.Bakes(q.snapshot, q.snapshot.Pool(q.change.Name), name) {
+		return // An earlier plan has said the rest.
+	}
+	for _, note := range offer.GetNotes() {
+		if !slices.Contains(base.GetNotes(), note) {
+			q.change.Outlook = append(q.change.Outlook, "for baking, "+note)
+		}
+	}
+}
+
+// refusedBakes returns the providers' reasons for not baking, by pool and then by provider.
+func refusedBakes(pools []*inquiry) map[string]map[string]string {
+	refused := map[string]map[string]string{}
+	for _, q := range pools {
+		if q.cannotBake == "" {
+			continue
+		}
+		if refused[q.change.Name] == nil {
+			refused[q.change.Name] = map[string]string{}
+		}
+		refused[q.change.Name][state.ProviderName(q.pool)] = q.cannotBake
+	}
+	return refused
 }

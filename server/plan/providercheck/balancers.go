@@ -20,7 +20,7 @@ func (q *inquiry) balancers(ctx context.Context, p provider.Provider, name strin
 		what := "load balancer " + group.GetName()
 		switch _, err := provider.BalancerOf(p).Targets(ctx, group, nil); {
 		case err != nil && spec.GroupIndex(had, group) >= 0:
-			q.warn("provider %s: %s: %s", name, what, err)
+			q.warn("provider %s: %s: %s", name, what, withoutName(name, err))
 		case err != nil:
 			q.recordProviderError(name, what, fmt.Errorf("%s: %w", what, err))
 		case !q.unchanged:

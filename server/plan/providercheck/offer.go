@@ -38,6 +38,8 @@ type inquiry struct {
 	newSettings *provisionrv1.Provider
 	// offer says what the provider would launch, if the pool grows.
 	offer string
+	// cannotBake says why the provider would refuse to bake the pool's image.
+	cannotBake string
 	// kinds holds the kind of each entry in change.Errors.
 	kinds []errs.Kind
 }
@@ -69,6 +71,7 @@ func (d *Desk) Check(ctx context.Context, m *plan.Plan) error {
 	for _, q := range pools {
 		q.report()
 	}
+	m.CannotBake = refusedBakes(pools)
 	d.reviewUnchanged(ctx, m)
 	return refusal(asked)
 }
@@ -192,7 +195,7 @@ func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *pro
 	if provider.KindOf(err) == provider.QuotaExceeded && state.FallsBack(q.whole) {
 		short := err
 		if offer, err = q.pinnedOffer(ctx, p, q.snapshot.WishOf(q.pool, network)); err == nil {
-			q.warn("provider %s cannot take the whole pool: %s", name, short)
+			q.warn("provider %s cannot take the whole pool: %s", name, withoutName(name, short))
 		}
 	}
 	if err != nil {
@@ -207,6 +210,8 @@ func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *pro
 	for _, why := range offer.GetNotes() {
 		q.say("why: %s", why)
 	}
+	q.checkBake(ctx, p, wish, offer)
+	q.checkTemporaryDisk(offer)
 	if first, second := state.InTurn(offer.GetChoices(), 1), state.InTurn(offer.GetChoices(), 2); state.Spreads(s.GetPlacement()) &&
 		wish.GetCount() != 1 && len(first) > 0 && first[0].GetZone() != second[0].GetZone() {
 		one, two := firstSlots(q.whole, name)
@@ -214,25 +219,45 @@ func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *pro
 	}
 }
 
+// checkTemporaryDisk warns of a file system at the path where some of the offered types have their temporary disk.
+func (q *inquiry) checkTemporaryDisk(offer *provisionrv1.Offer) {
+	for _, f := range q.pool.GetSpec().GetFilesystems() {
+		types := valuesOf(offer.GetChoices(), func(c *provisionrv1.Choice) string {
+			if c.GetExtra()[provider.ExtraTemporaryDisk] != f.GetPath() {
+				return ""
+			}
+			return c.GetType()
+		})
+		if len(types) > 0 {
+			q.warn("machines of type %s will not become ready, because their temporary disk is mounted at %s, where the pool has a file system: "+
+				"use a path such as %[2]s/data, or set hardware.types to types without that disk", text.Few(types), f.GetPath())
+		}
+	}
+}
+
+// withoutName returns a provider's error for a sentence that already names the provider, which is often named after its kind.
+func withoutName(name string, err error) string { return strings.TrimPrefix(err.Error(), name+": ") }
+
 // recordProviderError records a definite rejection as a plan error, and any other failure as a warning.
 func (q *inquiry) recordProviderError(name, what string, err error) {
+	why := withoutName(name, err)
 	switch kind := provider.KindOf(err); {
 	case errs.Is(err, errs.Unsupported):
 		q.warn("provider %s is not applied yet, so its %s cannot be checked", name, what)
 	case errs.Is(err, errs.Conflict):
 		q.warn("%s: %s", err, errs.HintOf(err))
 	case kind == provider.Unauthorized && q.alone != nil:
-		q.warn("provider %s: %s", name, err) // No machine is launched yet, and the servers may get credentials later.
+		q.warn("provider %s: %s", name, why) // No machine is launched yet, and the servers may get credentials later.
 	case errs.Is(err, errs.Invalid), kind == provider.Invalid, kind == provider.NotFound, kind == provider.Unauthorized:
-		q.fail(errs.Invalid, "provider %s: %s", name, err)
+		q.fail(errs.Invalid, "provider %s: %s", name, why)
 	case kind == provider.QuotaExceeded && q.grows && !state.FallsBack(q.whole):
-		q.fail(errs.Exhausted, "provider %s: %s", name, err)
+		q.fail(errs.Exhausted, "provider %s: %s", name, why)
 	case kind == provider.QuotaExceeded, kind == provider.NoCapacity:
-		q.warn("provider %s: %s", name, err)
+		q.warn("provider %s: %s", name, why)
 	case errors.Is(err, context.DeadlineExceeded):
 		q.warn("provider %s did not answer within %s, so its %s cannot be checked", name, Timeout, what)
 	default:
-		q.warn("provider %s did not answer, so its %s cannot be checked: %s", name, what, err)
+		q.warn("provider %s did not answer, so its %s cannot be checked: %s", name, what, why)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/bake/recipe"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -48,5 +49,50 @@ func TestProviderIsAskedAboutTheNetworkThatThePoolGets(t *testing.T) {
 	q.after = store.Read()
 	if got := q.network(); got != q.objects[0].GetNetwork() {
 		t.Errorf("got %v, want the network that has the provider's name", got)
+	}
+}
+
+func TestFileSystemInPlaceOfTheTemporaryDiskIsWarnedOf(t *testing.T) {
+	offer := &provisionrv1.Offer{Choices: []*provisionrv1.Choice{
+		{Type: "plain"}, {Type: "scratch", Extra: map[string]string{provider.ExtraTemporaryDisk: "/mnt"}},
+	}}
+	pool := &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Filesystems: []*provisionrv1.Filesystem{{Path: "/mnt"}, {Path: "/mnt/data"}}}}
+	q := &inquiry{pool: pool, change: &provisionrv1.Change{}}
+	q.checkTemporaryDisk(offer)
+	if w := q.change.Warnings; len(w) != 1 || !strings.Contains(w[0], "type scratch will not") {
+		t.Errorf("got the warnings %q", w)
+	}
+}
+
+// neverBakes is a provider that refuses only bakes.
+type neverBakes struct{ provider.Provider }
+
+func (neverBakes) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+	if w.GetBakes() {
+		return nil, provider.Errorf(provider.Invalid, "azure: not for arm64")
+	}
+	return &provisionrv1.Offer{}, nil
+}
+
+func TestPlanPromisesNoBakeThatTheProviderRefuses(t *testing.T) {
+	store := state.New()
+	pool := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Provider: "azure", Bake: new(true)}}
+	q := &inquiry{snapshot: store.Read(), whole: pool, pool: pool, change: &provisionrv1.Change{Name: "web"}}
+	tx := store.Begin()
+	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelBakes})
+	tx.Put(&provisionrv1.Provider{
+		Metadata: &provisionrv1.Metadata{Name: "azure"},
+		Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Azure{Azure: &provisionrv1.AzureProvider{}}},
+	})
+	tx.Put(pool)
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+	q.after = store.Read()
+	q.resolve(t.Context(), neverBakes{}, nil)
+	got := recipe.Changes(q.snapshot, q.after, "web", refusedBakes([]*inquiry{q})["web"])
+	if len(got) != 1 || !strings.HasSuffix(got[0], "base image; no image can be baked: not for arm64") {
+		t.Errorf("the plan says %q", got)
 	}
 }

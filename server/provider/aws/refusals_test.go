@@ -27,6 +27,7 @@ func TestPlanRefusesWhatLaunchesWould(t *testing.T) {
 		"1 MiB/s for each 4 IOPS: 1000 need 4000 IOPS":                              disk(&provisionrv1.Disk{SizeGib: 10, ThroughputMibps: 1000}),
 		"hardware.rootDisk.type: machines cannot boot from a volume of type sc1": {Hardware: &provisionrv1.Hardware{
 			DiskGib: 200, RootDisk: &provisionrv1.Disk{Type: "sc1"}}},
+		"at most 65536 GiB, not 65537":                       {Hardware: &provisionrv1.Hardware{DiskGib: 65537}},
 		"hardware.rootDisk.iops: is missing":                 {Hardware: &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Type: "io1"}}},
 		"image " + windows + " is for Windows":               {Image: &provisionrv1.Image{Id: windows}},
 		"group tight (cluster) keeps machines in one zone":   {Placement: &provisionrv1.Placement{Group: "tight", Spread: &spread}},

@@ -230,7 +230,7 @@ func checkDisks(h *provisionrv1.Hardware) error {
 	known := texts(types.VolumeType("").Values())
 	for _, d := range provider.AllDisks(h) {
 		if t := d.GetType(); t != "" && !slices.Contains(known, t) {
-			return unknownName("volume type", t, known)
+			return provider.Errorf(provider.Invalid, "there is no volume type %q%s", t, provider.SuggestOrList(t, known))
 		}
 	}
 	return nil

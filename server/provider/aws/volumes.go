@@ -37,6 +37,10 @@ var volumeRules = map[types.VolumeType]volumeRule{
 
 // checkVolumes refuses volumes that EC2 would refuse at the launch of each machine. The root disk has rootGiB.
 func checkVolumes(h *provisionrv1.Hardware, rootGiB uint32) error {
+	// The image may determine the root disk's type, but none is larger than this one.
+	if most := volumeRules[types.VolumeTypeIo2].gib.most; rootGiB > most {
+		return provider.Errorf(provider.Invalid, "hardware.diskGib: a volume has at most %d GiB, not %d", most, rootGiB)
+	}
 	if root := h.GetRootDisk(); root != nil && rootGiB > 0 {
 		if err := checkVolume("hardware.rootDisk", root, rootGiB, true); err != nil {
 			return err

@@ -62,6 +62,9 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	for _, c := range offer.GetChoices() {
 		c.Network, c.Subnet, c.Groups = subnet.network, subnet.id, groups
 	}
+	if w.GetBakes() && len(w.GetHardware().GetTypes()) == 0 {
+		offer.Notes = append(offer.Notes, "sizes need a SCSI controller, so machines from the baked image prefer "+offer.Choices[0].GetType())
+	}
 	if terms != "" {
 		offer.Warnings = append(offer.Warnings, terms)
 	}
@@ -110,19 +113,37 @@ func diskType(d *provisionrv1.Disk) string { return cmp.Or(d.GetType(), "Standar
 
 func premium(diskType string) bool { return !strings.HasPrefix(diskType, "Standard") }
 
+// The limits of disks ("Azure managed disk types"). The throughput is that of the fastest type.
+const maxRootGiB, maxDataGiB, maxThroughput = 4095, 32767, 10000
+
+// adjustableDisks has the limits of the types whose performance can be set.
+var adjustableDisks = map[string]struct{ gib, iops uint32 }{"PremiumV2_LRS": {65536, 80000}, "UltraSSD_LRS": {65536, 400000}}
+
 // checkDisks returns Invalid for options that Azure refuses ("Azure managed disk types").
 func checkDisks(h *provisionrv1.Hardware) error {
+	if h.GetDiskGib() > maxRootGiB {
+		return invalid("hardware.diskGib: a root disk has at most %d GiB, not %d: put the data on hardware.disks", maxRootGiB, h.GetDiskGib())
+	}
+	var known []string
+	for _, t := range armcompute.PossibleStorageAccountTypesValues() {
+		known = append(known, string(t))
+	}
 	for n, d := range provider.AllDisks(h) {
-		_, err := provider.Find("disk type", diskType(d), armcompute.PossibleStorageAccountTypesValues(),
-			func(t armcompute.StorageAccountTypes) []string { return []string{string(t)} })
-		adjustable := diskType(d) == "PremiumV2_LRS" || diskType(d) == "UltraSSD_LRS"
+		limits, adjustable := adjustableDisks[diskType(d)]
+		maxGiB := cmp.Or(limits.gib, maxDataGiB)
 		switch {
-		case err != nil:
-			return invalid("%w", err)
+		case !slices.Contains(known, diskType(d)):
+			return invalid("there is no disk type %q%s", diskType(d), provider.SuggestOrList(diskType(d), known))
 		case adjustable && n == 0:
 			return invalid("machines cannot boot from %s: choose another rootDisk.type", diskType(d))
 		case !adjustable && d.GetIops()+d.GetThroughputMibps() > 0:
 			return invalid("only data disks of the types PremiumV2_LRS and UltraSSD_LRS take iops and throughputMibps")
+		case n > 0 && d.GetSizeGib() > maxGiB:
+			return invalid("hardware.disks[%d].sizeGib: a disk of type %s has at most %d GiB, not %d", n-1, diskType(d), maxGiB, d.GetSizeGib())
+		case d.GetIops() > limits.iops:
+			return invalid("hardware.disks[%d].iops: a disk of type %s has at most %d, not %d", n-1, diskType(d), limits.iops, d.GetIops())
+		case d.GetThroughputMibps() > maxThroughput:
+			return invalid("hardware.disks[%d].throughputMibps: no disk has more than %d", n-1, maxThroughput)
 		case d.GetKey() != "" && !strings.Contains(strings.ToLower(d.GetKey()), "/microsoft.compute/diskencryptionsets/"):
 			return invalid("a disk's key must be the resource ID of a disk encryption set")
 		}
@@ -216,6 +237,9 @@ func (m market) add(offer *provisionrv1.Offer, s size, t provider.MachineType, s
 	}
 	if security := m.image.feature("SecurityType"); security == string(armcompute.SecurityTypesTrustedLaunch) {
 		extra[extraSecurity] = security
+	}
+	if s.number("MaxResourceVolumeMB") > 0 {
+		extra[provider.ExtraTemporaryDisk] = "/mnt"
 	}
 	sold := driver.Type{MachineType: t, Places: driver.Places(s.zonesFor(m.wish)), Extra: extra}
 	offer.Choices = append(offer.Choices, sold.Choices(m.wish, &provisionrv1.Choice{Image: m.image.id, ImageName: m.image.id}, spot)...)

@@ -105,6 +105,8 @@ func (s size) unfit(w *provisionrv1.Wish, i image) string {
 		return "Azure does not offer it to this subscription in placement.zones"
 	case !strings.Contains(cmp.Or(s.can["HyperVGenerations"], "V1"), generation):
 		return "it cannot boot an image of Hyper-V generation " + generation
+	case s.controller(i) == "" && w.GetBakes():
+		return "managed images do not support its disk controller: choose a size with SCSI, or set bake to false for this pool"
 	case s.controller(i) == "":
 		return "the image does not support its disk controller"
 	case int(s.number("MaxDataDiskCount")) < len(h.GetDisks()):

@@ -58,8 +58,7 @@ func Zones(wanted, known []string) ([]string, error) {
 	}
 	for _, zone := range wanted {
 		if !slices.Contains(known, zone) {
-			hint := cmp.Or(provider.Suggest(zone, known), "; there is "+cmp.Or(strings.Join(known, ", "), "none"))
-			return nil, provider.Errorf(provider.Invalid, "there is no zone %q%s", zone, hint)
+			return nil, provider.Errorf(provider.Invalid, "there is no zone %q%s", zone, provider.SuggestOrList(zone, known))
 		}
 	}
 	return wanted, nil

@@ -185,13 +185,28 @@ func (p connected) zonesOf(ctx context.Context, region *compute.Region) ([]strin
 	return names, p.classify("list zones", err)
 }
 
-// checkDisks checks the disks' types and keys, and that the image fits on the root disk.
+// largestDisk returns the most GiB that a disk of a type can have ("About Persistent Disk", "About Hyperdisk").
+func largestDisk(diskType string) uint32 {
+	if diskType == "hyperdisk-throughput" {
+		return 32 << 10
+	}
+	return 64 << 10
+}
+
+// checkDisks checks the disks' sizes, types and keys, and that the image fits on the root disk.
 func (p connected) checkDisks(ctx context.Context, w *provisionrv1.Wish, image *compute.Image, zone string) error {
 	if size := int64(w.GetHardware().GetDiskGib()); size > 0 && size < image.DiskSizeGb {
 		return provider.Errorf(provider.Invalid, "gce: a root disk of %d GiB has no room for image %s, which needs %d: raise hardware.diskGib",
 			size, image.Name, image.DiskSizeGb)
 	}
-	for _, d := range provider.AllDisks(w.GetHardware()) {
+	for n, d := range provider.AllDisks(w.GetHardware()) {
+		field, gib := fmt.Sprintf("hardware.disks[%d].sizeGib", n-1), d.GetSizeGib()
+		if n == 0 {
+			field, gib = "hardware.diskGib", w.GetHardware().GetDiskGib()
+		}
+		if most := largestDisk(d.GetType()); gib > most {
+			return provider.Errorf(provider.Invalid, "gce: %s: a disk of this type has at most %d GiB, not %d", field, most, gib)
+		}
 		if err := p.checkKey(d.GetKey()); err != nil {
 			return err
 		}
@@ -211,7 +226,8 @@ func (p connected) checkDisks(ctx context.Context, w *provisionrv1.Wish, image *
 			return err
 		}
 		if len(known) > 0 && !slices.Contains(known, d.GetType()) {
-			return p.unknownName("disk type", d.GetType(), zone, known, nil)
+			return provider.Errorf(provider.Invalid, "gce: there is no disk type %s in %s%s",
+				d.GetType(), zone, provider.SuggestOrList(d.GetType(), known))
 		}
 	}
 	return nil

@@ -40,6 +40,7 @@ func TestResolve(t *testing.T) {
 		{"a type of another architecture", wish(hardware(&provisionrv1.Hardware{Types: []string{"t2a-standard-1"}})), []string{"arm64"}, provider.Invalid},
 		{"too much", wish(hardware(&provisionrv1.Hardware{Cpus: 1000})), []string{"no general machine type"}, provider.Invalid},
 		{"a type too small", wish(hardware(&provisionrv1.Hardware{Types: []string{"e2-micro"}, MemoryMib: 2048})), []string{"less than"}, provider.Invalid},
+		{"a root disk too large", wish(hardware(&provisionrv1.Hardware{DiskGib: 65537})), []string{"at most 65536 GiB"}, provider.Invalid},
 		{"a root disk too small", wish(hardware(&provisionrv1.Hardware{DiskGib: 5})), []string{"no room for image"}, provider.Invalid},
 		{"key pair", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{KeyPair: "me"} }), []string{"key pairs"}, provider.Invalid},
 		{"IPv6 if there is none", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Ipv6: true} }), []string{"IPv6"}, provider.Invalid},

@@ -220,5 +220,5 @@ func hint(name string, candidates []string) string {
 		return "; there is none at all"
 	}
 	all := slices.Compact(slices.Sorted(slices.Values(candidates)))
-	return "; there is " + strings.Join(all[:min(most, len(all))], ", ")
+	return "; choose from " + strings.Join(all[:min(most, len(all))], ", ")
 }

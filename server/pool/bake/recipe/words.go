@@ -54,8 +54,12 @@ func waitsFor(s *state.Snapshot, p *provisionrv1.Pool, provider string, now time
 	return Obstacle(s, need.Recipe, provider, now)
 }
 
+func fromBase(provider string) string {
+	return "new machines at provider " + provider + " boot from the base image"
+}
+
 func describe(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
-	line := "new machines at provider " + provider + " boot from the base image"
+	line := fromBase(provider)
 	r, err := Of(s, p, p.GetMetadata().GetGeneration(), provider)
 	if err != nil && !errors.Is(err, errUnpinned) && !errors.Is(err, errUnresolved) {
 		return line + "; no image is baked, because " + err.Error()
@@ -79,11 +83,16 @@ func describe(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
 	}
 }
 
-// Changes says what a request changes about a pool's images.
-func Changes(before, after *state.Snapshot, pool string) []string {
+// Changes says what a request changes about a pool's images. refused holds the reasons of the providers that cannot bake them.
+func Changes(before, after *state.Snapshot, pool string, refused map[string]string) []string {
 	was, is := Describe(before, before.Pool(pool), time.Time{}), Describe(after, after.Pool(pool), time.Time{})
 	if len(was) > 0 && len(is) == 0 && after.Pool(pool) != nil {
 		return []string{"new machines boot from the base image; baked images that no pool needs any more are deleted"}
+	}
+	for provider, why := range refused {
+		if i := slices.Index(is, describe(after, after.Pool(pool), provider)); i >= 0 {
+			is[i] = fromBase(provider) + "; no image can be baked: " + why
+		}
 	}
 	return slices.DeleteFunc(is, func(line string) bool { return slices.Contains(was, line) })
 }
