@@ -5103,7 +5103,12 @@ type RecordProven struct {
 	// At most 2,000 machine IDs.
 	Machines []string `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
 	// Replaces the reason in each machine's status.
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// If set, only the pool's size has changed since this generation. The record then applies to all ready machines that have proven this
+	// generation or a later one, and machines is empty.
+	ResizedFrom uint64 `protobuf:"varint,420,opt,name=resized_from,json=resizedFrom,proto3" json:"resized_from,omitempty"`
+	// The IDs of at most 2,000 machines to which resized_from does not apply.
+	Except        []string `protobuf:"bytes,421,rep,name=except,proto3" json:"except,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5164,6 +5169,20 @@ func (x *RecordProven) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *RecordProven) GetResizedFrom() uint64 {
+	if x != nil {
+		return x.ResizedFrom
+	}
+	return 0
+}
+
+func (x *RecordProven) GetExcept() []string {
+	if x != nil {
+		return x.Except
+	}
+	return nil
 }
 
 // BindKey binds the machine to the key that first used its token. A second key quarantines the machine.
@@ -8416,14 +8435,16 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
 	"\x06latest\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06latest\x126\n" +
 	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"v\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"\xbf\x01\n" +
 	"\fRecordProven\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x1a\n" +
 	"\bmachines\x18\x03 \x03(\tR\bmachines\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x8b\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12(\n" +
+	"\fresized_from\x18\xa4\x03 \x01(\x04B\x04\xb0\xed\x18\bR\vresizedFrom\x12\x1d\n" +
+	"\x06except\x18\xa5\x03 \x03(\tB\x04\xb0\xed\x18\bR\x06except\"\x8b\x01\n" +
 	"\aBindKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12'\n" +
