@@ -49,7 +49,9 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, renewed bo
 // the wrapper's configuration files at each reload (systemd.generator(7)).
 func (s *service) refresh(ctx context.Context, outdated bool) error {
 	before, err := s.host.Units.Inspect(ctx, s.want.Name)
-	wrapper := before.Remains || strings.HasSuffix(s.want.Name, ".target")
+	// The unit of a SysV script remains too, but runs a daemon of its own.
+	script := !before.Oneshot && before.Populated && len(before.Parts) == 0
+	wrapper := before.Remains && !script || strings.HasSuffix(s.want.Name, ".target")
 	if due := before.Stale || outdated && wrapper; err != nil || !due {
 		return err
 	}

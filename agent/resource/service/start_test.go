@@ -108,6 +108,7 @@ func TestUnitIsStartedAsABootWouldStartIt(t *testing.T) {
 	parts := []string{part}
 	wrapper := host.Unit{Load: "loaded", Active: "active", Sub: "exited", Oneshot: true, Remains: true}
 	plain := host.Unit{Load: "loaded", Active: "active"}
+	script := host.Detail{Unit: host.Unit{Load: "loaded", Active: "active", Sub: "running", Remains: true}, Populated: true}
 	for name, c := range map[string]struct {
 		before, after host.Detail
 		part          string
@@ -125,7 +126,8 @@ func TestUnitIsStartedAsABootWouldStartIt(t *testing.T) {
 			host.Detail{Unit: wrapper, Parts: parts}, host.Detail{Unit: wrapper, Parts: parts}, "active",
 			[]string{"daemon-reload", "restart " + unit},
 		},
-		"stale unit": {host.Detail{Unit: plain, Stale: true}, host.Detail{Unit: plain}, "inactive", []string{"daemon-reload", "restart " + unit}},
+		"SysV script": {script, script, "inactive", []string{"restart " + unit}},
+		"stale unit":  {host.Detail{Unit: plain, Stale: true}, host.Detail{Unit: plain}, "inactive", []string{"daemon-reload", "restart " + unit}},
 	} {
 		h, _, u := hosttest.New(t)
 		u.SetDetail(unit, c.before)
