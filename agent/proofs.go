@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/prove"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -54,6 +55,8 @@ type proofs struct {
 	// requested makes the next round run every health check. lastChecked is when one last did; checking guards it.
 	requested   atomic.Bool
 	lastChecked time.Time
+	// proving guards reuse.
+	reuse reuse
 
 	// mu guards the newest sets.
 	mu     sync.Mutex
@@ -114,10 +117,11 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 		// follows the run.
 		return true
 	}
+	p.reuse.begin(s.Hash, at, all)
 	var own, peers []*agentv1.Proof
 	var both sync.WaitGroup
-	both.Go(func() { own = p.prover.Own(ctx, s) })
-	both.Go(func() { peers = p.prover.Peers(ctx, s) })
+	both.Go(func() { own = p.prover.Own(prove.WithRecent(ctx, p.reuse.own), s) })
+	both.Go(func() { peers = p.prover.Peers(prove.WithRecent(ctx, p.reuse.peers), s) })
 	both.Wait()
 	if ctx.Err() != nil {
 		return false // cancelled, so the result is meaningless
@@ -130,6 +134,7 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 		keepUnreached(own, p.proven.proofs)
 	}
 	holds := p.publish(&p.proven, set{append(own, peers...), at}, all)
+	p.reuse.retrying = !holds
 	if all && !holds {
 		// This round was outside the schedule, which would otherwise leave the machine degraded for up to provenEvery.
 		notify(p.wake)

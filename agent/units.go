@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/converge/vitals"
@@ -91,6 +92,10 @@ func (a *Agent) unitChanged(c vitals.Change) {
 	}
 	if a.settling.shake(c.Shaky) {
 		a.proofs.between(a.reporter.unsettled)
+	}
+	// A round follows when the started services have settled. One just before that could not count, and would delay it.
+	if !c.Fails && !c.Recovered && time.Now().Before(a.settling.now().since) {
+		return
 	}
 	// Proofs of a state that is half applied would fail for no reason, and a round follows its first run. Only bad news cannot wait.
 	if applied := a.proofs.applied.Load(); applied != nil && (c.Fails || bytes.Equal(applied.Hash, a.state.Load().Hash)) {

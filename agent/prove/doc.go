@@ -18,6 +18,8 @@
 // finishes within [Timeout], except for a slow sshd or time daemon and a Hadoop installation. In a pool of more than 20 members, each
 // machine probes only its 4 successors in the ring of slots.
 //
+// Rounds in quick succession may share sshd's greeting and the silence of a peer's blocked port: see [Recent].
+//
 // Below it, package hadoop has the proofs of that profile, health runs the checks that a pool's owner defines, and
 // timedaemon finds the source that the clock follows.
 package prove

@@ -251,6 +251,30 @@ func TestSilenceIsSoonTold(t *testing.T) {
 	}
 }
 
+func TestSilenceIsReusedOnlyIfThePeerAnswers(t *testing.T) {
+	w := provetest.New(t)
+	synctest.Test(t, func(t *testing.T) {
+		ctx := prove.WithRecent(t.Context(), new(prove.Recent))
+		for i, round := range []struct {
+			up   bool
+			took time.Duration
+		}{{false, prove.ProbeTimeout}, {true, prove.MinSilence}, {true, 0}, {false, prove.ProbeTimeout}} {
+			w.Dial = func(ctx context.Context, _, address string) (net.Conn, error) {
+				if round.up && !strings.HasSuffix(address, ":7447") {
+					return nil, syscall.ECONNREFUSED
+				}
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			began := time.Now()
+			v := w.Peers(ctx, provetest.State())[1]
+			if took := time.Since(began); (v.State == yes) != round.up || took != round.took {
+				t.Errorf("round %d: got %v after %s, want %+v", i, v, took, round)
+			}
+		}
+	})
+}
+
 func TestSampleLooksAtEveryMachineEquallyOften(t *testing.T) {
 	for _, size := range []int{1, 2, 20, 21, 50} {
 		seen := make(map[string]int)

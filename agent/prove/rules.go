@@ -34,10 +34,16 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	defer cancel()
 	began := time.Now()
 	denied, greeted := make(chan Reply, 1), make(chan Reply, 1)
-	go func() {
-		r, _ := p.Connect(ctx, peer.Address, CanaryPort, 0)
-		denied <- r
-	}()
+	silence := "silence of " + peer.MachineId + " at " + peer.Address
+	_, wasSilent := Recall(ctx, silence)
+	if wasSilent {
+		denied <- Silent
+	} else {
+		go func() {
+			r, _ := p.Connect(ctx, peer.Address, CanaryPort, 0)
+			denied <- r
+		}()
+	}
 	go func() { greeted <- p.greeted(ctx, peer, confirm) }()
 	var allowed Reply
 	if rule == 0 {
@@ -59,6 +65,9 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 		v.StillServes = reached(allowed)
 		return v
 	case reached(allowed):
+		if !wasSilent {
+			Remember(ctx, silence, "")
+		}
 		return Proven(expected, expected)
 	case allowed == Mute:
 		return Failed(expected, fmt.Sprintf("port %d answers for another machine", ConfirmPort), "check whether another host has the machine's address")

@@ -40,6 +40,9 @@ func banner(ctx context.Context, p *prove.Round) prove.Verdict {
 	if sshport.Blocked(p.State, p.Host, uint16(port)) { // The machine's own connection would pass the firewall.
 		return prove.Failed(expected, "the pool's firewall closes that port", "remove any rule that drops it, and see the firewall proof")
 	}
+	if line, ok := prove.Recall(ctx, expected); ok {
+		return prove.Proven(expected, line)
+	}
 	const remedy = "see systemctl status ssh on the machine"
 	began := time.Now()
 	reply, line := p.Connect(ctx, address, port, bannerTimeout)
@@ -51,6 +54,7 @@ func banner(ctx context.Context, p *prove.Round) prove.Verdict {
 	}
 	switch {
 	case reply == prove.Connected && strings.HasPrefix(line, "SSH-2.0-"):
+		prove.Remember(ctx, expected, line)
 		return prove.Proven(expected, line)
 	case reply == prove.Connected:
 		return prove.Failed(expected, "something answers that is not sshd", remedy)

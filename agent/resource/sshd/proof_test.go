@@ -203,3 +203,22 @@ func TestSSHFailsWhileTheFirewallClosesItsPort(t *testing.T) {
 		}
 	}
 }
+
+func TestRetriesConnectOnlyUntilSSHDHasAnswered(t *testing.T) {
+	w, connections := provetest.New(t, proofs...), 0
+	w.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if connections++; connections == 1 {
+			return nil, syscall.EHOSTUNREACH
+		}
+		return w.ConnectTo(ctx, network, address)
+	}
+	ctx := prove.WithRecent(t.Context(), new(prove.Recent))
+	for i, want := range []agentv1.ProofState{no, yes, yes} {
+		if got := banner(ctx, &prove.Round{Prover: w.Prover, State: provetest.State()}); got.State != want {
+			t.Errorf("round %d: got %v, want %v", i, got, want)
+		}
+	}
+	if connections != 2 {
+		t.Errorf("got %d connections, want 2", connections)
+	}
+}
