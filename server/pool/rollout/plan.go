@@ -20,6 +20,10 @@ const (
 	// fresh is how long check results stay valid. askAgain is the delay before failed checks are repeated.
 	fresh    = 10 * time.Second
 	askAgain = time.Second
+	// Checks that passed, but began before a machine's latest report, are repeated sooner: after askShare times their duration, but no less
+	// than askSoon. That bounds their cost while reports keep coming.
+	askSoon  = 100 * time.Millisecond
+	askShare = 3
 )
 
 // Short names of the kinds of waits.
@@ -104,7 +108,11 @@ func (w *planner) healthy(after time.Time) bool {
 
 // ask plans to run the pool's checks, unless they have just run.
 func (w *planner) ask() {
-	if w.due(w.Health.At.Add(askAgain)) && !slices.ContainsFunc(w.Steps, func(s Step) bool { return s.Op == Ask }) {
+	pause := askAgain
+	if w.Health.Why == "" {
+		pause = min(max(askShare*w.Health.Took, askSoon), askAgain)
+	}
+	if w.due(w.Health.At.Add(pause)) && !slices.ContainsFunc(w.Steps, func(s Step) bool { return s.Op == Ask }) {
 		w.step(Step{Op: Ask})
 	}
 }

@@ -368,3 +368,21 @@ func TestBrakesHoldWhileMachinesFail(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyQuickChecksThatPassedAreRepeatedSoon(t *testing.T) {
+	for _, c := range []struct {
+		why        string
+		took, want time.Duration
+	}{
+		{"", time.Millisecond, 100 * time.Millisecond},
+		{"", 500 * time.Millisecond, time.Second},
+		{"no leader", time.Millisecond, time.Second},
+	} {
+		p := whole(3)
+		p.Asks, p.Health = true, rollout.Health{At: now.Add(-c.took), Took: c.took, Why: c.why}
+		p.Slots[0].Wanted, p.Slots[0].Proven, p.Slots[0].Reported = 2, 2, now
+		if got := p.Plan(now).Wake.Sub(p.Health.At); got != c.want {
+			t.Errorf("%+v: the checks are repeated after %s", c, got)
+		}
+	}
+}
