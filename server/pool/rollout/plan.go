@@ -17,6 +17,8 @@ import (
 const (
 	// warnAfter is how long a failing machine may block others before a warning is recorded.
 	warnAfter = time.Minute
+	// reportsWithin is how long a machine that goes last waits for the others to ask for their turns.
+	reportsWithin = 10 * time.Second
 	// fresh is how long check results stay valid. askAgain is the delay before failed checks are repeated.
 	fresh    = 10 * time.Second
 	askAgain = time.Second
@@ -179,11 +181,18 @@ func (w *planner) grantTurns() {
 	}
 	w.sort(ready)
 	for _, s := range ready {
-		if !w.mayInterrupt(s) {
+		if !w.mayInterrupt(s) || w.Health.Last[s.Machine] && slices.ContainsFunc(w.Slots, w.mayYetGoFirst) {
 			return
 		}
 		w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 	}
+}
+
+// mayYetGoFirst reports whether a machine has just got a change, and has yet to say whether it needs a turn. One that is to go last
+// must not overtake it only by reporting sooner.
+func (w *planner) mayYetGoFirst(s Slot) bool {
+	undecided := s.Ready && s.Turn == nil && s.Want.Kind == Nothing
+	return undecided && !w.Health.Last[s.Machine] && !w.due(s.Behind.Add(reportsWithin))
 }
 
 func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
