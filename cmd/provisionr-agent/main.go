@@ -26,7 +26,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
-	"runtime/debug"
 	"syscall"
 
 	"google.golang.org/grpc/grpclog"
@@ -68,8 +67,7 @@ func cancelOnSignal(ctx context.Context) (context.Context, context.CancelFunc) {
 // tuneForDaemon tunes the runtime for a long-running process.
 func tuneForDaemon() {
 	runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxProcs))
-	debug.SetGCPercent(gcPercent)
-	limitMemory()
+	go limitMemory()
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {

@@ -19,7 +19,9 @@ func TestMemoryLimitFollowsALargeJob(t *testing.T) {
 		}
 		t.Fatalf("the limit is %d bytes, want it %s", debug.SetMemoryLimit(-1), want)
 	}
-	limitMemory()
+	go limitMemory()
+
+	expectLimit("raised while collections are frequent", func(limit int64) bool { return limit == memoryLimit+busyGarbage })
 
 	job := make([]byte, size)
 	expectLimit("well above the job's size", func(limit int64) bool { return limit > 2*size })
