@@ -4,13 +4,13 @@ import (
 	"bufio"
 	"bytes"
 	"compress/bzip2"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 
+	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/provisionr/provisionr/agent/host"
@@ -58,7 +58,7 @@ func formatOf(f *os.File) (format, error) {
 
 // plain returns the content of a compressed file, and any other file as it is. Closing the result leaves f open.
 func (d *download) plain(ctx context.Context, dir *os.Root, base string, f *os.File, kind format) (io.ReadCloser, error) {
-	in := bufio.NewReader(f)
+	in := bufio.NewReaderSize(f, 256<<10)
 	switch kind {
 	case gzipFormat:
 		r, err := gzip.NewReader(in)
