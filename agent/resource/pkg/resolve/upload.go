@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -31,14 +32,24 @@ const maxDownload = 1 << 30
 
 // upload gives the servers a file unless they have it, records that this machine has it, and returns its SHA-256.
 func (j *job) upload(ctx context.Context, content io.ReadSeeker) ([]byte, error) {
-	sum, possession := sha256.New(), hmac.New(sha256.New, []byte(j.pool.GetName()))
-	size, err := io.Copy(io.MultiWriter(sum, possession), content)
+	possession := hmac.New(sha256.New, []byte(j.pool.GetName()))
+	digest, err := j.send(ctx, content, possession)
 	if err != nil {
 		return nil, err
 	}
 	j.mu.Lock()
 	j.possessions = append(j.possessions, possession.Sum(nil))
 	j.mu.Unlock()
+	return digest, nil
+}
+
+// send gives the servers a file unless they have it, and returns its SHA-256. Either way it writes the content to seen.
+func (j *job) send(ctx context.Context, content io.ReadSeeker, seen io.Writer) ([]byte, error) {
+	sum := sha256.New()
+	size, err := io.Copy(io.MultiWriter(sum, seen), content)
+	if err != nil {
+		return nil, err
+	}
 	digest := sum.Sum(nil)
 	if missing, err := j.host.Stored.Missing(ctx, [][]byte{digest}); err != nil || len(missing) == 0 {
 		return digest, err
@@ -56,6 +67,19 @@ func (j *job) uploadFile(ctx context.Context, name string) ([]byte, error) {
 	}
 	defer f.Close()
 	return j.upload(ctx, f)
+}
+
+// uploadPackage is uploadFile for a package. Those of the distribution are public, so the machine need not show that it has them.
+func (j *job) uploadPackage(ctx context.Context, name string) ([]byte, error) {
+	if len(j.pool.GetRepositories()) > 0 {
+		return j.uploadFile(ctx, name)
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return j.send(ctx, f, io.Discard)
 }
 
 // uploadPackages fetches and uploads the packages that the servers lack. Those that this machine is about to install stay on it.
@@ -84,11 +108,13 @@ func (j *job) uploadPackages(ctx context.Context, locked, required set) error {
 	if err != nil {
 		return err
 	}
+	// Pools that resolve at the same time have most packages in common. In the same order, each of them would upload every file.
+	rand.Shuffle(len(files), func(a, b int) { files[a], files[b] = files[b], files[a] })
 	uploads, ctx := errgroup.WithContext(ctx)
 	uploads.SetLimit(stored.Parallel)
 	for _, name := range files {
 		uploads.Go(func() error {
-			digest, err := j.uploadFile(ctx, name)
+			digest, err := j.uploadPackage(ctx, name)
 			if v := byDigest[string(digest)]; err == nil && v != nil && required[v.Name] != nil && j.changes(v) && !j.upgrades() {
 				j.keep(name, fmt.Sprintf("%x.deb", digest))
 			}
