@@ -15,6 +15,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// startupTime is how long a new machine with a package lock leaves its processors to its services, before it fetches lists unasked.
+const startupTime = 5 * time.Minute
+
 // fetchKey fetches a key that is given by URL. Under a package lock, the servers have a copy.
 func (r *sources) fetchKey(ctx context.Context, repo *agentv1.Repository) ([]byte, error) {
 	if r.locked {
@@ -51,12 +54,18 @@ func (a *backgroundArchives) Check(ctx context.Context) (converge.Diff, error) {
 		return converge.Diff{}, nil
 	}
 	why, _, err := a.updateReason()
-	if why != "" {
+	if why != "" && !a.machineIsNew() {
 		a.next = time.Now().Add(time.Hour)
 		// The timeout ends the update, which records its own failure for the proof.
 		go func() { _ = packager.Update(context.WithoutCancel(ctx), a.host, trialTimeout) }()
 	}
 	return converge.Diff{}, err
+}
+
+// machineIsNew reports whether the machine got its ID, at its first boot, less than startupTime ago.
+func (a *backgroundArchives) machineIsNew() bool {
+	created, err := packager.Newest(a.host, "/etc/machine-id")
+	return err == nil && time.Since(created).Abs() < startupTime
 }
 
 // observeLocked only warns of a source that apt cannot read, because the machine installs nothing from it.
