@@ -463,7 +463,8 @@ func (a *Agent) handleRun(r converge.Report) {
 			a.config.Logger.Warn("cannot remove old secrets", "error", err)
 		}
 	}
-	if r.First || recovered || r.Unrepaired || len(r.Changes) > 0 {
+	waitEnded := before != nil && before.AwaitsOthers() && !r.Run.AwaitsOthers()
+	if r.First || recovered || waitEnded || r.Unrepaired || len(r.Changes) > 0 {
 		a.proofs.requestRound()
 		if a.config.Parts.Settled != nil {
 			a.config.Parts.Settled()

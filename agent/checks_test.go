@@ -62,7 +62,7 @@ func TestChecksLeaveTheFirstRunAloneUnlessItHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		began := time.Now()
-		repeat(ctx, nil, checkedEvery, func() bool { cancel(); return true })
+		new(proofs).repeat(ctx, nil, checkedEvery, func() bool { cancel(); return true })
 		if waited := time.Since(began); waited != provenEvery {
 			t.Errorf("the first checks ran after %s", waited)
 		}

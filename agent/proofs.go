@@ -23,6 +23,8 @@ const (
 	firstProof = 500 * time.Millisecond
 	lastProof  = time.Minute
 	proofShare = 8
+	// waitingProof replaces firstProof while the machine waits for another. Proofs are bound to fail then, and a round follows the wait.
+	waitingProof = 15 * time.Second
 )
 
 // Prover proves assumptions: package prove.
@@ -169,15 +171,23 @@ func (p *proofs) between(f func()) {
 // run proves until ctx ends.
 func (p *proofs) run(ctx context.Context) error {
 	var others sync.WaitGroup
-	others.Go(func() { repeat(ctx, p.wakePorts, checkedEvery, func() bool { return p.provePorts(ctx) }) })
-	others.Go(func() { repeat(ctx, p.recheck, checkedEvery, func() bool { return !p.stillNo(ctx) && p.check(ctx) }) })
-	repeat(ctx, p.wake, provenEvery, func() bool { return p.prove(ctx, false) })
+	others.Go(func() { p.repeat(ctx, p.wakePorts, checkedEvery, func() bool { return p.provePorts(ctx) }) })
+	others.Go(func() { p.repeat(ctx, p.recheck, checkedEvery, func() bool { return !p.stillNo(ctx) && p.check(ctx) }) })
+	p.repeat(ctx, p.wake, provenEvery, func() bool { return p.prove(ctx, false) })
 	others.Wait()
 	return nil
 }
 
+// shortestRetry returns the least time between a round that has failed and the next.
+func (p *proofs) shortestRetry() time.Duration {
+	if run := p.last(); run != nil && run.AwaitsOthers() {
+		return waitingProof
+	}
+	return firstProof
+}
+
 // repeat calls prove when woken and at intervals, which are shorter while it returns false.
-func repeat(ctx context.Context, wake <-chan struct{}, every time.Duration, prove func() bool) {
+func (p *proofs) repeat(ctx context.Context, wake <-chan struct{}, every time.Duration, prove func() bool) {
 	// The end of the first run wakes it. Earlier checks would only fail and retry, which slows that run on a small machine.
 	timer := time.NewTimer(provenEvery)
 	defer timer.Stop()
@@ -197,7 +207,7 @@ func repeat(ctx context.Context, wake <-chan struct{}, every time.Duration, prov
 			if since.IsZero() {
 				since = time.Now()
 			}
-			next = min(max(time.Since(since)/proofShare, firstProof), lastProof, next)
+			next = min(max(time.Since(since)/proofShare, p.shortestRetry()), lastProof, next)
 		}
 		timer.Reset(next)
 	}

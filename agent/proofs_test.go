@@ -65,6 +65,25 @@ func TestProofsAreTriedAgain(t *testing.T) {
 	}
 }
 
+func TestProofsAreSeldomRepeatedWhileTheMachineCannotBecomeReady(t *testing.T) {
+	for wait, seldom := range map[error]bool{
+		converge.ErrPending: true, converge.LockPending{FirstBoot: true}: true, converge.LockPending{}: false, converge.ErrTurn: false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &proofs{wake: make(chan struct{}, 1)}
+			p.last = func() *converge.Run { return &converge.Run{Outcomes: []converge.Outcome{{Err: wait}}} }
+			ctx, cancel := context.WithTimeout(t.Context(), waitingProof+time.Second)
+			defer cancel()
+			rounds := 0
+			p.requestRound()
+			p.repeat(ctx, p.wake, provenEvery, func() bool { rounds++; return false })
+			if (rounds == 2) != seldom {
+				t.Errorf("%#v: got %d rounds", wait, rounds)
+			}
+		})
+	}
+}
+
 func TestFailureThatVerifyFindsIsTriedAgainSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		prover := &timed{right: time.Now().Add(2 * time.Second)}

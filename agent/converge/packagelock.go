@@ -1,6 +1,9 @@
 package converge
 
-import "slices"
+import (
+	"errors"
+	"slices"
+)
 
 // LockPending is the error of a resource that waits for the servers to resolve the pool's package lock. It is an [ErrPending].
 type LockPending struct {
@@ -14,6 +17,11 @@ func (LockPending) Unwrap() error { return ErrPending }
 
 // AwaitsLock reports whether the run has left resources alone because the package lock is pending.
 func (r *Run) AwaitsLock() bool { return slices.ContainsFunc(r.Outcomes, causedBy[LockPending]) }
+
+// AwaitsOthers reports whether the machine cannot become ready until another has done something, such as resolve the lock or open a port.
+func (r *Run) AwaitsOthers() bool {
+	return slices.ContainsFunc(r.Outcomes, func(o Outcome) bool { return errors.Is(o.Err, ErrPending) && !o.servesUntilLocked() })
+}
 
 // servesUntilLocked reports whether the resource waits for the package lock on a machine that has been set up before.
 func (o *Outcome) servesUntilLocked() bool {
