@@ -19,6 +19,7 @@ import (
 var hadoopRounds = flag.Int("hadoop-rounds", 1, "pairs of runs that BenchmarkHadoop measures")
 
 // BenchmarkHadoop measures the time to the first finished job, alternating between apply and tools/baseline-hadoop.
+// The recipe has its backups and its package lock. Each round resolves new locks, but the servers have their files from the warm-up.
 func BenchmarkHadoop(b *testing.B) {
 	h := startHadoop(b)
 	h.disableBaking() // The script installs everything in each round, so Provisionr must too.
@@ -43,7 +44,7 @@ func BenchmarkHadoop(b *testing.B) {
 		h.pv("delete", "pool", hadoopWorkers, "--yes", "--wait")
 		h.pv("delete", "pool", "hadoop-master", "--yes", "--wait")
 	}
-	result("hadoop_first_job_ratio", median(ratios), "x", 1.15)
+	result("hadoop_first_job_ratio", median(ratios), "x", 0.9)
 }
 
 // byScript returns the time until the script prints the job's result, which excludes its cleanup.
