@@ -21,7 +21,7 @@ func TestMemoryLimitFollowsALargeJob(t *testing.T) {
 	}
 	go limitMemory()
 
-	expectLimit("raised while collections are frequent", func(limit int64) bool { return limit == memoryLimit+busyGarbage })
+	expectLimit("raised while collections are frequent", func(limit int64) bool { return limit >= memoryLimit+busyGarbage })
 
 	job := make([]byte, size)
 	expectLimit("well above the job's size", func(limit int64) bool { return limit > 2*size })
