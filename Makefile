@@ -339,7 +339,7 @@ fuzz: ## Fuzz every parser of outside bytes for FUZZTIME each (default 30s)
 ##@ Measure
 
 .PHONY: bench
-bench: bench-agent bench-boot bench-raft bench-launch bench-fleet bench-rollout bench-backup bench-hadoop bench-workflow bench-console bench-dns ## Run every benchmark
+bench: bench-agent bench-boot bench-raft bench-launch bench-fleet bench-rollout bench-move bench-backup bench-hadoop bench-workflow bench-console bench-dns ## Run every benchmark
 
 .PHONY: bench-boot
 bench-boot: prerequisites build ## Time from apply to a ready and proven pool, beside a shell script (root)
@@ -373,6 +373,10 @@ bench-fleet: $(if $(SERVER),,build) ## Measure a server with SIZES (default "100
 .PHONY: bench-rollout
 bench-rollout: prerequisites build ## Measure how soon a change is everywhere, beside restarts by hand and the budget's minimum (root)
 	@tools/bench-rollout
+
+.PHONY: bench-move
+bench-move: ## Time the last pass of a move of MIB (default 10240) MiB of which 1 % changed, beside rsync by hand (root)
+	go test -count=1 -v -tags machine -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkMove$$' ./agent/transfer -args -mib $${MIB:-10240}
 
 .PHONY: bench-backup
 bench-backup: test-prerequisites build ## Time a backup of 2 GB, beside restic by hand (root)

@@ -19,6 +19,8 @@ type copying struct {
 	order *agentv1.Copy
 	// converged tells the job that the machine matches a state with its order. stop ends the job and waits for it.
 	converged, stop func()
+	// checksums outlives the jobs of single passes.
+	checksums *transfer.Checksums
 }
 
 // setCopy ends the present job unless it has this order, which may be nil. It must precede the plan of the order's state, so that rsync
@@ -35,10 +37,17 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 		a.reporter.copied(nil)
 	}
 	if c.order = order; order == nil {
+		c.checksums = nil
 		return
 	}
+	if c.checksums == nil {
+		c.checksums = transfer.NewChecksums()
+	}
 	converged := make(chan struct{})
-	job := transfer.Job{Order: order, Address: address, Certificate: a.identity.Certificate, Converged: converged, Report: a.reporter.copied}
+	job := transfer.Job{
+		Order: order, Address: address, Certificate: a.identity.Certificate, Converged: converged, Checksums: c.checksums,
+		Report: a.reporter.copied,
+	}
 	c.converged = sync.OnceFunc(func() { close(converged) })
 	c.stop = a.startService(context.Background(), "copy of kept disks", func(ctx context.Context) error {
 		err := a.config.Parts.Copy(ctx, job)

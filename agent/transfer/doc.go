@@ -6,6 +6,8 @@
 //
 // The first pass runs beside the services. The final one is served only once the old machine has stopped them and has made the file
 // system read-only, and is done only when the copy is on disk and a comparison of all checksums and attributes finds no difference.
+// The first pass compares checksums too. Each machine remembers its own, and the final pass reads only the files that may have changed
+// since (docs/adr/0035-verify-while-serving.md).
 //
 // Between the two, the replacement keeps checking that the data fits, and repeats the first pass now and then. If either fails, that pass is
 // no longer done, so the services are not stopped.

@@ -32,7 +32,7 @@ const (
 	reportEvery = 10 * time.Second
 	// A pass that fails is repeated after firstRetry, doubling up to lastRetry. The failure is reported when the pause has reached
 	// reportedRetry, after about 15 s: the restart of the old machine's agent, or the last job of a timer, must not end a final pass.
-	firstRetry, reportedRetry, lastRetry = time.Second, 16 * time.Second, 30 * time.Second
+	firstRetry, reportedRetry, lastRetry = time.Second / 32, 16 * time.Second, 30 * time.Second
 	// mendedAfter is how long an attempt must run for the failure of the one before to be withdrawn. With lastRetry it exceeds the time
 	// after which a failure halts a rollout, so that a pass which always fails late does so too.
 	mendedAfter = 20 * time.Second
@@ -156,11 +156,16 @@ func (p *pass) attempt(ctx context.Context) error {
 		}
 	}
 	if p.Order.GetFinal() == 0 {
+		for _, path := range p.Order.GetPaths() {
+			if err := p.verifyLive(ctx, path); err != nil {
+				return fmt.Errorf("cannot verify %s: %w", path, err)
+			}
+		}
 		return p.measure(ctx) // The pass may have taken hours.
 	}
 	p.report(func(c *agentv1.CopyProgress) { c.Verifying = true })
 	for _, path := range p.Order.GetPaths() {
-		if err := p.verify(ctx, path); err != nil {
+		if err := p.verifyFinal(ctx, path); err != nil {
 			return fmt.Errorf("cannot verify %s: %w", path, err)
 		}
 	}
@@ -181,33 +186,11 @@ func (p *pass) copy(ctx context.Context, path string) error {
 	return p.update(ctx, path)
 }
 
-// verify writes a file system out and compares it with the old machine's. It mends differences once: a program may have written to a mapped
-// file, or kept a file's time.
-func (p *pass) verify(ctx context.Context, path string) error {
-	for mended := false; ; mended = true {
-		// This also shows that nothing else on this machine writes there.
-		if err := errors.Join(p.Filesystems.Freeze(ctx, path), p.Filesystems.Thaw(ctx, path)); err != nil {
-			return err
-		}
-		var differences head
-		err := p.pull(ctx, path, &differences, "--checksum", "--dry-run", "--itemize-changes")
-		if err != nil || len(differences) == 0 {
-			return err
-		}
-		if mended {
-			return fmt.Errorf("the copy still differs after it was repeated: %s", firstLine(string(differences)))
-		}
-		if err := p.update(ctx, path, "--checksum"); err != nil {
-			return err
-		}
-	}
-}
-
 // pull runs rsync once.
 func (p *pass) pull(ctx context.Context, path string, stdout io.Writer, more ...string) error {
 	var stderr head
 	args := slices.Concat(options, more, []string{"holder::data/", filepath.Join(p.Root, path) + "/"})
-	err := p.ask(ctx, path, func(conn *tls.Conn) error {
+	err := p.ask(ctx, request{Path: path}, func(conn *tls.Conn) error {
 		return runRsync(ctx, conn, args, func(cmd *exec.Cmd, socket *os.File) {
 			cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = stdout, &stderr, []*os.File{socket}
 		})
@@ -222,7 +205,7 @@ func (p *pass) pull(ctx context.Context, path string, stdout io.Writer, more ...
 }
 
 // ask connects to the old machine and, if a file system fits, calls read, which may be nil.
-func (p *pass) ask(ctx context.Context, path string, read func(*tls.Conn) error) error {
+func (p *pass) ask(ctx context.Context, asked request, read func(*tls.Conn) error) error {
 	dialer := tls.Dialer{Config: p.tls(), NetDialer: &net.Dialer{Timeout: handshakeWithin}}
 	dialed, err := dialer.DialContext(ctx, "tcp", p.endpoint(p.Order.GetFrom()))
 	if err != nil {
@@ -231,7 +214,8 @@ func (p *pass) ask(ctx context.Context, path string, read func(*tls.Conn) error)
 	conn := dialed.(*tls.Conn)
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if err := p.greet(conn, request{Path: path, Final: p.Order.GetFinal(), Measure: read == nil}); err != nil || read == nil {
+	asked.Final, asked.Measure = p.Order.GetFinal(), read == nil
+	if err := p.greet(conn, asked); err != nil || read == nil {
 		return err
 	}
 	return read(conn)
@@ -251,6 +235,8 @@ func (p *pass) greet(conn *tls.Conn, asked request) error {
 		return fmt.Errorf("on the old machine: %s", reply.Error)
 	case reply.Early:
 		return errEarly
+	case asked.List && reply.Checksums == "":
+		return errors.New("the old machine's agent was replaced with one that lists no checksums")
 	}
 	p.mu.Lock()
 	p.held = reply

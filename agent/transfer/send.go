@@ -21,6 +21,8 @@ const (
 	maxConnections = 8
 	// handshakeWithin bounds how long a stranger can occupy one.
 	handshakeWithin = 10 * time.Second
+	// earlyAfter is how long a request waits for the machine to reach its pass. The replacement then asks again.
+	earlyAfter = time.Second
 )
 
 // daemonConf offers one tree as the module data (rsyncd.conf(5)). There is no chroot, because rsync must look up the names of owners.
@@ -75,6 +77,9 @@ func (r Rsync) serve(ctx context.Context, j Job, conn *tls.Conn) error {
 	if err := json.NewEncoder(conn).Encode(reply); err != nil || reply.Error != "" || reply.Early || asked.Measure {
 		return err
 	}
+	if asked.List && j.Checksums != nil {
+		return r.list(ctx, j, asked.Path, conn)
+	}
 	conf, err := os.CreateTemp(filepath.Join(r.Root, r.Dir), "rsyncd-*.conf")
 	if err != nil {
 		return err
@@ -94,13 +99,16 @@ func (r Rsync) admit(ctx context.Context, j Job, asked request) (answer, error) 
 	if !slices.Contains(j.Order.GetPaths(), asked.Path) {
 		return answer{}, fmt.Errorf("%q is not among the file systems to copy", asked.Path)
 	}
-	if asked.Final != j.Order.GetFinal() || asked.Final != 0 && !closed(j.Converged) {
+	if !j.awaitPass(ctx, asked.Final) {
 		return answer{Early: true}, nil
 	}
 	if _, err := exec.LookPath("rsync"); err != nil {
 		return answer{}, errors.New("rsync is not installed")
 	}
 	reply := answer{Used: map[string]uint64{}, Inodes: map[string]uint64{}}
+	if j.Checksums != nil {
+		reply.Checksums = j.Checksums.id
+	}
 	for _, path := range j.Order.GetPaths() {
 		usage, err := r.Filesystems.Usage(path)
 		if err == nil && asked.Final != 0 {
@@ -114,11 +122,20 @@ func (r Rsync) admit(ctx context.Context, j Job, asked request) (answer, error) 
 	return reply, nil
 }
 
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
+// awaitPass reports whether the machine is ready for a pass, as soon as it is.
+func (j Job) awaitPass(ctx context.Context, final int64) bool {
+	ready := j.Converged
+	if final != j.Order.GetFinal() {
+		ready = nil // The next order ends this job.
+	} else if final == 0 {
 		return true
-	default:
+	}
+	ctx, cancel := context.WithTimeout(ctx, earlyAfter)
+	defer cancel()
+	select {
+	case <-ready:
+		return true
+	case <-ctx.Done():
 		return false
 	}
 }

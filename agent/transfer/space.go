@@ -49,7 +49,7 @@ func (p *pass) fits(path string, has answer) error {
 // measure checks that each file system fits, as it is now.
 func (p *pass) measure(ctx context.Context) error {
 	for _, path := range p.Order.GetPaths() {
-		if err := p.ask(ctx, path, nil); err != nil {
+		if err := p.ask(ctx, request{Path: path}, nil); err != nil {
 			return fmt.Errorf("cannot copy %s: %w", path, err)
 		}
 	}
@@ -57,13 +57,15 @@ func (p *pass) measure(ctx context.Context) error {
 }
 
 // watch returns when it is no longer known that a final pass would fit, or ctx ends. A slot may wait days for its turn. Numbers are
-// cheap, but only a copy shows what shared extents take, or the inodes of an old machine that reports none.
+// cheap, but only a copy shows what shared extents take, or the inodes of an old machine that reports none. It also returns when the
+// old machine's agent has restarted, so that its checksums are computed again before the services stop.
 func (p *pass) watch(ctx context.Context) {
 	ctx, fail := context.WithCancel(ctx)
 	defer fail()
+	verifiedWith := p.peerChecksums()
 	repeat := func(check func(context.Context) error, pause func() time.Duration) {
 		for times.Sleep(ctx, pause()) {
-			if check(ctx) != nil {
+			if check(ctx) != nil || p.peerChecksums() != verifiedWith {
 				fail() // The next attempt reports the cause, if it lasts.
 			}
 		}

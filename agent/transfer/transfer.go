@@ -22,6 +22,8 @@ type Job struct {
 	Certificate func() (*tls.Certificate, error)
 	// Converged is closed once the machine matches the desired state that has the order.
 	Converged <-chan struct{}
+	// Checksums is shared by the jobs of a move. An old machine without it answers like an older agent.
+	Checksums *Checksums
 	// Report takes the replacement's progress, and keeps its argument.
 	Report func(*agentv1.CopyProgress)
 }
@@ -45,7 +47,7 @@ type Rsync struct {
 	Root, Dir string
 
 	// Tests replace the constants of these names.
-	measureEvery, repeatEvery time.Duration
+	measureEvery, repeatEvery, quietFor time.Duration
 }
 
 // Run does a job until ctx ends, or the replacement has done the final pass. None of its processes outlives it.

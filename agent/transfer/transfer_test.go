@@ -30,24 +30,24 @@ import (
 
 // directories stands in for mounts.
 type directories struct {
-	usage  func() host.Usage
-	freeze func() error
+	usage        func() host.Usage
+	freeze, thaw func() error
 }
 
 func (d *directories) Usage(string) (host.Usage, error)     { return d.usage(), nil }
 func (d *directories) Freeze(context.Context, string) error { return d.freeze() }
-func (d *directories) Thaw(context.Context, string) error   { return nil }
+func (d *directories) Thaw(context.Context, string) error   { return d.thaw() }
 
 func fixed(u host.Usage) func() host.Usage { return func() host.Usage { return u } }
 
-func identity(t *testing.T) (func() (*tls.Certificate, error), string) {
+func identity(t testing.TB) (func() (*tls.Certificate, error), string) {
 	a, err := pki.NewAuthority("test", time.Now())
 	check(t, err)
 	cert := &tls.Certificate{Certificate: [][]byte{a.Cert.Raw}, PrivateKey: a.Key}
 	return func() (*tls.Certificate, error) { return cert, nil }, pki.CertFingerprint(a.Cert)
 }
 
-func check(t *testing.T, errs ...error) {
+func check(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func check(t *testing.T, errs ...error) {
 
 // pair is a holder and a replacement, each with a directory for /data.
 type pair struct {
-	t                   *testing.T
+	t                   testing.TB
 	from, to            string
 	old, new            directories
 	holder, replacement Job
@@ -66,10 +66,14 @@ type pair struct {
 }
 
 func newPair(t *testing.T) *pair {
-	need.Program(t, "rsync")
 	t.Parallel()
+	return newSerialPair(t)
+}
+
+func newSerialPair(t testing.TB) *pair {
+	need.Program(t, "rsync")
 	p := &pair{t: t, from: t.TempDir() + "/data", to: t.TempDir() + "/data"}
-	p.old = directories{usage: fixed(host.Usage{}), freeze: func() error { return nil }}
+	p.old = directories{usage: fixed(host.Usage{}), freeze: func() error { return nil }, thaw: func() error { return nil }}
 	p.new = p.old
 	converged := make(chan struct{})
 	close(converged)
@@ -77,6 +81,7 @@ func newPair(t *testing.T) *pair {
 	p.replacement = Job{Order: &agentv1.Copy{Paths: []string{"/data"}, Receives: true, From: "127.0.0.1"}, Converged: converged}
 	p.holder.Certificate, p.replacement.Order.PeerKey = identity(t)
 	p.replacement.Certificate, p.holder.Order.PeerKey = identity(t)
+	p.holder.Checksums, p.replacement.Checksums = NewChecksums(), NewChecksums()
 	check(t, os.Mkdir(p.from, 0o750), os.Mkdir(p.to, 0o755))
 	return p
 }
@@ -95,7 +100,7 @@ func (p *pair) expect(name, content string) {
 // connected calls f with the replacement's side while the holder serves, through a relay.
 func (p *pair) connected(f func(Rsync)) {
 	ctx, cancel := context.WithCancel(p.t.Context())
-	holder := Rsync{Filesystems: &p.old, Root: filepath.Dir(p.from), Port: int(porttest.Reserve(p.t))}
+	holder := Rsync{Filesystems: &p.old, Root: filepath.Dir(p.from), Port: int(porttest.Reserve(p.t)), quietFor: time.Nanosecond}
 	relay, err := net.Listen("tcp", "127.0.0.1:0")
 	check(p.t, err)
 	var all sync.WaitGroup

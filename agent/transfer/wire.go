@@ -32,6 +32,8 @@ type request struct {
 	Final int64  `json:"final"`
 	// Measure asks for the answer alone. An agent of 0.3.0 starts rsync all the same, which ends with the connection.
 	Measure bool `json:"measure,omitempty"`
+	// List asks for a listing of checksums instead of rsync's protocol.
+	List bool `json:"list,omitempty"`
 }
 
 // answer is the old machine's. Unless it has an error or is early, rsync's protocol follows.
@@ -43,6 +45,8 @@ type answer struct {
 	Used map[string]uint64 `json:"used,omitempty"`
 	// Inodes are those in use. An agent of 0.3.0 sends none.
 	Inodes map[string]uint64 `json:"inodes,omitempty"`
+	// Checksums identifies the agent's memory of checksums. An older agent sends none, and cannot be asked for a listing.
+	Checksums string `json:"checksums,omitempty"`
 }
 
 // readLine decodes one line, and reads nothing beyond it.

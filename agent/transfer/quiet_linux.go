@@ -1,0 +1,107 @@
+package transfer
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// findQuietFiles returns the files of a file system whose next change will show in their ctime, and none if anything is in doubt.
+// docs/adr/0035-verify-while-serving.md gives the reason for each step.
+func findQuietFiles(root *os.File, quietFor time.Duration) quietFiles {
+	var fs unix.Statfs_t
+	if unix.Fstatfs(int(root.Fd()), &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC {
+		return quietFiles{}
+	}
+	var top unix.Stat_t
+	if unix.Fstat(int(root.Fd()), &top) != nil {
+		return quietFiles{}
+	}
+	var now unix.Timespec
+	if unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &now) != nil { // No later timestamp is below this clock.
+		return quietFiles{}
+	}
+	quiet := quietFiles{changedBefore: time.Unix(now.Unix()).Add(-quietFor), exceptInodes: map[uint64]bool{}}
+	processes, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
+	for _, process := range processes {
+		if errors.Join(addMapped(quiet.exceptInodes, top.Dev, process), addDirect(quiet.exceptInodes, top.Dev, process)) == nil {
+			continue
+		}
+		if _, err := os.Readlink(process + "/exe"); !errors.Is(err, os.ErrNotExist) { // Otherwise the process has ended.
+			return quietFiles{}
+		}
+	}
+	// Writing a page out protects it in every mapping, so that the next write faults and sets the ctime. Unlike fsync(2), this call does
+	// not consume the report of a failed write that a database has yet to see.
+	if len(processes) == 0 || unix.Syncfs(int(root.Fd())) != nil {
+		return quietFiles{}
+	}
+	return quiet
+}
+
+// addMapped adds the files on a device that a process can write through a mapping.
+func addMapped(inodes map[uint64]bool, device uint64, process string) error {
+	number := fmt.Sprintf("%02x:%02x", unix.Major(device), unix.Minor(device))
+	mappings, err := os.ReadFile(process + "/maps")
+	for line := range strings.Lines(string(mappings)) {
+		// The fields are the addresses, permissions, offset, device and inode (proc_pid_maps(5)).
+		fields := strings.Fields(line)
+		if len(fields) >= 5 && fields[3] == number && strings.Contains(fields[1], "w") && strings.HasSuffix(fields[1], "s") {
+			inode, err := strconv.ParseUint(fields[4], 10, 64)
+			if err != nil {
+				return err
+			}
+			inodes[inode] = true
+		}
+	}
+	return err
+}
+
+// addDirect adds the files that a process has open for writing with O_DIRECT. A reader has no way to wait for such writes.
+func addDirect(inodes map[uint64]bool, device uint64, process string) error {
+	descriptors, err := os.ReadDir(process + "/fdinfo")
+	for _, fd := range descriptors {
+		flags, err := openFlags(process + "/fdinfo/" + fd.Name())
+		if err == nil && flags&unix.O_DIRECT != 0 && flags&unix.O_ACCMODE != unix.O_RDONLY {
+			var is unix.Stat_t
+			if err = unix.Stat(process+"/fd/"+fd.Name(), &is); err == nil && is.Dev == device {
+				inodes[is.Ino] = true
+			}
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	return err
+}
+
+func openFlags(fdinfo string) (uint64, error) {
+	info, err := os.ReadFile(fdinfo)
+	if err != nil {
+		return 0, err
+	}
+	_, flags, _ := strings.Cut(string(info), "flags:")
+	return strconv.ParseUint(firstLine(flags), 8, 64)
+}
+
+// watchClock returns a function that reports whether the clock may have been set since its last call, even if it was set back again.
+func watchClock() func() bool {
+	fd, err := unix.TimerfdCreate(unix.CLOCK_REALTIME, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
+	if err != nil {
+		return func() bool { return true }
+	}
+	timer := os.NewFile(uintptr(fd), "timer") // It is closed when the function is collected.
+	never := unix.ItimerSpec{Value: unix.NsecToTimespec(math.MaxInt64)}
+	armed := unix.TimerfdSettime(fd, unix.TFD_TIMER_ABSTIME|unix.TFD_TIMER_CANCEL_ON_SET, &never, nil) == nil
+	return func() bool {
+		_, err := unix.Read(int(timer.Fd()), make([]byte, 8))
+		return !armed || err != unix.EAGAIN
+	}
+}

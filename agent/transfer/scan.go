@@ -1,0 +1,154 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/crypto/blake2b"
+	"golang.org/x/sys/unix"
+)
+
+// file is a regular file that a scan has found.
+type file struct {
+	// name is relative to the root of the file system.
+	name string
+	sum  checksum
+	// wasRead is false if the checksum was remembered.
+	wasRead bool
+}
+
+// scanOrder compares two names by the order in which a scan finds them.
+func scanOrder(a, b string) int {
+	if a == b {
+		return 0
+	}
+	return slices.Compare(strings.Split(a, "/"), strings.Split(b, "/"))
+}
+
+// quietFiles describes the files that cannot change without getting a new ctime. The zero value describes none.
+type quietFiles struct {
+	changedBefore time.Time
+	exceptInodes  map[uint64]bool
+}
+
+func (q quietFiles) include(is *unix.Stat_t) bool {
+	return versionOf(is).changedBefore(q.changedBefore) && !q.exceptInodes[is.Ino]
+}
+
+// scan finds the checksum of each regular file in a file system. It reads only those that may have changed since an earlier scan.
+type scan struct {
+	// live is set while the services run. The scan then skips files that vanish, and remembers those that were not changed for quietFor.
+	live     bool
+	quietFor time.Duration
+	found    func(file) error
+
+	known  *remembered
+	quiet  quietFiles
+	buffer []byte
+}
+
+func (s scan) run(ctx context.Context, c *Checksums, root string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	dir, err := os.Open(root)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	var top unix.Stat_t
+	if err := unix.Fstat(int(dir.Fd()), &top); err != nil {
+		return err
+	}
+	s.known, s.buffer = c.of(root, uint64(top.Dev)), make([]byte, 256<<10)
+	if s.live {
+		s.quiet = findQuietFiles(dir, s.quietFor)
+	}
+	if err := s.directory(ctx, dir, ""); err != nil {
+		return err
+	}
+	s.known.endScan()
+	return nil
+}
+
+func (s *scan) directory(ctx context.Context, dir *os.File, name string) error {
+	entries, err := dir.Readdirnames(0)
+	if err != nil {
+		return s.failure(name, err)
+	}
+	slices.Sort(entries)
+	for _, entry := range entries {
+		if err := cmp.Or(ctx.Err(), s.entry(ctx, int(dir.Fd()), path.Join(name, entry))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// entry follows no symbolic link and waits for no pipe, even if a service puts one in the place of a file meanwhile.
+func (s *scan) entry(ctx context.Context, dir int, name string) error {
+	var is unix.Stat_t
+	if err := unix.Fstatat(dir, path.Base(name), &is, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return s.failure(name, err)
+	}
+	if kind := is.Mode & unix.S_IFMT; kind != unix.S_IFREG && (kind != unix.S_IFDIR || uint64(is.Dev) != s.known.device) {
+		return nil
+	}
+	if sum, ok := s.known.get(&is); ok {
+		return s.found(file{name: name, sum: sum})
+	}
+	fd, err := unix.Openat(dir, path.Base(name), unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return s.failure(name, err)
+	}
+	opened := os.NewFile(uintptr(fd), name)
+	defer opened.Close()
+	switch err := unix.Fstat(fd, &is); {
+	case err != nil:
+		return s.failure(name, err)
+	case is.Mode&unix.S_IFMT == unix.S_IFDIR:
+		return s.directory(ctx, opened, name)
+	case is.Mode&unix.S_IFMT != unix.S_IFREG:
+		return s.failure(name, unix.ENOENT)
+	}
+	// A write(2) sets the ctime first, and holds the inode's lock until its data is there. On ext4 this seek waits for that lock, and on
+	// XFS every read does. Its result does not matter.
+	_, _ = unix.Seek(fd, 0, unix.SEEK_DATA)
+	sum, err := s.hash(ctx, io.NewSectionReader(opened, 0, is.Size))
+	if err != nil {
+		return s.failure(name, err)
+	}
+	if s.quiet.include(&is) { // If the file has changed while it was read, it will never have this version again.
+		s.known.put(&is, sum)
+	}
+	return s.found(file{name: name, sum: sum, wasRead: true})
+}
+
+func (s *scan) hash(ctx context.Context, content io.Reader) (checksum, error) {
+	hash, err := blake2b.New(len(checksum{}), nil)
+	for err == nil {
+		n, readErr := content.Read(s.buffer)
+		hash.Write(s.buffer[:n])
+		err = cmp.Or(ctx.Err(), readErr)
+	}
+	if err != io.EOF {
+		return checksum{}, err
+	}
+	return checksum(hash.Sum(nil)), nil
+}
+
+// failure returns nil if a running service has only removed, replaced or leased a file.
+func (s *scan) failure(name string, err error) error {
+	errno, _ := errors.AsType[unix.Errno](err)
+	if s.live && slices.Contains([]unix.Errno{unix.ENOENT, unix.ELOOP, unix.ENXIO, unix.EWOULDBLOCK}, errno) {
+		return nil
+	}
+	return fmt.Errorf("cannot read %q: %w", name, err)
+}

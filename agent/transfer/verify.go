@@ -1,0 +1,137 @@
+package transfer
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
+)
+
+// clockTick is long enough for the clock behind files' timestamps to advance.
+const clockTick = 20 * time.Millisecond
+
+// peerChecksums returns the ID of the old machine's [Checksums], or "" if its agent is too old to have any.
+func (p *pass) peerChecksums() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.held.Checksums
+}
+
+// verifyLive compares a file system while the services run, so that both machines remember their checksums. It then copies what
+// differs, and what has changed meanwhile.
+func (p *pass) verifyLive(ctx context.Context, path string) error {
+	if p.peerChecksums() == "" {
+		return nil
+	}
+	times.Sleep(ctx, clockTick) // The files that were copied last could not be remembered otherwise.
+	if _, err := p.compareContents(ctx, path); err != nil {
+		return err
+	}
+	return p.update(ctx, path)
+}
+
+// verifyFinal writes a file system out and compares it with the old machine's. It mends differences once: a program may have written to a
+// mapped file, or kept a file's time.
+func (p *pass) verifyFinal(ctx context.Context, path string) error {
+	for mended := false; ; mended = true {
+		// This also shows that nothing else on this machine writes there.
+		if err := errors.Join(p.Filesystems.Freeze(ctx, path), p.Filesystems.Thaw(ctx, path)); err != nil {
+			return err
+		}
+		var more []string
+		difference, err := p.compareQuickly(ctx, path)
+		if err != nil { // Whatever the reason is, rsync can still read everything.
+			more = []string{"--checksum"}
+			difference, err = p.dryRun(ctx, path, more...)
+		}
+		if err != nil || difference == "" {
+			return err
+		}
+		if mended {
+			return fmt.Errorf("the copy still differs after it was repeated: %s", difference)
+		}
+		if err := p.update(ctx, path, more...); err != nil {
+			return err
+		}
+	}
+}
+
+// compareQuickly returns a difference in names, attributes or contents, or "". It uses the checksums that each machine remembers.
+func (p *pass) compareQuickly(ctx context.Context, path string) (string, error) {
+	if p.peerChecksums() == "" {
+		return "", errors.ErrUnsupported
+	}
+	var attributes string
+	var rsyncErr error
+	var rsync sync.WaitGroup
+	rsync.Go(func() { attributes, rsyncErr = p.dryRun(ctx, path) })
+	contents, err := p.compareContents(ctx, path)
+	rsync.Wait()
+	return cmp.Or(contents, attributes), cmp.Or(err, rsyncErr)
+}
+
+// dryRun returns the first change that rsync would make, or "".
+func (p *pass) dryRun(ctx context.Context, path string, more ...string) (string, error) {
+	var changes head
+	err := p.pull(ctx, path, &changes, append([]string{"--dry-run", "--itemize-changes"}, more...)...)
+	return firstLine(string(changes)), err
+}
+
+// compareContents returns the name of a file whose checksum differs from the old machine's, or "". It marks each such file as outdated.
+func (p *pass) compareContents(ctx context.Context, path string) (different string, err error) {
+	root, live := filepath.Join(p.Root, path), p.Order.GetFinal() == 0
+	err = p.ask(ctx, request{Path: path, List: true}, func(conn *tls.Conn) error {
+		if err := conn.SetDeadline(time.Time{}); err != nil {
+			return err
+		}
+		theirs := listing{lines: bufio.NewScanner(conn)}
+		var ours, common int
+		files := scan{live: live, found: func(f file) error {
+			ours++
+			err := theirs.skipWhile(func(name string) bool { return scanOrder(name, f.name) < 0 })
+			if err != nil || string(theirs.current.Name) != f.name {
+				return err
+			}
+			common++
+			if bytes.Equal(theirs.current.Sum, f.sum[:]) {
+				return nil
+			}
+			different = f.name
+			return markOutdated(root, f.name)
+		}}
+		if err := files.run(ctx, p.Checksums, root); err != nil {
+			return err
+		}
+		if err := theirs.skipWhile(func(string) bool { return true }); err != nil {
+			return err
+		}
+		if !live && (ours != common || theirs.count != common) {
+			return errors.New("the two machines list different files")
+		}
+		return nil
+	})
+	return different, err
+}
+
+// markOutdated changes a file's mtime, so that the next run of rsync updates it.
+func markOutdated(dir, name string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	info, err := root.Lstat(name)
+	if err != nil {
+		return err
+	}
+	return root.Chtimes(name, time.Time{}, info.ModTime().Add(time.Hour))
+}

@@ -1,0 +1,190 @@
+//go:build machine
+
+package transfer
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/e2e/support/need"
+)
+
+func run(t testing.TB, command ...string) {
+	t.Helper()
+	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%q: %v\n%s", command, err, out)
+	}
+}
+
+// mountDisk mounts a new file system, which a command makes.
+func mountDisk(t testing.TB, dir string, size int64, mkfs ...string) {
+	need.Program(t, mkfs[0])
+	image := filepath.Join(t.TempDir(), "disk")
+	check(t, os.WriteFile(image, nil, 0o600), os.Truncate(image, size))
+	run(t, append(mkfs, image)...)
+	need.Available(t, "loop devices", exec.Command("mount", "-o", "loop", image, dir).Run())
+	t.Cleanup(func() { check(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+}
+
+func newExt4Pair(t *testing.T, options ...string) *pair {
+	p := newPair(t)
+	for _, dir := range []string{p.from, p.to} {
+		mountDisk(t, dir, 16*mib, append([]string{"mkfs.ext4", "-I", "256"}, options...)...)
+	}
+	return p
+}
+
+// expectReads checks which files a final pass would read on one side.
+func (p *pair) expectReads(j Job, root string, want ...string) {
+	p.t.Helper()
+	var got []string
+	check(p.t, scan{found: func(f file) error {
+		if f.wasRead {
+			got = append(got, f.name)
+		}
+		return nil
+	}}.run(p.t.Context(), j.Checksums, root))
+	if !slices.Equal(got, want) {
+		p.t.Errorf("the final pass reads %q in %s, want %q", got, root, want)
+	}
+}
+
+func (p *pair) open(name string, flags int) {
+	f, err := os.OpenFile(filepath.Join(p.from, name), flags, 0)
+	check(p.t, err)
+	p.t.Cleanup(func() { check(p.t, f.Close()) })
+}
+
+// mmap maps a file of the holder and closes its descriptor.
+func (p *pair) mmap(name string) []byte {
+	f, err := os.OpenFile(filepath.Join(p.from, name), os.O_RDWR, 0)
+	check(p.t, err)
+	mapped, err := unix.Mmap(int(f.Fd()), 0, 4, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	check(p.t, err, f.Close())
+	return mapped
+}
+
+func TestFinalPassReadsOnlyWhatMayHaveChanged(t *testing.T) {
+	p := newExt4Pair(t)
+	p.sh(`mkdir a; for f in a/b a.b changed direct mapped open "$(printf 'odd\n\377')"; do echo rows >"$f"; done`)
+	p.open("open", os.O_RDWR)
+	p.open("direct", os.O_RDWR|unix.O_DIRECT)
+	mapped := p.mmap("mapped")
+	check(t, p.attempt(0), unix.Munmap(mapped))
+	p.write("changed", "more")
+	known, inode := p.holder.Checksums.byRoot[p.from].byInode, stat(t, p.from+"/a.b").Ino
+	check(t, p.attempt(1))
+	p.expectReads(p.holder, p.from, "changed", "direct", "mapped")
+	p.expectReads(p.replacement, p.to, "changed")
+
+	// Only a pass that does not fall back to reading everything can trip over a wrong checksum.
+	known[inode] = record{version: known[inode].version}
+	if err := p.attempt(1); err == nil || !strings.HasSuffix(err.Error(), "repeated: a.b") {
+		t.Errorf("got %v, want a.b to differ", err)
+	}
+}
+
+// Safeguard: A move misses no write through a mapping.
+func TestMissesNoWriteThroughAMapping(t *testing.T) {
+	for name, setUp := range map[string]func(*testing.T) *pair{
+		"ext4":                    func(t *testing.T) *pair { return newExt4Pair(t) },
+		"ext4 with whole seconds": func(t *testing.T) *pair { return newExt4Pair(t, "-I", "128") },
+		"tmpfs":                   newTightPair,
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := setUp(t)
+			p.sh("for f in dirty protected late; do printf rows >$f; done")
+			dirty, protected := p.mmap("dirty"), p.mmap("protected")
+			dirty[0], protected[0] = 'c', 'c'
+			check(t, unix.Mprotect(protected, unix.PROT_READ), p.attempt(0), unix.Mprotect(protected, unix.PROT_READ|unix.PROT_WRITE))
+			for name, mapped := range map[string][]byte{"dirty": dirty, "protected": protected, "late": p.mmap("late")} {
+				mapped[0] = mapped[3] // On tmpfs, a write after a read sets no timestamp.
+				check(t, unix.Munmap(mapped))
+				defer p.expect(name, "sows")
+			}
+			check(t, p.attempt(1))
+		})
+	}
+}
+
+// A process that forks and exits can hide its mapping from the search in /proc.
+func TestWriteToADirtyPageShowsAfterVerification(t *testing.T) {
+	p := newExt4Pair(t)
+	p.write("table", "rows")
+	mapped := p.mmap("table")
+	mapped[0] = 'c'
+	check(t, p.attempt(0))
+	before := stat(t, p.from+"/table").Ctim
+	mapped[0] = 's'
+	check(t, unix.Munmap(mapped))
+	if stat(t, p.from+"/table").Ctim == before {
+		t.Error("the write has left the ctime as it was")
+	}
+}
+
+// Safeguard: A move misses no change that keeps a file's size and time.
+func TestMissesNoChangeThatKeepsSizeAndTime(t *testing.T) {
+	const overwrite = "echo new >a/f; touch -r b/f a/f"
+	for name, change := range map[string]func(*pair){
+		"overwritten":         func(p *pair) { p.sh(overwrite) },
+		"created again":       func(p *pair) { p.sh("rm a/f; " + overwrite) },
+		"through a hard link": func(p *pair) { p.sh("ln a/f link; echo new >link; touch -r b/f link; rm link") },
+		"swapped directories": func(p *pair) { p.sh("mv a c; mv b a; mv c b") },
+		"on the replacement":  func(p *pair) { check(p.t, p.corrupt("a/f")) },
+		"after restarts": func(p *pair) {
+			p.sh(overwrite)
+			p.holder.Checksums, p.replacement.Checksums = NewChecksums(), NewChecksums()
+		},
+		"with an older agent": func(p *pair) { p.sh(overwrite); p.holder.Checksums = nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newExt4Pair(t)
+			p.sh("mkdir a b; echo one >a/f; echo two >b/f; touch -r b/f a/f")
+			check(t, p.attempt(0))
+			p.expectReads(p.holder, p.from)
+			p.expectReads(p.replacement, p.to)
+			change(p)
+			check(t, p.attempt(1))
+			p.sh(fmt.Sprintf("diff -r . '%s'", p.to))
+		})
+	}
+}
+
+func TestFirstPassMendsTheCopy(t *testing.T) {
+	p := newExt4Pair(t)
+	p.write("table", "rows")
+	check(t, p.attempt(0), p.corrupt("table"), p.attempt(0))
+	p.expect("table", "rows")
+}
+
+func TestSettingTheClockDiscardsChecksums(t *testing.T) {
+	p := newExt4Pair(t)
+	p.write("table", "rows")
+	check(t, p.attempt(0))
+	p.holder.Checksums.clockWasSet = func() bool { return true }
+	p.expectReads(p.holder, p.from, "table")
+}
+
+func TestRecentFilesAreNotRemembered(t *testing.T) {
+	p := newExt4Pair(t)
+	p.write("table", "rows")
+	check(t, p.attempt(1)) // The clock ticks meanwhile.
+	check(t, scan{live: true, quietFor: time.Hour, found: func(file) error { return nil }}.run(t.Context(), p.holder.Checksums, p.from))
+	p.expectReads(p.holder, p.from, "table")
+}
+
+func TestFullMemoryKeepsTheLargestFiles(t *testing.T) {
+	p := newExt4Pair(t)
+	p.holder.Checksums.of(p.from, stat(t, p.from).Dev).limit = 2
+	p.sh("echo >a; fill 1 b; echo >c; fill 1 d; echo >e")
+	check(t, p.attempt(0))
+	p.expectReads(p.holder, p.from, "a", "c", "e")
+}
