@@ -39,6 +39,7 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *pr
 	say(&c.Moves, "the machines keep their names, get new addresses, and %s", orderOf(pool))
 	o.describeTurn(pool, say, c)
 	o.describeData(say, c)
+	o.describeStop(pool, say, c)
 	switch reserved := state.PublicAddress(made.GetPlacement(), made.GetIndex()); {
 	case reserved == "" && made.GetPlacement().GetPublicAddress():
 		say(&c.Losses, "the public addresses of SLOTS are released at %s", from.Provider)

@@ -106,7 +106,7 @@ func (p *planner) abortsCopy(ps *poolState, s *slot) bool {
 	case c.GetDone():
 		why = fmt.Sprintf("its replacement was not fit to take over within rollout.deadline (%s)", limit)
 	default:
-		why = fmt.Sprintf("its data was not copied and verified within rollout.deadline (%s), which must allow for reading all of it", limit)
+		why = fmt.Sprintf("its data was not copied and verified within rollout.deadline (%s), which must allow for reading each changed file", limit)
 	}
 	p.add(Action{Op: AbortCopy, Machine: s.holder.GetMetadata().GetName(), Reason: why})
 	return true

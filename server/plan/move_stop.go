@@ -1,0 +1,74 @@
+package plan
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// The estimate of a copy's last pass assumes these figures. The speed is that of a basic cloud disk.
+const (
+	assumedMiBPerSecond   = 125
+	assumedFilesPerSecond = 5000
+	assumedChangedPercent = 1
+	// A changed file is read by rsync on the new machine, then on the old one, and then on both at once for its checksum.
+	readsOfChangedFile = 3
+	// Agents below this level read all the data in the last pass.
+	levelVerifiesLive = 8
+)
+
+// estimateLastPass returns the seconds that the last pass over some file systems takes under the assumptions, and if every file has
+// changed. ok is false unless the machine has reported how full all of them are.
+func estimateLastPass(status *provisionrv1.MachineStatus, paths []string) (likely, longest float64, ok bool) {
+	var read, list float64
+	disks := status.GetFacts().GetFilesystems()
+	for _, path := range paths {
+		i := slices.IndexFunc(disks, func(d *provisionrv1.DiskUsage) bool { return d.GetPath() == path })
+		if i < 0 {
+			return 0, 0, false
+		}
+		read += max(0, float64(disks[i].GetSizeBytes())-float64(disks[i].GetAvailableBytes())) / (assumedMiBPerSecond << 20)
+		list += max(0, float64(disks[i].GetInodes())-float64(disks[i].GetAvailableInodes())) / assumedFilesPerSecond
+	}
+	likely = list + readsOfChangedFile*read*assumedChangedPercent/100
+	if status.GetAgent().GetLevel() < levelVerifiesLive {
+		likely += read
+	}
+	return likely, list + readsOfChangedFile*read, len(paths) > 0
+}
+
+// describeStop estimates how long the copy of a slot's data stops its services, and warns if rollout.deadline does not allow for that.
+func (o outcome) describeStop(pool *provisionrv1.Pool, say sayer, c *provisionrv1.Change) {
+	status := o.machine.GetStatus()
+	likely, longest, ok := estimateLastPass(status, o.CopiedPaths())
+	if !ok {
+		return
+	}
+	say(&c.Moves, "the services of SLOTS stop for their restart plus about %s if changed files hold %d%% of the data, or %s if all files change",
+		roundedUp(likely), assumedChangedPercent, roundedUp(longest))
+	say(&c.Moves, "the estimate assumes %d MiB and %d files a second; files with hard links, writable mappings or O_DIRECT count as changed",
+		assumedMiBPerSecond, assumedFilesPerSecond)
+	if status.GetAgent().GetLevel() < levelVerifiesLive {
+		say(&c.Moves, "on SLOTS an older agent reads all the data while the services are stopped; `provisionr agents upgrade` avoids that")
+	}
+	const remedy = "the old machine would serve again and the move would halt, so raise it to %.0fm"
+	enough := math.Ceil((longest + poolview.Deadline(nil).Seconds()) / time.Minute.Seconds())
+	switch deadline := poolview.Deadline(pool.GetSpec().GetRollout()); {
+	case likely > deadline.Seconds():
+		say(&c.Warnings, "rollout.deadline (%s) is too short to move SLOTS: "+remedy, deadline, enough)
+	case longest > deadline.Seconds():
+		say(&c.Warnings, "rollout.deadline (%s) is too short to move SLOTS if all files change, as a database's may: "+remedy, deadline, enough)
+	}
+}
+
+// roundedUp is coarse, so that machines with similar amounts of data share a sentence.
+func roundedUp(seconds float64) string {
+	if seconds > 90 {
+		return text.Count(int(math.Ceil(seconds/60)), "minute")
+	}
+	return text.Count(5*max(1, int(math.Ceil(seconds/5))), "second")
+}

@@ -1,0 +1,42 @@
+package plan
+
+import (
+	"strings"
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replace"
+)
+
+func TestEstimatesTheStopOfAMove(t *testing.T) {
+	for name, tc := range map[string]struct {
+		gib, files    uint64
+		level         uint32
+		want, warning string
+	}{
+		"little data":    {10, 100, 8, "about 5 seconds if changed files hold 1% of the data, or 5 minutes if", ""},
+		"much data":      {100, 100, 8, "about 25 seconds", "too short to move db-1 if all files change"},
+		"many files":     {10, 4e6, 8, "about 14 minutes", "too short to move db-1: "},
+		"an older agent": {100, 100, 7, "about 15 minutes", "raise it to 51m"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := outcome{machine: &provisionrv1.Machine{Status: &provisionrv1.MachineStatus{
+				Agent: &provisionrv1.AgentStatus{Level: tc.level},
+				Facts: &provisionrv1.Facts{Filesystems: []*provisionrv1.DiskUsage{
+					{Path: "/", SizeBytes: 1 << 40},
+					{Path: "/data", SizeBytes: (tc.gib + 50) << 30, AvailableBytes: 50 << 30, Inodes: tc.files},
+				}},
+			}}}
+			o.Disks = []replace.Disk{{Number: 1, Path: "/data", Fate: replace.Copied}}
+			c, said := &provisionrv1.Change{}, bySlots{slots: map[sentence][]string{}}
+			o.describeStop(nil, said.of("db-1"), c)
+			said.write()
+			if got := strings.Join(c.Moves, "\n"); !strings.Contains(got, tc.want) {
+				t.Errorf("the plan says %q, want %q", got, tc.want)
+			}
+			if got := strings.Join(c.Warnings, "\n"); !strings.Contains(got, tc.warning) || tc.warning == "" && got != "" {
+				t.Errorf("the plan warns %q, want %q", got, tc.warning)
+			}
+		})
+	}
+}
