@@ -22,6 +22,8 @@ type Checksums struct {
 	id string
 	// clockWasSet reports whether the clock may have been set since the last call.
 	clockWasSet func() bool
+	// processes matches the directories of all processes that may write to the files.
+	processes string
 
 	// mu is held throughout a scan.
 	mu     sync.Mutex
@@ -30,7 +32,7 @@ type Checksums struct {
 
 // NewChecksums returns an empty memory for all jobs of one move.
 func NewChecksums() *Checksums {
-	return &Checksums{id: rand.Text(), clockWasSet: watchClock(), byRoot: map[string]*remembered{}}
+	return &Checksums{id: rand.Text(), clockWasSet: watchClock(), processes: "/proc/[0-9]*", byRoot: map[string]*remembered{}}
 }
 
 // of returns what is known of the file system at root.

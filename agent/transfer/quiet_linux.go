@@ -15,7 +15,7 @@ import (
 
 // findQuietFiles returns the files of a file system whose next change will show in their ctime, and none if anything is in doubt.
 // docs/adr/0035-verify-while-serving.md gives the reason for each step.
-func findQuietFiles(root *os.File, quietFor time.Duration) quietFiles {
+func findQuietFiles(root *os.File, quietFor time.Duration, processPattern string) quietFiles {
 	var fs unix.Statfs_t
 	if unix.Fstatfs(int(root.Fd()), &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC {
 		return quietFiles{}
@@ -29,7 +29,7 @@ func findQuietFiles(root *os.File, quietFor time.Duration) quietFiles {
 		return quietFiles{}
 	}
 	quiet := quietFiles{changedBefore: time.Unix(now.Unix()).Add(-quietFor), exceptInodes: map[uint64]bool{}}
-	processes, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
+	processes, _ := filepath.Glob(processPattern) // The pattern is valid.
 	for _, process := range processes {
 		if errors.Join(addMapped(quiet.exceptInodes, top.Dev, process), addDirect(quiet.exceptInodes, top.Dev, process)) == nil {
 			continue

@@ -9,6 +9,6 @@ import (
 
 // Only Linux's timestamps are trusted.
 
-func findQuietFiles(*os.File, time.Duration) quietFiles { return quietFiles{} }
+func findQuietFiles(*os.File, time.Duration, string) quietFiles { return quietFiles{} }
 
 func watchClock() func() bool { return func() bool { return true } }

@@ -69,7 +69,7 @@ func (s scan) run(ctx context.Context, c *Checksums, root string) error {
 	}
 	s.known, s.buffer = c.of(root, uint64(top.Dev)), make([]byte, 256<<10)
 	if s.live {
-		s.quiet = findQuietFiles(dir, s.quietFor)
+		s.quiet = findQuietFiles(dir, s.quietFor, c.processes)
 	}
 	if err := s.directory(ctx, dir, ""); err != nil {
 		return err

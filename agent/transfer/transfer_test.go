@@ -82,6 +82,7 @@ func newSerialPair(t testing.TB) *pair {
 	p.holder.Certificate, p.replacement.Order.PeerKey = identity(t)
 	p.replacement.Certificate, p.holder.Order.PeerKey = identity(t)
 	p.holder.Checksums, p.replacement.Checksums = NewChecksums(), NewChecksums()
+	p.holder.Checksums.processes, p.replacement.Checksums.processes = "/proc/self", "/proc/self" // The host may hide others.
 	check(t, os.Mkdir(p.from, 0o750), os.Mkdir(p.to, 0o755))
 	return p
 }

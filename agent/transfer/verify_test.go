@@ -181,6 +181,20 @@ func TestRecentFilesAreNotRemembered(t *testing.T) {
 	p.expectReads(p.holder, p.from, "table")
 }
 
+func TestNothingIsRememberedBesideAProcessThatCannotBeExamined(t *testing.T) {
+	p := newExt4Pair(t)
+	p.write("table", "rows")
+	p.holder.Checksums.processes = t.TempDir()
+	check(t, os.Symlink("program", p.holder.Checksums.processes+"/exe"), p.attempt(0))
+	p.expectReads(p.holder, p.from, "table")
+}
+
+func TestTimestampWithoutAFractionCoversItsSecond(t *testing.T) {
+	if v := (version{ctime: 5e9}); v.changedBefore(time.Unix(5, 9e8)) || !v.changedBefore(time.Unix(6, 1)) {
+		t.Error("a ctime of 5 s must count as recent until 6 s, and no longer")
+	}
+}
+
 func TestFullMemoryKeepsTheLargestFiles(t *testing.T) {
 	p := newExt4Pair(t)
 	p.holder.Checksums.of(p.from, stat(t, p.from).Dev).limit = 2
