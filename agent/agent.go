@@ -66,6 +66,8 @@ type Parts struct {
 	Reach func(ctx context.Context, address string, port uint32, connectOnly bool) *agentv1.Reach
 	// Stub is the machine's name service. Nil means none.
 	Stub Stub
+	// OnMissingPeer gives the stub the function that fetches the members that it lacks. Nil means that nothing looks names up.
+	OnMissingPeer func(awaitNames func())
 	// Canary listens for the firewall's deny proof until ctx ends. Nil means none.
 	Canary func(ctx context.Context, address, machineID string) error
 	// Confirm listens on the agent's own port until ctx ends, and calls listening once it does. Nil means none.
@@ -238,6 +240,9 @@ func (a *Agent) wire(boot string) (err error) {
 	})
 	if err != nil {
 		return err
+	}
+	if c.Parts.OnMissingPeer != nil {
+		c.Parts.OnMissingPeer(a.link.AwaitNames)
 	}
 	c.Host.Stored = a.link.Files()
 	a.secrets, a.programs = secrets.New(c.Host, a.link.Secrets), programs.New(c.Host, a.link)

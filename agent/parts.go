@@ -44,7 +44,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
 			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last, SilentUpstreams: names.SilentUpstreams})
 		},
-		Stub:     names,
+		Stub: names, OnMissingPeer: names.OnMissingPeer,
 		Updates:  pkg.NewUpdates(h),
 		Resolve:  (&resolve.Resolver{Host: h, WriteSources: repo.WriteAptSources}).Resolve,
 		Versions: &pkg.Versions{},

@@ -48,8 +48,13 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	}
 	s.logs = runlog.New(runlog.Config{Copies: s.copies(), State: s.store, Fleet: s.router, Logger: s.config.Logger.With("part", "output")})
 	group.Go(func() error { return s.router.Run(ctx) })
-	group.Go(func() error { return s.hub.Run(ctx) })
-	if err := s.serveAgents(ctx, group, hosts); err != nil {
+	// Agents stay connected until the hub has sent them its last names.
+	hubRuns, hubEnded := context.WithCancel(context.WithoutCancel(ctx))
+	group.Go(func() error {
+		defer hubEnded()
+		return s.hub.Run(ctx)
+	})
+	if err := s.serveAgents(hubRuns, group, hosts); err != nil {
 		return err
 	}
 	if err := s.listenDNS(ctx, group, s.config.dnsHosts(gateways...)); err != nil {

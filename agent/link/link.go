@@ -73,6 +73,8 @@ type Link struct {
 	asks     chan struct{}
 	// conn is the session's connection. It is nil between sessions.
 	conn atomic.Pointer[grpc.ClientConn]
+	// active is that session.
+	active atomic.Pointer[session]
 }
 
 // New returns a Link that Run connects.

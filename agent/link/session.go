@@ -30,6 +30,8 @@ type session struct {
 	queue chan *agentv1.AgentMessage
 	// tasks are the goroutines of the session.
 	tasks sync.WaitGroup
+	// names is shared with the lookups that wait for it.
+	names namesRequest
 
 	// pending is the desired state whose components are being fetched. asked is true once damaged ones were requested again.
 	pending *agentv1.Desired
@@ -78,6 +80,8 @@ func (l *Link) session(ctx context.Context, conn *grpc.ClientConn) (began bool, 
 	l.Logger.Info("session began", "server", w.Server, "clock_skew", l.Identity.Skew().Round(time.Millisecond))
 	l.conn.Store(conn)
 	defer l.conn.Store(nil)
+	l.active.Store(s)
+	defer l.active.Store(nil)
 	l.Connected(w.Server)
 	defer l.Connected("")
 	l.Outbox.restart()
@@ -170,6 +174,7 @@ func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 	case *agentv1.ServerMessage_Desired:
 		return s.desired(ctx, m.Desired)
 	case *agentv1.ServerMessage_Update:
+		defer s.names.answered() // Every update brings all members that the server knows.
 		return s.update(ctx, m.Update)
 	case *agentv1.ServerMessage_Component:
 		return s.component(ctx, m.Component)

@@ -119,6 +119,21 @@ func (a *Agents) Heard(_ bool, h *Heard) error {
 	return nil
 }
 
+// KnowAllPeers fails if a machine's copy of its pool has a slot that is not ready.
+func (a *Agents) KnowAllPeers(_ bool, _ *bool) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for slot, m := range a.machines {
+		s := m.state.Load()
+		for _, peer := range s.Members[s.Machine.GetPool()] {
+			if !peer.GetReady() {
+				return fmt.Errorf("%s has not heard that %s is ready", slot, peer.GetName())
+			}
+		}
+	}
+	return nil
+}
+
 // Disconnect closes the connection of a slot's agent.
 func (a *Agents) Disconnect(slot string, _ *bool) error {
 	a.mu.Lock()
@@ -185,6 +200,7 @@ type machine struct {
 	*counters
 	agents  *Agents
 	heard   atomic.Int64
+	state   atomic.Pointer[desired.State]
 	conn    atomic.Pointer[countedConn]
 	halt    func()
 	drift   chan struct{}
@@ -215,6 +231,7 @@ func (m *machine) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 
 // Set implements agent.Stub.
 func (m *machine) Set(s *desired.State) error {
+	m.state.Store(s)
 	m.notify(nil)
 	peer := m.agents.expected.Load()
 	if peer == nil || peer.Pool != s.Machine.GetPool() {

@@ -10,12 +10,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/machine/roster"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // The scenarios in this file change one machine. In a large fleet that may cost less than the idle time that passes meanwhile.
 
 const (
+	// addGoal is the server CPU that one more machine may take, in milliseconds.
+	addGoal = 300
 	// idleSamples is how many idle periods a single change is compared with.
 	idleSamples = 3
 	// reportWindow covers a report's batch, its commit and the passes of the control loop and the hub that follow.
@@ -49,10 +52,13 @@ func (f *fleet) grow(ctx context.Context, name string, g goals) error {
 	})
 }
 
-// changeOne measures a request after which a slot of the first pool needs a machine, until all its peers know that it is ready.
+// changeOne measures a request after which a slot of the first pool needs a machine, until all its peers know that it is ready. Most of
+// them learn that in a batch, whose whole cost is charged to this one change.
 func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, request func(context.Context) error) error {
 	var lastHeard time.Time
+	var untilProven, cpuUntilProven time.Duration
 	c, err := f.measure(ctx, func(ctx context.Context) error {
+		began, cpuBefore := time.Now(), f.server.cpu()
 		if err := request(ctx); err != nil {
 			return err
 		}
@@ -66,10 +72,12 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 		if err := f.boot(ctx, s, userData); err != nil {
 			return err
 		}
-		if lastHeard, err = f.awaitHeard(ctx, s); err != nil {
+		if err := f.awaitPool(ctx, s.pool); err != nil {
 			return err
 		}
-		return f.awaitPool(ctx, s.pool)
+		untilProven, cpuUntilProven = time.Since(began), f.server.cpu()-cpuBefore
+		lastHeard, err = f.awaitHeard(ctx, s)
+		return err
 	})
 	if err != nil {
 		return err
@@ -85,12 +93,51 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 	f.printCost(name, c, g, peers)
 	f.print(name+"_to_the_new_agent", float64(own.Data), "bytes", noGoal)
 	f.print(name+"_agents_cpu_per_peer", milliseconds(c.agentsCPU)/float64(peers), "ms", noGoal)
-	f.print(name+"_reaches_last_agent_after", lastHeard.Sub(m.GetStatus().GetSince().AsTime()).Seconds(), "s", 2)
+	f.print(name+"_proven_after", untilProven.Seconds(), "s", noGoal)
+	f.print(name+"_server_cpu_until_proven", milliseconds(cpuUntilProven), "ms", noGoal)
+	lag := lastHeard.Sub(m.GetStatus().GetSince().AsTime())
+	f.print(name+"_reaches_last_agent_after", lag.Seconds(), "s", roster.BatchDelay(f.size).Seconds()+2)
+	goal := float64(noGoal)
+	if name == "add" {
+		goal = addGoal
+	}
 	beyond, err := f.beyondIdle(ctx, c)
 	if err == nil {
-		f.printEstimate(name, beyond, noGoal)
+		f.printEstimate(name, beyond, goal)
 	}
 	return err
+}
+
+// changeMembers is [fleet.change] for work that adds machines. Its cost includes the last batch of names, but its time does not.
+func (f *fleet) changeMembers(ctx context.Context, begin func(context.Context) error) (*cost, error) {
+	var untilProven time.Duration
+	c, err := f.measure(ctx, func(ctx context.Context) error {
+		began := time.Now()
+		if err := begin(ctx); err != nil {
+			return err
+		}
+		if err := f.awaitProven(ctx); err != nil {
+			return err
+		}
+		untilProven = time.Since(began)
+		return f.awaitNames(ctx)
+	})
+	if err == nil {
+		c.wall = untilProven
+	}
+	return c, err
+}
+
+// awaitNames waits until every machine knows that all machines of its pool are ready.
+func (f *fleet) awaitNames(ctx context.Context) error {
+	return until(ctx, pollAtLeast, func() error {
+		for _, c := range f.children {
+			if err := c.Call("Agents.KnowAllPeers", true, nil); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // awaitHeard waits until all machines of a slot's pool have seen the expected peer ready, and returns when the last did.

@@ -54,7 +54,7 @@ func (f *fleet) change(ctx context.Context, begin func(context.Context) error) (
 }
 
 func (f *fleet) apply(ctx context.Context) error {
-	c, err := f.change(ctx, func(ctx context.Context) error {
+	c, err := f.changeMembers(ctx, func(ctx context.Context) error {
 		if err := f.applyFile(ctx, plainFile("a")); err != nil {
 			return err
 		}

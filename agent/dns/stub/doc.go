@@ -6,6 +6,9 @@
 // reachable. All remaining names go to the machine's original name servers, as do reverse queries for addresses that the cluster
 // does not know.
 //
+// In a large pool, the state may lack the newest members. Before it forwards a query that may be about one, the stub has the agent
+// fetch them.
+//
 // At most 256 queries are in flight: up to 192 to servers outside the cluster, and up to 16 for the same question, which
 // breaks forwarding loops. The cache holds 1024 answers of at most 4 KiB. An idle stub runs no timers.
 package stub

@@ -37,6 +37,13 @@ func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 		return zone.Failure(nil, query, zone.FormatError)
 	}
 	w := s.snapshot.Load()
+	if s.awaitNames != nil && w.replica.mayLackPeer(query) {
+		s.awaitNames()
+		w = s.snapshot.Load()
+		if answer := localAnswer(w.served, query, tcp); answer != nil {
+			return answer
+		}
+	}
 	switch {
 	case !w.cluster.Covers(query):
 		return s.askUpstreams(ctx, query, key, question, tcp)
@@ -122,6 +129,9 @@ func (s *Stub) cachedAnswer(query []byte, key string, question int, tcp bool) []
 	answer, ok := s.stale.Get(key)
 	if !ok {
 		return nil
+	}
+	if hasCode(answer, zone.NameError) && s.snapshot.Load().replica.mayLackPeer(query) {
+		return zone.Failure(nil, query, zone.ServerFailure) // The member may have come since.
 	}
 	var q zone.Query
 	if zone.Parse(query, &q); !tcp && len(answer) > q.Size() {

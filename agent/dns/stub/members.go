@@ -12,10 +12,6 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func sameNames(a, b *agentv1.Member) bool {
-	return a.GetFqdn() == b.GetFqdn() && a.GetAddress() == b.GetAddress() && slices.Equal(a.GetFurtherAddresses(), b.GetFurtherAddresses())
-}
-
 // names lists names with their records, of which each has at least one. A name occurs once for each of its sources.
 type names []zone.Change
 

@@ -74,7 +74,7 @@ func (r *replica) advance(state *desired.State) (*replica, error) {
 		sharers := r.sharers[pool]
 		candidates := slices.Clone(sharers)
 		for was, is := range roster.Pairs(r.state.Members[pool], state.Members[pool]) {
-			if !sameNames(was, is) {
+			if !roster.SameNames(was, is) {
 				if err := errors.Join(gone.addMember(was), come.addMember(is)); err != nil {
 					return nil, err
 				}

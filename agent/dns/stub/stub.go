@@ -56,6 +56,8 @@ type Stub struct {
 	// upstream is how many queries wait for upstreams.
 	upstream atomic.Int64
 	health   upstreamHealth
+	// awaitNames is set by [Stub.OnMissingPeer], or nil.
+	awaitNames func()
 
 	mu     sync.Mutex
 	server *dnsserver.Server

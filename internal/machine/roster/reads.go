@@ -40,6 +40,19 @@ func AppendPeers(to, members []*agentv1.Member, index uint32, machineID string) 
 	return to
 }
 
+// HasRing reports whether there are so many machines with an address that each probes only its successors.
+func HasRing(members []*agentv1.Member) bool {
+	probed := 0
+	for _, m := range members {
+		if m.MachineId != "" && m.Address != "" {
+			if probed++; probed > AllPeers {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Predecessor returns the staying member with the next lower index, or nil.
 func Predecessor(members []*agentv1.Member, index uint32) *agentv1.Member {
 	at, _ := Find(members, index)
@@ -59,6 +72,11 @@ func Dialed(members []*agentv1.Member) []*agentv1.Member {
 // Listed reports whether a machine's firewall lists its pool's members as observers. In a large pool, the ranges of the pool's networks
 // stand for them if they hold them all.
 func Listed(members []*agentv1.Member, cidrs ...string) bool {
+	return len(members) <= AllPeers || slices.ContainsFunc(members, Outside(cidrs...))
+}
+
+// Outside returns a function that reports whether a member, which may be nil, has an address outside all of some ranges.
+func Outside(cidrs ...string) func(*agentv1.Member) bool {
 	var networks []netip.Prefix
 	for _, cidr := range cidrs {
 		network, _ := netip.ParsePrefix(cidr) // The zero value contains nothing.
@@ -71,9 +89,9 @@ func Listed(members []*agentv1.Member, cidrs ...string) bool {
 		address, err := netip.ParseAddr(text)
 		return err == nil && !slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(address) })
 	}
-	return len(members) <= AllPeers || slices.ContainsFunc(members, func(m *agentv1.Member) bool {
-		return outside(m.Address) || len(m.OtherAddresses) > 0 && outside(m.OtherAddresses[0])
-	})
+	return func(m *agentv1.Member) bool {
+		return outside(m.GetAddress()) || len(m.GetOtherAddresses()) > 0 && outside(m.OtherAddresses[0])
+	}
 }
 
 // Moving returns the member at an index if its slot has other machines, or else nil.

@@ -31,6 +31,8 @@ type Changes struct {
 	// pools are those whose machines may have another generation, or other settings.
 	pools map[string]bool
 	slots map[slotKey]string
+	// reconfigured are those among pools of which more than the size has changed.
+	reconfigured map[string]bool
 	// deleted are the ids among Machines that have no record any more.
 	deleted []string
 }
@@ -45,7 +47,7 @@ type slotKey struct {
 func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 	d := comparison{
 		was: &view{s: before, newest: c.Newest}, is: &view{s: after, newest: c.Newest}, compared: map[string]bool{},
-		Changes: Changes{Machines: map[string]bool{}, pools: map[string]bool{}, slots: map[slotKey]string{}},
+		Changes: Changes{Machines: map[string]bool{}, pools: map[string]bool{}, reconfigured: map[string]bool{}, slots: map[slotKey]string{}},
 	}
 	writes, known := after.Diff(before.Mark())
 	d.all = !known
@@ -118,7 +120,9 @@ func (d *comparison) row(row any) {
 		}
 		d.slots[slotKey{row.GetPool(), row.GetIndex()}] = row.GetMetadata().GetName()
 	case *provisionrv1.Pool, *provisionrv1.Revision:
-		d.pool(state.PoolOf(row))
+		name := state.PoolOf(row)
+		d.pool(name)
+		d.reconfigured[name] = d.reconfigured[name] || !d.onlyResized(row)
 	case *provisionrv1.WorkflowRun:
 		for _, part := range state.CurrentStep(row).GetMachines() {
 			// A run holds only machines that have a turn.
@@ -184,6 +188,7 @@ func (d *comparison) machine(id string) {
 	pool := cmp.Or(is, was).GetSpec().GetPool()
 	if occupies(was) != occupies(is) && !slices.Equal(d.was.s.OccupiedPlaces(pool), d.is.s.OccupiedPlaces(pool)) {
 		d.pool(pool)
+		d.reconfigured[pool] = true
 	}
 	sameStanding := poolview.Serves(was) == poolview.Serves(is) && admissible(was) == admissible(is) && drains(was) == drains(is)
 	if sameVpn && sameStanding && proto.Equal(memberOf(d.was.s, was), memberOf(d.is.s, is)) {

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // reads says which members the resources and proofs of a pool's machines depend on, beside each machine's neighbours.
@@ -84,7 +85,18 @@ func (r reads) of(members *roster.Roster, pool string, in networks) (some []*age
 	return some, false
 }
 
+// namesSlotOf reports whether a slot of a pool is named. The slot need not exist.
+func (r reads) namesSlotOf(pool string) bool {
+	for slot := range r.slots {
+		if of, _ := state.SplitSlot(slot); of == pool {
+			return true
+		}
+	}
+	return false
+}
+
 // appendNeighbours appends the members that one machine of a pool probes or waits for, and its own while its slot moves.
+// [State.IsNeighbour] relies on this order.
 func appendNeighbours(to, members []*agentv1.Member, index uint32, machineID string) []*agentv1.Member {
 	to = append(roster.AppendPeers(to, members, index, machineID), roster.Predecessor(members, index))
 	if own := roster.Moving(members, index); own != nil {

@@ -40,6 +40,8 @@ type common struct {
 	narrow bool
 	// ring is the machines' own pool, if each depends on its neighbours there and not on all members.
 	ring *roster.Roster
+	// namesPeers is set if the manifest names single machines of that pool.
+	namesPeers bool
 	// readsAny is set if they may change with a pool that has no roster here: through a role, a VPN or a repository of backups.
 	readsAny bool
 	// configuration has the pool's parts of a [Configuration], and members is the part of wanted that is about members.

@@ -14,8 +14,9 @@ import (
 const (
 	// maxUpdate bounds the changes of members in one update, in bytes. More are sent as components.
 	maxUpdate = 4 << 20
-	// maxDifferences bounds the differences that are remembered for one version of a pool's shared components.
-	maxDifferences = 64
+	// maxDifferences bounds the differences that are remembered for one version of a pool's shared components. The machines in a
+	// batch may have any version since the previous batch.
+	maxDifferences = 512
 )
 
 // difference is a change of membership. It is immutable.
@@ -83,15 +84,15 @@ func (d *difference) add(before, after *roster.Roster) {
 // Outdates reports whether an agent that has an earlier state, which may be nil, needs this one. It can do without a new generation of
 // the same content, and without changes of members that it does not read and that have no address.
 func (c *State) Outdates(before *State) bool {
-	switch {
-	case before == c:
-		return false
-	case before == nil, before.hash != c.hash, before.wait != c.wait, !samePart(before.own, c.own):
-		return true
-	case before.hold != c.hold && !proto.Equal(before.hold, c.hold):
+	return before != c && (c.Reconfigures(before) || before.common != c.common && c.common.since(before.common).named)
+}
+
+// Reconfigures reports whether the state changes more than the names that a machine with an earlier state, which may be nil, answers.
+func (c *State) Reconfigures(before *State) bool {
+	if before == nil || before.hash != c.hash || before.wait != c.wait || !samePart(before.own, c.own) {
 		return true
 	}
-	return before.common != c.common && c.common.since(before.common).named
+	return before.hold != c.hold && !proto.Equal(before.hold, c.hold)
 }
 
 // Update returns what takes an agent from an earlier state to this one: components, and the message that follows them. That is nil if

@@ -191,7 +191,7 @@ func (v *view) common(pool *provisionrv1.Pool, in networks, cached *cachedPool) 
 		}
 		selected = append(selected, some...)
 		if r.Pool == name {
-			c.ring = r
+			c.ring, c.namesPeers = r, cached.reads.namesSlotOf(name)
 		}
 	}
 	roster.Sort(wanted)

@@ -186,6 +186,8 @@ type member struct {
 	ca      authority
 	address string
 	records *records
+	// stopHub makes Run return, and waits for that.
+	stopHub func()
 }
 
 // records keeps what was logged.
@@ -244,7 +246,15 @@ func start(t testing.TB, edit func(*Config)) *member {
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup
 	group.Go(func() { _ = server.Serve(listener) })
-	group.Go(func() { _ = m.Run(ctx) })
+	ended := make(chan struct{})
+	group.Go(func() {
+		defer close(ended)
+		_ = m.Run(ctx)
+	})
+	m.stopHub = func() {
+		cancel()
+		<-ended
+	}
 	t.Cleanup(func() {
 		cancel()
 		server.Stop()

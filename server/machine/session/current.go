@@ -37,7 +37,10 @@ func (h *Hub) keepCurrent(ctx context.Context) {
 		if idle || h.catchUp(ctx) == nil {
 			lastGood = time.Now()
 			h.release(waiting)
-		} else if time.Since(lastGood) >= cutOffAfter {
+			continue
+		}
+		wake(h.cutOff)
+		if time.Since(lastGood) >= cutOffAfter {
 			h.delays.note(time.Now(), time.Since(lastGood), "it sent its agents away after it had not kept up with a leader for %s")
 			lastGood = time.Now()
 			sessions := h.all()

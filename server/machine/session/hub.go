@@ -124,14 +124,17 @@ type Hub struct {
 	changed   chan struct{}
 	// ids caches the keys of sessions for one revision.
 	ids []string
-	// behind are the sessions that wait for this server to catch up, and caughtUp those that then wait for their first desired state.
+	// behind are the sessions that wait for this server to catch up, and caughtUp those that then wait for their first desired state,
+	// or for the names that they have asked for.
 	behind, caughtUp map[*session]bool
 
 	// opened is signalled when a session begins.
 	opened chan struct{}
 	// withheld is signalled when a session gets no desired state because of a restore.
 	withheld chan struct{}
-	// fresh wakes Run to send new sessions their first desired state.
+	// cutOff is signalled when this server cannot reach a leader, and may soon send its agents away.
+	cutOff chan struct{}
+	// fresh wakes Run to serve the sessions in caughtUp.
 	fresh    chan struct{}
 	compiler desired.Compiler
 	notary   *receipt.Notary
@@ -162,7 +165,7 @@ func New(cfg Config) (*Hub, error) {
 		// A member that restarted must not repeat revisions that others remember.
 		revision: uint64(time.Now().UnixNano()),
 		sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}),
-		behind: map[*session]bool{}, caughtUp: map[*session]bool{}, withheld: make(chan struct{}, 1),
+		behind: map[*session]bool{}, caughtUp: map[*session]bool{}, withheld: make(chan struct{}, 1), cutOff: make(chan struct{}, 1),
 		opened: make(chan struct{}, 1), fresh: make(chan struct{}, 1), reports: reports{pending: map[string]*report{}, wake: make(chan struct{}, 1)},
 		confirms: limitCalls("confirmations", maxConfirms), fetches: limitCalls("transfers of programs", maxFetches),
 		callLimit: newRateLimit(callEvery, callBurst), reportLimit: newRateLimit(reportEvery, reportBurst),

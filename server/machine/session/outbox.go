@@ -35,6 +35,10 @@ type outbox struct {
 	sending       []*agentv1.ServerMessage
 	cached        [][]byte
 	takesUpdates  bool
+	// unwritten is set from the offer of a desired state until the sender has nothing left to write.
+	unwritten bool
+	// owesUpdate is set while the answer to a request for names has yet to leave.
+	owesUpdate bool
 	// sentTrust is the trust last sent to the agent.
 	sentTrust *agentv1.Trust
 	// sentSSH is the newest list of revoked SSH certificates, and ssh is the same until it has left.
@@ -81,7 +85,7 @@ func (o *outbox) offer(c *desired.State) bool {
 		o.offered = o.sent
 		return false
 	}
-	o.offered = c
+	o.offered, o.unwritten = c, true
 	wake(o.wake)
 	return true
 }
@@ -105,7 +109,7 @@ func (o *outbox) transition() (messages []*agentv1.ServerMessage) {
 	for _, c := range components {
 		messages = append(messages, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: c}})
 	}
-	o.sent, o.cached = o.offered, nil
+	o.sent, o.cached, o.owesUpdate = o.offered, nil, false
 	return append(messages, last)
 }
 
@@ -171,7 +175,7 @@ func (o *outbox) next() (*agentv1.ServerMessage, error) {
 		m := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Receipt{Receipt: o.receipt}}
 		o.receipt = nil
 		return m, nil
-	case len(o.sending) == 0 && o.offered != o.sent:
+	case len(o.sending) == 0 && (o.offered != o.sent || o.owesUpdate):
 		o.sending = o.transition()
 	}
 	if len(o.sending) > 0 {
@@ -189,7 +193,7 @@ func (o *outbox) next() (*agentv1.ServerMessage, error) {
 			return &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: &agentv1.Component{Hash: hash, Body: body}}}, nil
 		}
 	}
-	o.queue, o.wanted = nil, nil
+	o.queue, o.wanted, o.unwritten = nil, nil, false
 	return nil, nil
 }
 

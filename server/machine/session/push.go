@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/roster"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -18,7 +20,7 @@ const (
 	restFactor = 5
 	// longRest limits the rest. A pass over a large pool takes seconds, and every later change would wait five times as long.
 	longRest = time.Second
-	// A change of members goes to every machine that knows the pool. After namesBurst such rounds, messages leave at one per namesEvery
+	// A change of members may go to every machine that knows the pool. After namesBurst such rounds, messages leave at one per namesEvery
 	// and carry all that has changed meanwhile: with 10,000 agents, once in 5 s.
 	namesEvery = 500 * time.Microsecond
 	namesBurst = 4
@@ -32,13 +34,28 @@ func (h *Hub) push(ctx context.Context) {
 	defer rest.Stop()
 	checks := time.Tick(times.ChoreInterval)
 	changed, sshChanged := h.watch(), h.watchSSH()
-	p := pusher{Hub: h, last: h.cfg.State.Read(), recent: map[string]bool{}, owed: map[string]bool{}}
+	p := newPusher(h)
 	p.refreshSSH()
 	var due <-chan time.Time // Set to rest.C once something has changed.
+	var batchDue <-chan time.Time
 	for {
+		if p.owesRound() {
+			changed, due = nil, rest.C
+		}
+		if len(p.batch) == 0 {
+			batchDue = nil
+		} else if batchDue == nil {
+			batchDue = time.After(roster.BatchDelay(len(p.all())))
+		}
 		select {
 		case <-ctx.Done():
+			p.serveLastBatch()
 			return
+		case <-batchDue:
+			batchDue = nil
+			p.serveBatch()
+		case <-h.cutOff:
+			p.serveBatch()
 		case <-checks:
 			p.check()
 		case <-h.fresh:
@@ -51,10 +68,11 @@ func (h *Hub) push(ctx context.Context) {
 		case <-due:
 			changed, due = h.watch(), nil
 			start := time.Now()
-			p.serveChanged(start)
-			rest.Reset(h.restAfter(time.Since(start)))
-			if len(p.owed) > 0 {
-				changed, due = nil, rest.C
+			if visited := p.serveChanged(start); visited > 0 || p.owesRound() {
+				rest.Reset(h.restAfter(time.Since(start)))
+			} else {
+				// A report concerns no session, but the turn that it leads to follows within milliseconds.
+				rest.Reset(max(h.cfg.PushInterval/10, min(restFactor*time.Since(start), longRest)))
 			}
 		}
 	}
@@ -77,15 +95,27 @@ type pusher struct {
 	// last is the snapshot that all current sessions have, except those of the machines in recent, which began with a later one.
 	last   *state.Snapshot
 	recent map[string]bool
-	// owed holds the pools whose change of members waits until paid has passed.
-	owed map[string]bool
-	paid time.Time
+	// owed holds the pools whose change of members waits until paid has passed. So does owedToFollowers, for the changes that go only to
+	// the sessions that follow them. The other sessions lack members of the pools in batch.
+	owed, owedToFollowers, batch map[string]bool
+	paid                         time.Time
+	audience                     desired.Audience
 	// compared is the state of the last check.
 	compared state.Mark
 	checks   times.Chore
 	// ssh has the revocations of SSH certificates as of their last change.
 	ssh *state.SSHAccess
 }
+
+func newPusher(h *Hub) *pusher {
+	return &pusher{
+		Hub: h, last: h.cfg.State.Read(), recent: map[string]bool{},
+		owed: map[string]bool{}, owedToFollowers: map[string]bool{}, batch: map[string]bool{},
+	}
+}
+
+// owesRound reports whether a change of members waits for the pace.
+func (p *pusher) owesRound() bool { return len(p.owed)+len(p.owedToFollowers) > 0 }
 
 // check gives all sessions what a new server would, in case a change was missed.
 func (p *pusher) check() {
@@ -111,41 +141,56 @@ func (p *pusher) served() []*session {
 // overlooked returns the machines whose sessions lack a change that no pass would bring them.
 func (p *pusher) overlooked(sessions []*session) (machines []string) {
 	for _, s := range sessions {
-		if now, err := p.compiler.Compile(p.last, s.machine); err == nil && !s.compiled.Reads(p.owed) && now.Outdates(s.compiled) {
+		now, err := p.compiler.Compile(p.last, s.machine)
+		if err != nil || s.compiled.Reads(p.owed) || s.follows(p.owedToFollowers, time.Now()) {
+			continue
+		}
+		if now.Reconfigures(s.compiled) || now.Outdates(s.compiled) && !s.compiled.Reads(p.batch) {
 			machines = append(machines, s.machine)
 		}
 	}
 	return machines
 }
 
-// serveNew offers their first desired state to the sessions that this server has caught up with.
+// serveNew offers their first desired state to the sessions that this server has caught up with, and answers requests for names.
 func (p *pusher) serveNew() {
 	// The snapshot must be taken after the sessions were released.
 	sessions := p.takeReleased()
+	var asking []*session
 	for _, s := range sessions {
 		s.current, p.recent[s.machine] = true, true
+		if s.awaitsNames.Swap(false) {
+			asking = append(asking, s)
+		}
 	}
 	p.offerSSH(sessions)
 	p.offer(p.cfg.State.Read(), sessions)
+	for _, s := range asking {
+		s.out.confirmNames()
+	}
 }
 
 // serveChanged offers the newest desired state to the sessions for which it may have changed, and returns their number.
 func (p *pusher) serveChanged(now time.Time) int {
 	snapshot := p.cfg.State.Read()
 	changes := p.compiler.Changes(p.last, snapshot)
-	maps.Copy(p.owed, changes.Pools)
+	urgent, others := p.audience.Split(&p.compiler, snapshot, changes)
+	maps.Copy(p.owed, urgent)
+	for pool := range others {
+		p.owedToFollowers[pool], p.batch[pool] = true, true
+	}
 	// A change that has been undone since is no difference to the last snapshot, but a recent session may have seen it.
 	maps.Copy(changes.Machines, p.recent)
-	shared := changes.Shared && !changes.Names || len(p.owed) > 0 && !now.Before(p.paid)
+	shared := changes.Shared && !changes.Names || p.owesRound() && !now.Before(p.paid)
 	var sessions []*session
 	var round time.Duration
-	if shared {
+	if shared || len(others) > 0 {
 		sessions = p.served()
 		round = time.Duration(len(sessions)) * namesEvery
 		sessions = slices.DeleteFunc(sessions, func(s *session) bool {
-			return !changes.Everyone && !changes.Machines[s.machine] && !s.compiled.Reads(p.owed)
+			inRound := shared && (changes.Everyone || s.compiled.Reads(p.owed) || s.follows(p.owedToFollowers, now))
+			return !inRound && !changes.Machines[s.machine] && !s.compiled.IsNeighbour(others)
 		})
-		clear(p.owed)
 	} else {
 		for id := range changes.Machines {
 			if s := p.find(id); s != nil && s.current {
@@ -155,6 +200,9 @@ func (p *pusher) serveChanged(now time.Time) int {
 	}
 	p.last, p.recent = snapshot, map[string]bool{}
 	if sent := p.offer(snapshot, sessions); shared {
+		maps.DeleteFunc(p.batch, func(pool string, _ bool) bool { return p.owed[pool] })
+		clear(p.owed)
+		clear(p.owedToFollowers)
 		// Rounds that could not wait are not made up for: at most one is owed.
 		p.paid = now.Add(min(max(p.paid.Sub(now), -namesBurst*round)+time.Duration(sent)*namesEvery, round))
 	}

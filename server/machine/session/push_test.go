@@ -61,7 +61,7 @@ func pusherOf(t *testing.T) (*log, *pusher, []*session) {
 		sessions = append(sessions, &session{machine: l.launch(t, "zk", i+1), out: newOutbox(nil)})
 		h.enter(sessions[i], time.Now())
 	}
-	p := &pusher{Hub: h, last: l.store.Read(), recent: map[string]bool{}, owed: map[string]bool{}}
+	p := newPusher(h)
 	h.release(sessions[:2])
 	p.serveNew()
 	p.serveChanged(time.Now())

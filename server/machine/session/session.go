@@ -34,6 +34,11 @@ type session struct {
 	program string
 	// takesTurns is set if the agent supports Desired.wait.
 	takesTurns bool
+	// asksForNames is set if the agent asks for the members that it lacks. awaitsNames is set from such a request until push takes it up,
+	// and the agent then gets each change until followsUntil, in Unix nanoseconds.
+	asksForNames bool
+	awaitsNames  atomic.Bool
+	followsUntil atomic.Int64
 	// level is the highest feature level whose pools the agent understands.
 	level uint32
 	// current is set once this server has everything that was committed before the session began. Only push uses it.
@@ -119,7 +124,7 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 		boot: text.Head(hello.GetBootId(), maxBoot), version: hello.GetAgentVersion(),
 		program:    hex.EncodeToString(hello.GetProgram()[:min(len(hello.GetProgram()), sha256.Size)]),
 		takesTurns: hello.GetTakesTurns(), level: hello.GetLevel(), keepsReceipts: hello.Receipt != nil,
-		address: remote(ctx), waiting: map[string]*exchange{}, out: newOutbox(hello),
+		address: remote(ctx), waiting: map[string]*exchange{}, out: newOutbox(hello), asksForNames: hello.GetLevel() >= levelAsksForNames,
 	}
 	if s.receipt.Store(shown); shown == nil {
 		s.cached = hello.GetHave()
@@ -213,6 +218,9 @@ func (h *Hub) receive(ctx context.Context, s *session, stream agentv1.AgentServi
 		switch kind := m.GetKind().(type) {
 		case *agentv1.AgentMessage_Want:
 			s.out.want(kind.Want)
+			if !kind.Want.GetWhole() && len(kind.Want.GetHashes()) == 0 {
+				h.requestNames(s)
+			}
 		case *agentv1.AgentMessage_Report:
 			h.reports.add(s, kind.Report, h.eventLimit)
 		case *agentv1.AgentMessage_ExecOutput:

@@ -1,0 +1,30 @@
+package stub
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/miekg/dns"
+
+	"github.com/provisionr/provisionr/internal/machine/roster"
+)
+
+// OnMissingPeer sets the function that is called before a query for a possible new member of the machine's pool is forwarded. It must
+// return soon, after passing any newer state to [Stub.Set]. Call OnMissingPeer before [Stub.Run].
+func (s *Stub) OnMissingPeer(awaitNames func()) { s.awaitNames = awaitNames }
+
+// mayLackPeer reports whether a query may be about a member that waits for the server's next batch. r may be nil.
+func (r *replica) mayLackPeer(query []byte) bool {
+	if r == nil {
+		return false
+	}
+	pool := r.state.Machine.GetPool()
+	if len(r.state.Members[pool]) <= roster.AllPeers {
+		return false
+	}
+	name, _, _ := dns.UnpackDomainName(query, headerSize) // It is empty on error.
+	label, _, _ := strings.Cut(strings.ToLower(name), ".")
+	index, ofPool := strings.CutPrefix(label, pool+"-")
+	_, err := strconv.ParseUint(index, 10, 32)
+	return ofPool && err == nil || isReverse(query)
+}

@@ -1,0 +1,112 @@
+package session
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+
+	agentstate "github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/desired/cache"
+	"github.com/provisionr/provisionr/agent/dns/stub"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/link"
+	"github.com/provisionr/provisionr/agent/link/identity"
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/network/dnszone"
+)
+
+// startResolver connects an agent's link and stub to a hub that sends no change by itself, and whose DNS server is silent. It returns
+// the stub's address, and that of web-41, which was launched after the agent had got its state.
+func startResolver(t *testing.T) (m *member, resolver string, newest netip.Addr) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	m = start(t, func(c *Config) { c.PushInterval = time.Hour })
+	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
+	must(err)
+	t.Cleanup(func() { _ = silent.Close() })
+	server := &provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: m.address, DnsAddress: silent.LocalAddr().String()}
+	m.log.must(t, putMember(server), raise(fsm.Level), webPool(largeSize+1, "plain"))
+	for i := range uint32(largeSize) {
+		m.log.launch(t, "web", i+1)
+	}
+
+	h, _, _ := hosttest.New(t)
+	bootstrap, err := json.Marshal(identity.Bootstrap{
+		ClusterID: clusterID, MachineID: "m-web-10", Attempt: 1, Token: token("m-web-10", 1),
+		CAPins: []string{pki.SPKIPin(m.ca.Cert)}, AgentEndpoints: []string{m.address},
+	})
+	dir, logger := filepath.Join(h.Root, "etc/provisionr"), slog.New(slog.DiscardHandler)
+	must(errors.Join(err, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "bootstrap.json"), bootstrap, 0o600)))
+	id, err := identity.Open(identity.Config{Host: h, Logger: logger})
+	must(err)
+	store, err := cache.Open(filepath.Join(h.Root, "cache"), func(*agentstate.State, *agentstate.Validator) {})
+	must(err)
+	address := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 62, rand.N[byte](255), rand.N[byte](255)}), 6262)
+	names, err := stub.New(stub.Config{Addr: address, Logger: logger, ServerTimeout: 10 * time.Millisecond})
+	must(err)
+	l, err := link.New(link.Config{
+		Identity: id, Store: store, Outbox: link.NewOutbox(), Runner: host.Processes{}, Logger: logger, Verify: func(context.Context) {},
+		Desired: func(s *agentstate.State) { _ = names.Set(s) },
+	})
+	must(err)
+	names.OnMissingPeer(l.AwaitNames)
+	var running sync.WaitGroup
+	running.Go(func() { _ = errors.Join(l.Run(t.Context()), store.Close()) })
+	running.Go(func() { _ = names.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+
+	addressOf := func(id string) string {
+		return dnszone.FirstAddress(m.log.store.Read(), m.log.store.Read().Machine(id))
+	}
+	awaitAnswer(t, address.String(), "web-1.p.internal.", dns.TypeA, addressOf("m-web-1"))
+	return m, address.String(), netip.MustParseAddr(addressOf(m.log.launch(t, "web", largeSize+1)))
+}
+
+func awaitAnswer(t *testing.T, resolver, name string, kind uint16, want string) {
+	t.Helper()
+	for deadline, tick := time.Now().Add(patience), time.Tick(time.Millisecond); ; <-tick {
+		reply, err := dns.Exchange(new(dns.Msg).SetQuestion(dns.Fqdn(name), kind), resolver)
+		if err == nil && len(reply.Answer) == 1 && strings.HasSuffix(reply.Answer[0].String(), "\t"+want) {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: got %v and error %v, want %s", name, reply, err, want)
+		}
+	}
+}
+
+func TestNewNameIsFetchedOnDemand(t *testing.T) {
+	_, resolver, newest := startResolver(t)
+	awaitAnswer(t, resolver, "WEB-41.p.internal", dns.TypeA, newest.String())
+}
+
+func TestNewPointerIsFetchedOnDemand(t *testing.T) {
+	_, resolver, newest := startResolver(t)
+	awaitAnswer(t, resolver, zone.ReverseName(newest), dns.TypePTR, "web-41.p.internal.")
+}
+
+func TestNewNameOutlivesAnOrderlyStop(t *testing.T) {
+	m, resolver, newest := startResolver(t)
+	m.stopHub()
+	awaitAnswer(t, resolver, "web-41.p.internal", dns.TypeA, newest.String())
+}

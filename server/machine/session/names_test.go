@@ -1,0 +1,168 @@
+package session
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	agentstate "github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/machine/roster"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
+)
+
+const largeSize = 40
+
+func webPool(size uint32, template string) *raftlogv1.Command {
+	return apply(poolObject("web", &provisionrv1.PoolSpec{
+		Size: size, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
+		Files: []*provisionrv1.File{{Path: "/etc/peers", Template: &template}},
+	}))
+}
+
+// largePool is a pusher that has served the ready machines of the pool web. Nothing runs in the background.
+type largePool struct {
+	*pusher
+	log *log
+	web []*session
+}
+
+func newLargePool(t *testing.T, template string, asksForNames bool) *largePool {
+	l, p, _ := pusherOf(t)
+	l.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
+	p.refreshSSH()
+	p.serveChanged(time.Now())
+	l.must(t, webPool(largeSize, template))
+	pool := &largePool{pusher: p, log: l}
+	for i := range uint32(largeSize) {
+		s := &session{machine: l.launch(t, "web", i+1), level: fsm.Level, asksForNames: asksForNames, out: newOutbox(nil)}
+		s.end = func(error) { p.leave(s) }
+		l.phase(t, s.machine, provisionrv1.Phase_PHASE_READY)
+		p.enter(s, time.Now())
+		pool.web = append(pool.web, s)
+	}
+	p.release(pool.web)
+	p.serveNew()
+	pool.pass()
+	return pool
+}
+
+// pass serves the changes without regard to the pace, and returns how many sessions it has visited.
+func (p *largePool) pass() int {
+	p.paid = time.Time{}
+	return p.serveChanged(time.Now())
+}
+
+// grow adds a machine, and returns the most sessions that one of the steps has visited.
+func (p *largePool) grow(t *testing.T) int {
+	size := p.last.Pool("web").GetSpec().GetSize() + 1
+	p.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: "web", Size: size}}})
+	resized := p.pass()
+	id := p.log.launch(t, "web", size)
+	launched := p.pass()
+	p.log.phase(t, id, provisionrv1.Phase_PHASE_READY)
+	return max(resized, launched, p.pass())
+}
+
+// peersKnownTo returns the members of web in the state that a session was offered.
+func peersKnownTo(t *testing.T, s *session) []*agentv1.Member {
+	state, err := agentstate.Decode(s.out.offered.Desired(), s.out.offered.Body, func(*agentstate.State, *agentstate.Validator) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return state.Members["web"]
+}
+
+func TestNewMemberGoesAtOnceOnlyToThoseWhoNeedIt(t *testing.T) {
+	for _, c := range []struct {
+		name, template string
+		asksForNames   bool
+		want           int
+	}{
+		{"neighbours", "plain", true, roster.RingPeers},
+		{"readers", "{{ .Pool.Members }}", true, largeSize},
+		{"older agents", "plain", false, largeSize},
+	} {
+		p := newLargePool(t, c.template, c.asksForNames)
+		if got := p.grow(t); got != c.want {
+			t.Errorf("%s: %d sessions were visited, want %d", c.name, got, c.want)
+		}
+		if p.serveBatch(); len(peersKnownTo(t, p.web[10])) != largeSize+1 {
+			t.Errorf("%s: the batch has not brought the new member", c.name)
+		}
+	}
+}
+
+func TestNewSettingGoesToAllAtOnce(t *testing.T) {
+	p := newLargePool(t, "plain", true)
+	p.log.must(t, webPool(largeSize+1, "other"))
+	if got := p.pass(); got != largeSize {
+		t.Errorf("%d sessions were visited, want all", got)
+	}
+}
+
+func TestAgentThatAsksForNamesFollowsThem(t *testing.T) {
+	p := newLargePool(t, "plain", true)
+	p.requestNames(p.web[10])
+	p.serveNew()
+	if p.grow(t); !peersKnownTo(t, p.web[10])[largeSize].GetReady() {
+		t.Error("it has not heard that the next member is ready")
+	}
+}
+
+func TestRequestForNamesIsAnsweredIfNoneIsMissing(t *testing.T) {
+	p := newLargePool(t, "plain", true)
+	s := p.web[10]
+	s.out.takesUpdates = true
+	for s.out.sendsState() {
+		_, _ = s.out.next()
+	}
+	p.requestNames(s)
+	p.serveNew()
+	if m, _ := s.out.next(); m.GetUpdate() == nil {
+		t.Errorf("got %v, want an update", m)
+	}
+}
+
+func TestCopyThatWaitsForABatchGivesNoWrongAnswer(t *testing.T) {
+	p, random := newLargePool(t, "plain", true), rand.New(rand.NewPCG(1, 2))
+	for step := range 80 {
+		id := fmt.Sprint("m-web-", 2+random.Uint32N(p.last.Pool("web").GetSpec().GetSize()-1))
+		switch phase := p.last.Machine(id).GetStatus().GetPhase(); {
+		case step%4 == 0:
+			p.grow(t)
+		case phase == provisionrv1.Phase_PHASE_READY:
+			p.log.phase(t, id, provisionrv1.Phase_PHASE_UNREACHABLE)
+		case phase == provisionrv1.Phase_PHASE_UNREACHABLE && step%2 == 0:
+			p.log.phase(t, id, provisionrv1.Phase_PHASE_READY)
+		case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
+			p.log.phase(t, id, provisionrv1.Phase_PHASE_TERMINATING)
+			p.log.phase(t, id, provisionrv1.Phase_PHASE_GONE)
+		}
+		p.pass()
+		if missed := p.overlooked(p.served()); len(missed) > 0 {
+			t.Fatalf("step %d: %v lack a change of their configuration", step, missed)
+		}
+		fresh := &session{machine: p.web[0].machine, level: fsm.Level, out: newOutbox(nil)}
+		p.offer(p.last, []*session{fresh})
+		truth, known, shared := peersKnownTo(t, fresh), slices.Clone(peersKnownTo(t, p.web[0])), 0
+		slices.SortFunc(known, func(a, b *agentv1.Member) int { return cmp.Compare(zone.Rank(a.Name), zone.Rank(b.Name)) })
+		for _, m := range known {
+			is := truth[m.Index-1]
+			if m.Address != "" && m.Address != is.Address {
+				t.Fatalf("step %d: %s has kept its old address", step, m.Name)
+			}
+			if m.Ready {
+				if shared++; shared <= zone.MaxShared && !is.Ready {
+					t.Fatalf("step %d: %s has stayed in the shared names", step, m.Name)
+				}
+			}
+		}
+	}
+}
