@@ -190,7 +190,6 @@ func (r *reports) putBack(old *report) {
 
 // commitReports commits what was gathered, in rounds, until ctx ends.
 func (h *Hub) commitReports(ctx context.Context) {
-	wait := h.cfg.ReportInterval
 	tick := time.NewTicker(syncInterval)
 	defer tick.Stop()
 	for {
@@ -202,10 +201,7 @@ func (h *Hub) commitReports(ctx context.Context) {
 			continue
 		case <-h.reports.wake:
 		}
-		if !times.Sleep(ctx, wait) {
-			return
-		}
-		wait = h.cfg.ReportInterval
+		wait := h.cfg.ReportInterval
 		round, left := h.reports.takeAllowed(h.reportLimit)
 		if !h.commitRound(ctx, round) {
 			wait = retryReports
@@ -213,6 +209,10 @@ func (h *Hub) commitReports(ctx context.Context) {
 		} else if left {
 			// Retry the held and throttled reports later, without delaying the others.
 			time.AfterFunc(retryReports, h.reports.signal)
+		}
+		// The pause follows the round, so that an idle server commits a report at once and a busy one gathers many.
+		if !times.Sleep(ctx, wait) {
+			return
 		}
 	}
 }
