@@ -48,6 +48,7 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	}
 	s.logs = runlog.New(runlog.Config{Copies: s.copies(), State: s.store, Fleet: s.router, Logger: s.config.Logger.With("part", "output")})
 	group.Go(func() error { return s.router.Run(ctx) })
+	group.Go(func() error { return s.hub.Spread(ctx, s.router.Surplus) })
 	// Agents stay connected until the hub has sent them its last names.
 	hubRuns, hubEnded := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error {

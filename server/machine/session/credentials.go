@@ -49,6 +49,7 @@ func (h *Hub) authenticateWithin(ctx context.Context, call string, limit *rateLi
 		h.logRefusal(ctx, call, id, err)
 		return nil, err
 	}
+	h.keepDuring(ctx, id)
 	return m, nil
 }
 

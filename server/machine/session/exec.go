@@ -116,6 +116,9 @@ func (h *Hub) Verify(ctx context.Context, machineID string) error {
 func (s *session) begin() (id string, x *exchange, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.closing {
+		return "", nil, errs.New(errs.NotFound, "the agent of %s is changing servers", s.slot).WithHint("try again")
+	}
 	if s.waiting == nil {
 		return "", nil, errs.New(errs.Unavailable, "the session of %s has ended", s.slot)
 	}

@@ -103,7 +103,7 @@ type Config struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// PushInterval is the minimum time between two passes over the sessions after changes of the state. Zero means 100 ms.
 	PushInterval time.Duration
-	// ReportInterval is how long reports are gathered before they are committed. Zero means 50 ms.
+	// ReportInterval is the minimum time between two rounds of committing reports. Zero means 50 ms.
 	ReportInterval time.Duration
 	// SendTimeout is how long one message may wait for an agent to read before the agent is disconnected. Zero means 30 s.
 	SendTimeout time.Duration
@@ -118,6 +118,9 @@ type Hub struct {
 
 	mu       sync.Mutex
 	sessions map[string]*session
+	// handovers has the machines whose agents are on their way to another server, and sentAway when each recent one left.
+	handovers map[string]bool
+	sentAway  map[string]time.Time
 	// displaced remembers, for each connected machine, the session that its current one replaced.
 	displaced map[string]origin
 	revision  uint64
@@ -161,7 +164,7 @@ func New(cfg Config) (*Hub, error) {
 		cfg.Dial = new(net.Dialer).DialContext
 	}
 	h := &Hub{
-		cfg: cfg,
+		cfg: cfg, handovers: map[string]bool{}, sentAway: map[string]time.Time{},
 		// A member that restarted must not repeat revisions that others remember.
 		revision: uint64(time.Now().UnixNano()),
 		sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}),

@@ -28,13 +28,22 @@ func (h *Hub) Sessions() (revision uint64, machineIDs []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.ids == nil {
-		h.ids = slices.Collect(maps.Keys(h.sessions))
+		h.ids = slices.AppendSeq(make([]string, 0, len(h.sessions)+len(h.handovers)), maps.Keys(h.sessions))
+		for id := range h.handovers {
+			if h.sessions[id] == nil {
+				h.ids = append(h.ids, id)
+			}
+		}
 	}
 	return h.revision, h.ids
 }
 
-// IsConnected reports whether a machine has a session with this member.
-func (h *Hub) IsConnected(machineID string) bool { return h.find(machineID) != nil }
+// IsConnected reports whether a machine has a session with this member, or has just been sent to another.
+func (h *Hub) IsConnected(machineID string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.sessions[machineID] != nil || h.handovers[machineID]
+}
 
 // find returns a machine's session, or nil.
 func (h *Hub) find(machineID string) *session {
@@ -85,6 +94,7 @@ func (h *Hub) enter(s *session, now time.Time) (clone bool) {
 		h.displaced[s.machine] = origin{old.boot, old.address, now}
 		old.end(errs.New(errs.Conflict, "a newer session of this machine replaced this one"))
 	}
+	s.cameBack = now.Sub(h.sentAway[s.machine]) < settledAfter
 	h.sessions[s.machine], h.behind[s] = s, true
 	h.touch()
 	return false

@@ -59,6 +59,9 @@ type Router struct {
 	// polling holds the members whose answer is awaited.
 	polling map[string]bool
 	changed chan struct{}
+	// connected caches the machines of the members in revisions, as of those revisions.
+	connected map[string]bool
+	revisions map[string]uint64
 }
 
 // remoteSessions is another member's last answer.
@@ -198,20 +201,27 @@ func setOf(ids []string) map[string]bool {
 }
 
 // Connected returns the connected machines. Complete is false if some member is behind, or its answer is missing or too old.
+// Callers share the set, and must not change it.
 func (r *Router) Connected() (machines map[string]bool, complete bool) {
-	_, local := r.config.Local.Sessions()
-	machines, complete = setOf(local), !r.Behind()
-	for _, name := range r.config.Members() {
-		r.mu.Lock()
-		s := r.members[name]
-		r.mu.Unlock()
-		if r.valid(s) {
-			maps.Copy(machines, s.machines)
+	revision, local := r.config.Local.Sessions()
+	members, complete := r.config.Members(), !r.Behind()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	revisions := map[string]uint64{r.config.Self: revision}
+	for _, name := range members {
+		if s := r.members[name]; r.valid(s) {
+			revisions[name] = s.revision
 		} else if name != r.config.Self {
 			complete = false
 		}
 	}
-	return machines, complete
+	if !maps.Equal(revisions, r.revisions) {
+		r.connected, r.revisions = setOf(local), revisions
+		for name := range revisions {
+			maps.Copy(r.connected, r.members[name].machines)
+		}
+	}
+	return r.connected, complete
 }
 
 // IsConnected is [Router.Connected] for one machine.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -39,6 +40,22 @@ func (r *Router) route(ctx context.Context, machineID string) (memberv1.MemberSe
 	return memberv1.NewMemberServiceClient(conn), nil
 }
 
+// followInterval is the pause before a request is sent again to an agent that is changing servers.
+const followInterval = 250 * time.Millisecond
+
+// follow repeats a request while the member that lists a machine has no session with it. Such a request has not reached the agent.
+func (r *Router) follow(ctx context.Context, machineID string, request func() error) error {
+	for began := time.Now(); ; {
+		err := request()
+		if !errs.Is(err, errs.NotFound) || time.Since(began) > 2*handoverTime {
+			return err
+		}
+		if !times.Sleep(ctx, followInterval) || !r.HasSession(machineID) {
+			return err
+		}
+	}
+}
+
 // timeLeft returns nil if ctx has no deadline.
 func timeLeft(ctx context.Context) *durationpb.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
@@ -49,6 +66,20 @@ func timeLeft(ctx context.Context) *durationpb.Duration {
 
 // Exec runs a command on a machine through whichever member has its session.
 func (r *Router) Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
+	// Whatever error send returns, it must not make the command run again.
+	following, stop := context.WithCancel(ctx)
+	defer stop()
+	return r.follow(following, machineID, func() error {
+		return r.execOnce(ctx, machineID, slot, req, func(response *provisionrv1.ExecResponse) error {
+			stop()
+			return send(response)
+		})
+	})
+}
+
+func (r *Router) execOnce(
+	ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error,
+) error {
 	other, err := r.route(ctx, machineID)
 	if err != nil {
 		return err
@@ -78,6 +109,10 @@ func (r *Router) Exec(ctx context.Context, machineID, slot string, req *provisio
 
 // Verify returns when the machine has proven its assumptions again and the proofs are committed.
 func (r *Router) Verify(ctx context.Context, machineID string) error {
+	return r.follow(ctx, machineID, func() error { return r.verifyOnce(ctx, machineID) })
+}
+
+func (r *Router) verifyOnce(ctx context.Context, machineID string) error {
 	other, err := r.route(ctx, machineID)
 	if err != nil {
 		return err
@@ -92,6 +127,15 @@ func (r *Router) Verify(ctx context.Context, machineID string) error {
 // Ask sends a request to an agent through the member that has its session. Errors have kind Conflict if the agent refuses, Unavailable
 // without a session, and Canceled if the session ends first.
 func (r *Router) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+	var answer *agentv1.Answer
+	err := r.follow(ctx, machineID, func() (err error) {
+		answer, err = r.askOnce(ctx, machineID, ask)
+		return err
+	})
+	return answer, err
+}
+
+func (r *Router) askOnce(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	other, err := r.route(ctx, machineID)
 	if err != nil {
 		return nil, err

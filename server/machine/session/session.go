@@ -67,10 +67,16 @@ type session struct {
 	loweredTo uint32
 	// commands counts the operators' commands in progress, which would end with the session.
 	commands atomic.Int32
+	// calls counts the agent's own calls in progress, such as transfers and confirmations.
+	calls atomic.Int32
+	// cameBack is set if the agent was sent to other servers and reached none.
+	cameBack bool
 
 	mu sync.Mutex
 	// waiting are the commands, verifications and questions in progress, by id.
 	waiting map[string]*exchange
+	// closing is set once the agent is being sent to another server.
+	closing bool
 }
 
 func (s *session) heard() time.Time { return time.Unix(0, s.last.Load()) }

@@ -1,0 +1,135 @@
+package session
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// In each spreadInterval, a server sends away at most spreadPercent of its agents, or one.
+	spreadInterval, spreadPercent = 10 * time.Second, 2
+	// spreadAfter is how long the servers must have been healthy and unevenly loaded. It keeps agents from a server that keeps crashing.
+	spreadAfter = time.Minute
+	// Servers are evenly loaded if the emptiest has evenPercent of the average, or lacks fewer than minDifference agents.
+	evenPercent, minDifference = 90, 10
+	// handoverTime is how long an agent that was sent away still counts as connected here. It reconnects within a second, and the other
+	// servers learn of that within another.
+	handoverTime = 4 * time.Second
+	// settledAfter is how long an agent must have sent nothing before it is sent away. One that comes back sooner than that has therefore
+	// reached no other server.
+	settledAfter = time.Minute
+	// minSilentAfter is the shortest safety.silentAfter that leaves an agent time to try servers that it cannot reach.
+	minSilentAfter = 2 * time.Minute
+)
+
+// Spread sends agents to the other servers while this one has more than its share, until ctx ends. It only ends their sessions: an agent
+// tries its previous server last. surplus is [Router.Surplus].
+func (h *Hub) Spread(ctx context.Context, surplus func() int) error {
+	for even := time.Now(); times.Sleep(ctx, spreadInterval-handoverTime); {
+		if n := surplus(); n == 0 {
+			even = time.Now()
+		} else if time.Since(even) >= spreadAfter {
+			h.sendAway(n, time.Now())
+		}
+		times.Sleep(ctx, handoverTime)
+		h.endHandovers(time.Now())
+	}
+	return nil
+}
+
+// Surplus returns how many agents this member has above the average. It is 0 if the members are evenly loaded, or one is down or behind.
+func (r *Router) Surplus() int {
+	if r.Behind() {
+		return 0
+	}
+	_, local := r.config.Local.Sessions()
+	members := r.config.Members()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	total, fewest := len(local), len(local)
+	for _, name := range members {
+		if name == r.config.Self {
+			continue
+		}
+		other := r.members[name]
+		if !r.valid(other) {
+			return 0
+		}
+		total, fewest = total+len(other.machines), min(fewest, len(other.machines))
+	}
+	average := total / max(1, len(members))
+	if len(local)-fewest < minDifference || 100*fewest >= evenPercent*average {
+		return 0
+	}
+	return max(0, len(local)-average)
+}
+
+// sendAway ends one round's share of the sessions that nothing depends on, and no more than surplus.
+func (h *Hub) sendAway(surplus int, now time.Time) {
+	snapshot, sessions := h.cfg.State.Read(), h.all()
+	works := snapshot.Works()
+	left := min(surplus, max(1, len(sessions)*spreadPercent/100))
+	for _, s := range sessions {
+		_, inRun := works[s.machine]
+		if inRun || s.cameBack || now.Sub(s.heard()) < settledAfter || !h.atRest(snapshot, s.machine) || !s.closeIfUnused() {
+			continue
+		}
+		h.mu.Lock()
+		h.handovers[s.machine], h.sentAway[s.machine] = true, now
+		h.mu.Unlock()
+		s.end(errs.New(errs.Unavailable, "server %s has more than its share of the agents: connect to another", h.cfg.Member))
+		if left--; left == 0 {
+			return
+		}
+	}
+}
+
+// atRest reports whether a machine is ready, has applied its desired state, and can do without a server for a moment.
+func (h *Hub) atRest(snapshot *state.Snapshot, id string) bool {
+	m := snapshot.Machine(id)
+	status, agent := m.GetStatus(), m.GetStatus().GetAgent()
+	if status.GetPhase() != provisionrv1.Phase_PHASE_READY || status.GetTurn() != nil || snapshot.Slot(m.GetSpec().GetSlot()).GetHeir() != "" {
+		return false
+	}
+	if d := snapshot.Pool(m.GetSpec().GetPool()).GetSpec().GetSafety().GetSilentAfter(); d != nil && d.AsDuration() < minSilentAfter {
+		return false
+	}
+	compiled, err := h.compiler.Compile(snapshot, id)
+	return err == nil && agent.GetConverged() && agent.GetDesiredHash() == compiled.Hash()
+}
+
+// closeIfUnused makes a session refuse new commands and requests, unless one of those or a call of the agent is in progress.
+func (s *session) closeIfUnused() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.waiting) > 0 || s.calls.Load() > 0 {
+		return false
+	}
+	s.closing = true
+	return true
+}
+
+// keepDuring keeps a machine's agent at this server until the call with the given context ends.
+func (h *Hub) keepDuring(ctx context.Context, machineID string) {
+	if s := h.find(machineID); s != nil {
+		s.calls.Add(1)
+		context.AfterFunc(ctx, func() { s.calls.Add(-1) })
+	}
+}
+
+// endHandovers stops counting the agents that were sent away as connected.
+func (h *Hub) endHandovers(now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	maps.DeleteFunc(h.sentAway, func(_ string, at time.Time) bool { return now.Sub(at) >= settledAfter })
+	if len(h.handovers) > 0 {
+		clear(h.handovers)
+		h.touch()
+	}
+}
