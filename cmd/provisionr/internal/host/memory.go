@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"math"
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
@@ -14,10 +15,11 @@ import (
 	"github.com/provisionr/provisionr/server"
 )
 
-// The server tunes the garbage collector in three ways. While it allocates fast, a small heap gets room to grow, because it would
+// The server tunes the garbage collector in four ways. While it allocates fast, a small heap gets room to grow, because it would
 // otherwise be collected dozens of times a second. A large heap, which is mostly idle connections, gets less than the usual.
 // When it is quiet again, it returns the garbage of a start, a restore or a burst
-// to the system: that is several times the live heap, and the runtime would keep it.
+// to the system: that is several times the live heap, and the runtime would keep it. And it spares a large heap with little garbage
+// the collection that the runtime makes every two minutes, which takes seconds.
 const (
 	// quietBytes and busyBytes are allocations per second.
 	quietBytes, busyBytes = 512 << 10, 16 << 20
@@ -28,6 +30,10 @@ const (
 	largeHeap, minGOGC = 256 << 20, 50
 	// Memory is returned after at least minGarbage bytes were allocated, and at most once per releaseInterval.
 	minGarbage, releaseInterval = 16 << 20, time.Minute
+	// A large heap of a server that is not busy is left alone until it has grown by idleGrowth percent.
+	idleGrowth = 12
+	// collectorOff is a GOGC of -1, as the runtime's metrics show it.
+	collectorOff = math.MaxUint64
 )
 
 // By default, gRPC takes a buffer of 1 MiB for any message above 32 KiB. Thousands of agents may be sent one at the same time.
@@ -51,7 +57,9 @@ func serve(ctx context.Context, c server.Config) error {
 
 // tuneMemory samples the heap once a second until ctx ends. It respects a GOGC in the environment.
 func tuneMemory(ctx context.Context) {
-	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/gogc:percent"}}
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/gogc:percent"}, {Name: "/memory/classes/heap/objects:bytes"},
+	}
 	var history heapHistory
 	for tick := time.Tick(time.Second); ; {
 		select {
@@ -60,6 +68,9 @@ func tuneMemory(ctx context.Context) {
 		case now := <-tick:
 			metrics.Read(samples)
 			percent, release := history.sample(now, samples[0].Value.Uint64(), samples[1].Value.Uint64())
+			if history.needsNoCollection(now, samples[1].Value.Uint64(), samples[3].Value.Uint64()) {
+				percent = collectorOff
+			}
 			if percent != samples[2].Value.Uint64() && os.Getenv("GOGC") == "" {
 				debug.SetGCPercent(int(percent))
 			}
@@ -74,6 +85,11 @@ func tuneMemory(ctx context.Context) {
 type heapHistory struct {
 	atSample, atRelease uint64
 	busy, released      time.Time
+}
+
+// needsNoCollection reports whether the collector can be off until the next sample. used counts live bytes and garbage.
+func (h *heapHistory) needsNoCollection(now time.Time, live, used uint64) bool {
+	return live > largeHeap && now.Sub(h.busy) >= busyFor && used < live+live*idleGrowth/100
 }
 
 // sample takes the bytes allocated since the start and those that are live. It returns the GOGC to use, and whether to release memory.

@@ -54,3 +54,21 @@ func TestOnlyASmallBusyHeapGetsHeadroom(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyALargeIdleHeapWithLittleGarbageIsLeftAlone(t *testing.T) {
+	h := heapHistory{busy: time.Unix(0, 0)}
+	for name, test := range map[string]struct {
+		idleFor    time.Duration
+		live, used uint64
+		want       bool
+	}{
+		"idle":    {busyFor, 500 << 20, 520 << 20, true},
+		"busy":    {0, 500 << 20, 520 << 20, false},
+		"garbage": {busyFor, 500 << 20, 600 << 20, false},
+		"small":   {busyFor, 50 << 20, 50 << 20, false},
+	} {
+		if got := h.needsNoCollection(h.busy.Add(test.idleFor), test.live, test.used); got != test.want {
+			t.Errorf("%s: got %t, want %t", name, got, test.want)
+		}
+	}
+}
