@@ -3,10 +3,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -210,7 +212,8 @@ func (d *busyDay) tendServers(ctx context.Context, round int) error {
 	case round < leaderRound:
 		return nil
 	case round > leaderRound:
-		return d.usage.sample(ctx, d.servers())
+		prefix := fmt.Sprintf("%s-day-heap-%03d", d.label, round+1)
+		return d.usage.sample(ctx, d.servers(), filepath.Join(cmp.Or(d.profiles, d.serverDir), prefix))
 	}
 	if _, err := d.killLeader(ctx); err != nil {
 		return err

@@ -49,6 +49,34 @@ func (f *fleet) failover(ctx context.Context) error {
 	return nil
 }
 
+// agentsReturn restarts one of three servers, and waits until it has a fifth of the agents again.
+func (f *fleet) agentsReturn(ctx context.Context) error {
+	if err := f.growCluster(ctx); err != nil {
+		return err
+	}
+	unreachable, err := f.followUnreachable(ctx)
+	if err != nil {
+		return err
+	}
+	restarted := f.followers[1]
+	restarted.kill()
+	err = errors.Join(f.awaitSessions(ctx, f.server, f.followers[0]), restarted.start(ctx))
+	began := time.Now()
+	late := f.awaitMembers(ctx, func(members map[string]*provisionrv1.MemberStatus) error {
+		if n := int(members[restarted.name()].GetSessions()); n < f.size/5 {
+			return fmt.Errorf("%s has only %d agents", restarted.name(), n)
+		}
+		return nil
+	})
+	marked, unread := unreachable()
+	if err := errors.Join(err, late, unread); err != nil {
+		return err
+	}
+	f.print("return_of_a_fifth_after", time.Since(began).Seconds(), "s", noGoal)
+	f.print("return_unreachable", float64(len(marked)), "machines", 0)
+	return nil
+}
+
 // killLeader returns the other servers. On a crowded host, the leader need not be the first server any more.
 func (f *fleet) killLeader(ctx context.Context) (survivors []*server, err error) {
 	f.checkPlans(ctx)

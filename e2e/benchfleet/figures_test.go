@@ -79,3 +79,15 @@ func Example_levellingOffIsJudgedAfterTheFirstHour() {
 	// RESULT fleet_day_level_last_1x1 60 MB goal none ok
 	// RESULT fleet_day_level_trend_1x1 0 %/h goal 5 ok
 }
+
+func Example_referenceHasRatiosAndNoGoals() {
+	own, other := newResults(1, 1), newResults(1, 1)
+	other.label, other.reference = "1x1_reference", true
+	own.print("file_time", 10, "s", 15)
+	other.print("file_time", 40, "s", 15)
+	own.printRatios(other)
+	// Output:
+	// RESULT fleet_file_time_1x1 10 s goal 15 ok
+	// RESULT fleet_file_time_1x1_reference 40 s goal none ok
+	// RESULT fleet_file_time_to_reference_1x1 0.25 x goal none ok
+}

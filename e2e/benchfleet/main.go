@@ -30,6 +30,8 @@ const (
 // settings of a run.
 type settings struct {
 	binary, profiles string
+	// referenceBinary is a second server to compare with, or empty.
+	referenceBinary string
 	// serverDir is on a disk and machinesDir in memory. The caller removes both.
 	serverDir, machinesDir string
 	sizes                  []int
@@ -62,6 +64,7 @@ func main() {
 
 func parseFlags() (s settings, err error) {
 	flag.StringVar(&s.binary, "server", "", "the server's binary, with its agent beside it")
+	flag.StringVar(&s.referenceBinary, "reference", "", "another server's binary to compare with")
 	flag.StringVar(&s.serverDir, "server-dir", "", "directory for the server's data")
 	flag.StringVar(&s.machinesDir, "machines-dir", "", "directory for the machines' files")
 	flag.StringVar(&s.profiles, "profiles", "", "directory for the server's profiles and log")
@@ -71,7 +74,7 @@ func parseFlags() (s settings, err error) {
 	flag.IntVar(&s.nice, "nice", 10, "niceness of the agents")
 	flag.IntVar(&s.rounds, "day", 10, "minutes of the day")
 	sizes := flag.String("sizes", "", "numbers of machines")
-	selected := flag.String("scenarios", "", "scenarios to run (default: all but stall and day)")
+	selected := flag.String("scenarios", "", "scenarios to run (default: all but stall, return and day)")
 	flag.Parse()
 	for _, word := range strings.Fields(*sizes) {
 		size, err := strconv.Atoi(word)
@@ -97,7 +100,7 @@ func parseFlags() (s settings, err error) {
 		known = append(known, one.name)
 	}
 	if s.scenarios = strings.Fields(*selected); len(s.scenarios) == 0 {
-		s.scenarios = slices.DeleteFunc(slices.Clone(known), func(name string) bool { return name == "stall" || name == "day" })
+		s.scenarios = slices.DeleteFunc(slices.Clone(known), func(name string) bool { return name == "stall" || name == "return" || name == "day" })
 	}
 	for _, name := range s.scenarios {
 		if !slices.Contains(known, name) {
@@ -119,7 +122,7 @@ func parseFlags() (s settings, err error) {
 }
 
 func run(ctx context.Context, s settings) error {
-	var all []*results
+	var all, references []*results
 	var failures error
 	for _, size := range s.sizes {
 		r := newResults(size, s.pools)
@@ -127,7 +130,18 @@ func run(ctx context.Context, s settings) error {
 			return err
 		}
 		all, failures = append(all, r), errors.Join(failures, r.failure)
+		if s.referenceBinary == "" {
+			continue
+		}
+		other, reference := s, newResults(size, s.pools)
+		other.binary, reference.label, reference.reference = s.referenceBinary, r.label+"_reference", true
+		if err := runSize(ctx, other, reference); err != nil {
+			return err
+		}
+		r.printRatios(reference)
+		references = append(references, reference)
 	}
+	printGrowth(references)
 	printGrowth(all)
 	return failures
 }

@@ -156,9 +156,9 @@ func (f *fleet) awaitQuiet(ctx context.Context) error {
 }
 
 // goals are the limits of a scenario's figures.
-type goals struct{ seconds, commands, converged, bytesToEach float64 }
+type goals struct{ seconds, commands, converged, bytesToEach, cpuMilliseconds float64 }
 
-func noGoals() goals { return goals{noGoal, noGoal, noGoal, noGoal} }
+func noGoals() goals { return goals{noGoal, noGoal, noGoal, noGoal, noGoal} }
 
 // printCost prints the figures that all scenarios have. The bytes are divided among a number of machines.
 func (f *fleet) printCost(name string, c *cost, g goals, machines int) {

@@ -17,8 +17,6 @@ import (
 // The scenarios in this file change one machine. In a large fleet that may cost less than the idle time that passes meanwhile.
 
 const (
-	// addGoal is the server CPU that one more machine may take, in milliseconds.
-	addGoal = 300
 	// idleSamples is how many idle periods a single change is compared with.
 	idleSamples = 3
 	// reportWindow covers a report's batch, its commit and the passes of the control loop and the hub that follow.
@@ -37,7 +35,7 @@ func (f *fleet) replace(ctx context.Context) error {
 }
 
 func oneMachineGoals() goals {
-	return goals{seconds: noGoal, commands: 50, converged: 10, bytesToEach: 200}
+	return goals{seconds: noGoal, commands: 50, converged: 10, bytesToEach: 200, cpuMilliseconds: 300}
 }
 
 // grow adds a machine to the first pool.
@@ -97,13 +95,9 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 	f.print(name+"_server_cpu_until_proven", milliseconds(cpuUntilProven), "ms", noGoal)
 	lag := lastHeard.Sub(m.GetStatus().GetSince().AsTime())
 	f.print(name+"_reaches_last_agent_after", lag.Seconds(), "s", roster.BatchDelay(f.size).Seconds()+2)
-	goal := float64(noGoal)
-	if name == "add" {
-		goal = addGoal
-	}
 	beyond, err := f.beyondIdle(ctx, c)
 	if err == nil {
-		f.printEstimate(name, beyond, goal)
+		f.printEstimate(name, beyond, g.cpuMilliseconds)
 	}
 	return err
 }

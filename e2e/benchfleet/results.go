@@ -26,11 +26,15 @@ type results struct {
 	serverKiB float64
 	// failure is the first reason why the benchmark fails, whatever its figures.
 	failure error
+	// figures are those printed so far, by name.
+	figures map[string]float64
+	// reference is set for the server that is only compared with. Its figures have no goals.
+	reference bool
 }
 
 func newResults(size, pools int) *results {
 	label := fmt.Sprintf("%dx%d", pools, size/pools)
-	return &results{size: size, label: label, cpu: map[string]float64{}, beyondIdle: map[string]estimate{}}
+	return &results{size: size, label: label, cpu: map[string]float64{}, beyondIdle: map[string]estimate{}, figures: map[string]float64{}}
 }
 
 // print prints a figure that should be at most its goal, and refuses one that no measurement can give.
@@ -57,7 +61,9 @@ func (r *results) printEstimate(name string, e estimate, goal float64) {
 // refuse prints that a figure is missing, which is short.
 func (r *results) refuse(name, why string) {
 	progress("%s: %s is not measured: %s", r.label, name, why)
-	printResult(name+"_measured_"+r.label, 0, "figures", "1", false)
+	if !r.reference {
+		printResult(name+"_measured_"+r.label, 0, "figures", "1", false)
+	}
 }
 
 // printSigned prints a figure that may be negative.
@@ -66,11 +72,23 @@ func (r *results) printSigned(name string, value float64, unit string, goal floa
 		r.refuse(name, "what it is made of is missing")
 		return
 	}
+	if r.figures[name] = value; r.reference {
+		goal = noGoal
+	}
 	text := "none"
 	if goal != noGoal {
 		text = number(goal)
 	}
 	printResult(name+"_"+r.label, value, unit, text, value <= goal)
+}
+
+// printRatios divides each figure by that of the reference server, where both are positive.
+func (r *results) printRatios(reference *results) {
+	for _, name := range slices.Sorted(maps.Keys(r.figures)) {
+		if own, other := r.figures[name], reference.figures[name]; own > 0 && other > 0 {
+			printResult(name+"_to_reference_"+r.label, own/other, "x", "none", true)
+		}
+	}
 }
 
 func printResult(name string, value float64, unit, goal string, ok bool) {

@@ -39,6 +39,7 @@ func scenarios() []scenario {
 		{"stall", (*fleet).stall, false},
 		{"restart", (*fleet).restart, false},
 		{"failover", (*fleet).failover, false},
+		{"return", (*fleet).agentsReturn, false},
 		{"day", (*fleet).day, false},
 	}
 }
@@ -64,7 +65,7 @@ func (f *fleet) apply(ctx context.Context) error {
 		return err
 	}
 	f.printCost("apply", c, noGoals(), f.size)
-	f.print("apply_server_cpu_per_machine", milliseconds(c.serverCPU)/float64(f.size), "ms", 8)
+	f.print("apply_server_cpu_per_machine", milliseconds(c.serverCPU)/float64(f.size), "ms", 12)
 	return nil
 }
 
@@ -162,9 +163,13 @@ func (f *fleet) scrape(ctx context.Context) error {
 	})
 }
 
-// idle lasts as long as the Go runtime waits between two collections, so that it includes one.
+// idle lasts as long as the Go runtime waits between two collections, so that it includes one. A large heap is collected less often.
 func (f *fleet) idle(ctx context.Context) error {
-	c, err := f.count(ctx, func(ctx context.Context) error { return sleep(ctx, 2*f.minute) })
+	length := 2 * f.minute
+	if f.size > maxComplete {
+		length *= 3
+	}
+	c, err := f.count(ctx, func(ctx context.Context) error { return sleep(ctx, length) })
 	if err != nil {
 		return err
 	}

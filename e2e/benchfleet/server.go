@@ -146,7 +146,12 @@ func (s *server) get(ctx context.Context, path string) (string, error) {
 
 // profile saves a profile with the server's own command line.
 func (s *server) profile(ctx context.Context, kind, file string, flags ...string) error {
-	args := append([]string{"cluster", "profile", kind, s.name(), file}, flags...)
+	return s.profileOf(ctx, s, kind, file, flags...)
+}
+
+// profileOf is profile for any server of the cluster. Only the first has an administrator's configuration.
+func (s *server) profileOf(ctx context.Context, target *server, kind, file string, flags ...string) error {
+	args := append([]string{"cluster", "profile", kind, target.name(), file}, flags...)
 	if out, err := s.command(ctx, s.adminConfig(), args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot save %s: %w: %s", file, err, out)
 	}

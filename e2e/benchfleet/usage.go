@@ -27,18 +27,27 @@ type gauge struct {
 // usage has one sample for each round. It is the sum over the servers, which stays the same when agents or the lead move among them.
 type usage map[gauge][]float64
 
-func (u usage) sample(ctx context.Context, servers []*server) error {
+// sample also saves each server's heap profile, in a file whose path begins with prefix.
+func (u usage) sample(ctx context.Context, servers []*server, prefix string) error {
 	sums := map[gauge]float64{}
 	for _, s := range servers {
+		// A server collects its garbage before it takes a heap profile.
+		file := prefix + "-" + s.name() + ".pprof"
+		if err := until(ctx, time.Second, func() error { return servers[0].profileOf(ctx, s, "heap", file) }); err != nil {
+			return err
+		}
 		metrics, err := s.metrics(ctx)
 		if err != nil {
 			return err
+		}
+		if live, found := valueOf(metrics, "go_gc_heap_live_bytes"); found {
+			sums[gauge{"live_heap", "MB", 2}] += live / 1e6
 		}
 		goroutines, _ := valueOf(metrics, "go_goroutines")
 		descriptors, _ := valueOf(metrics, "process_open_fds")
 		sums[gauge{"goroutines", "goroutines", 2}] += goroutines
 		sums[gauge{"descriptors", "descriptors", 2}] += descriptors
-		sums[gauge{"memory", "MB", 5}] += s.kib("RssAnon") * 1024 / 1e6
+		sums[gauge{"memory", "MB", noGoal}] += s.kib("RssAnon") * 1024 / 1e6
 		// The audit trail is kept for 400 days, so no run sees it level off.
 		trail := folderBytes(filepath.Join(s.dir, "data", "audit"))
 		sums[gauge{"audit_trail", "MB", noGoal}] += trail / 1e6

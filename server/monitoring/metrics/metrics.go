@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"path"
+	"regexp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -65,7 +66,7 @@ func New(c Config) *Metrics {
 		m.rejected.WithLabelValues(string(kind)) // rate() needs the initial zero.
 	}
 	m.registry.MustRegister(m.calls, m.rejected, m.durations, collector(m.collectServer), collector(m.collectPools), collector(m.collectWorkflows),
-		collector(m.collectProviders), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+		collector(m.collectProviders), goCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
@@ -108,4 +109,10 @@ func allowed(w http.ResponseWriter, r *http.Request, pool string) bool {
 	auth.WriteError(w, errs.New(errs.Denied, "cannot read this path: it is outside the caller's pools").
 		WithHint("use a token with the role viewer on the whole cluster"))
 	return false
+}
+
+// goCollector adds the live heap to the runtime's usual metrics. Those include garbage, which hides a slow leak.
+func goCollector() prometheus.Collector {
+	live := collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile("^/gc/heap/live:bytes$")}
+	return collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(live))
 }
