@@ -60,7 +60,7 @@ type Mark struct{ last, lastProof *writes }
 func (s *Snapshot) Mark() Mark { return Mark{s.meta.writes, s.meta.proofWrites} }
 
 // Diff returns the rows that may differ between s and a marked snapshot, once each, without proofs and events. The other snapshot may be
-// older, newer or of a fork. Diff reports false if it cannot tell, as after a restore.
+// older, newer or of a fork. Diff reports false if it cannot tell, as after a restore. It leaves out what a [Carry] changes.
 func (s *Snapshot) Diff(other Mark) ([]Write, bool) { return between(s.meta.writes, other.last) }
 
 // DiffProofs is [Snapshot.Diff] for proofs. The name of each write is that of a machine whose proofs may differ.

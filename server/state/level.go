@@ -114,6 +114,8 @@ const (
 	LevelSSHRevocations = 8
 	// LevelLeaving records who made what, and ends what a user has lost the right to.
 	LevelLeaving = 8
+	// LevelCarried records a resize as proven on all machines that it does not affect in one step: see [Carry].
+	LevelCarried = 8
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

@@ -88,7 +88,7 @@ func (s *Snapshot) Machines() iter.Seq[*provisionrv1.Machine] {
 func (s *Snapshot) MachinesFrom(id string) iter.Seq[*provisionrv1.Machine] {
 	return func(yield func(*provisionrv1.Machine) bool) {
 		rows := s.tree(TableMachines, idIndex).share()
-		rows.AscendGreaterOrEqual(newEntry(id, nil), func(e entry) bool { return yield(e.row.(*provisionrv1.Machine)) })
+		rows.AscendGreaterOrEqual(newEntry(id, nil), func(e entry) bool { return yield(s.visible(e.row).(*provisionrv1.Machine)) })
 	}
 }
 

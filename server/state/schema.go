@@ -68,6 +68,8 @@ type meta struct {
 	machines            int
 	writes, proofWrites *writes
 	rowsWritten         uint64
+	// carried holds the carries by pool. Snapshots share it, so it is replaced and never modified.
+	carried map[string]carriedPool
 	history
 }
 

@@ -38,6 +38,8 @@ type Watcher struct {
 	mark state.Mark
 	// labels holds those of each pool, as its machines were sent with them.
 	labels map[string]map[string]string
+	// carries holds the latest carry of each pool, as its machines were sent with it.
+	carries map[string]*state.Carry
 	// events is the index until which events were sent, and version the position of the last bookmark.
 	events  uint64
 	version *provisionrv1.Version
@@ -135,7 +137,8 @@ func (w *Watcher) send(snapshot *state.Snapshot) error {
 		}
 		rows, missing := k.rows(snapshot), map[string]bool{}
 		relabelled := k.table == state.TableMachines && w.relabel(snapshot)
-		if known && w.version != nil && k.byName && !relabelled {
+		carried := k.table == state.TableMachines && w.followCarries(snapshot)
+		if known && w.version != nil && k.byName && !relabelled && !carried {
 			rows = written(snapshot, k.table, writes, missing)
 		} else {
 			for name := range w.seen[k.name] {
@@ -186,6 +189,18 @@ func (w *Watcher) relabel(snapshot *state.Snapshot) (changed bool) {
 	}
 	w.labels = now
 	return changed
+}
+
+// followCarries reports whether the proven generation of machines may have risen without a write to their rows.
+func (w *Watcher) followCarries(snapshot *state.Snapshot) (changed bool) {
+	before := w.carries
+	w.carries = map[string]*state.Carry{}
+	for p := range snapshot.Pools() {
+		if name := p.GetMetadata().GetName(); w.visible(name) && snapshot.LastCarry(name) != nil {
+			w.carries[name] = snapshot.LastCarry(name)
+		}
+	}
+	return !maps.Equal(before, w.carries)
 }
 
 // written returns the rows of a table that were written, in order of name. It adds their names and those of deleted ones to names.

@@ -144,6 +144,9 @@ func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provis
 
 // keepFirstWaves gives a pool's new generation to the machines that had the one before ahead of the others.
 func (a *applier) keepFirstWaves(before, pool *provisionrv1.Pool) {
+	if before.GetRollout().GetSettled() == before.GetMetadata().GetGeneration() {
+		return
+	}
 	for m := range a.MachinesOf(pool.GetMetadata().GetName()) {
 		if release := m.GetStatus().GetRelease(); release == before.GetMetadata().GetGeneration() && release > before.GetRollout().GetSettled() {
 			m = proto.CloneOf(m)

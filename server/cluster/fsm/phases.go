@@ -102,6 +102,9 @@ func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
 	if c.GetGeneration() == 0 || len(c.GetMachines()) > state.MaxProvenTogether {
 		return errs.New(errs.Invalid, "a record of proofs needs a generation and at most %d machines", state.MaxProvenTogether)
 	}
+	if c.GetResizedFrom() != 0 {
+		return a.carryProofs(c)
+	}
 	ready := []provisionrv1.Phase{provisionrv1.Phase_PHASE_READY}
 	for _, id := range c.GetMachines() {
 		m := a.Machine(id)

@@ -116,11 +116,15 @@ func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
 	if zone == nil {
 		return errs.New(errs.Invalid, "pool %s names zone %s, which does not exist", name, clip(a.ZoneName(pool), maxName))
 	}
+	exists := make(map[uint32]bool, state.Members(pool))
+	for slot := range a.SlotsOf(name) {
+		exists[slot.GetIndex()] = true
+	}
 	for number := range state.Numbers(pool) {
-		slot := state.SlotNamed(name, number)
-		if a.Slot(slot) != nil {
+		if exists[number] {
 			continue
 		}
+		slot := state.SlotNamed(name, number)
 		if err := a.claimName(a.SlotName(pool, slot)); err != nil {
 			return err
 		}

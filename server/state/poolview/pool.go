@@ -74,6 +74,17 @@ func (v *Pool) Set(s Slot) {
 	v.count(s, 1)
 }
 
+// Remove drops the slot with an index, if there is one, and updates the sums.
+func (v *Pool) Remove(index uint32) {
+	if i, ok := v.find(index); ok {
+		v.count(v.slots[i], -1)
+		v.slots = slices.Delete(v.slots, i, i+1)
+	}
+}
+
+// SetRecord takes a later record of the pool. The caller sets the slots that differ.
+func (v *Pool) SetRecord(p *provisionrv1.Pool) { v.record, v.Budget.Max = p, state.MaxUnavailable(p) }
+
 // Advance moves the view to a later snapshot with the same record of the pool. The caller sets the slots that differ.
 func (v *Pool) Advance(s *state.Snapshot) { v.snapshot = s }
 

@@ -5,12 +5,14 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 // Statuses answers repeated questions for the status of pools. It reads again only the slots that were written in between, and the few
-// that the status quotes. It reads all of a pool after the pool was written or a row was deleted, and if the pool has a pool-wide
+// that the status quotes. It reads all of a pool after its spec was changed or a row was deleted, and if the pool has a pool-wide
 // check. It keeps about 120 bytes for each idle slot, and no snapshot. The zero value is ready, and safe for concurrent use.
 type Statuses struct {
 	mu sync.Mutex
@@ -23,6 +25,7 @@ type Statuses struct {
 // ledger holds what each slot adds to the status of a pool, by index.
 type ledger struct {
 	record  *provisionrv1.Pool
+	carry   *state.Carry
 	entries []entry
 	// runsChanged is set if a run or a workflow was written since the last status.
 	runsChanged bool
@@ -37,6 +40,8 @@ type entry struct {
 	says                topics
 	// stale is set if a row of the slot was written since. readsRuns is set if a run can hold the machine, or keep it draining.
 	stale, readsRuns bool
+	// rested is set if the slot has been resting with nothing to say, and none of its rows was written since.
+	rested bool
 }
 
 // topics says which texts of a census a slot has something for, and whether it comes first in [Pool.WorstFirst]. A census takes at
@@ -63,7 +68,7 @@ func (st *Statuses) view(s *state.Snapshot, p *provisionrv1.Pool) (*Pool, census
 	st.follow(s)
 	name := p.GetMetadata().GetName()
 	l := st.pools[name]
-	if l == nil || l.record != p {
+	if l == nil || !l.takeRecord(s, p) {
 		l = newLedger(s, p)
 		st.pools[name] = l
 	}
@@ -80,7 +85,9 @@ func (st *Statuses) follow(s *state.Snapshot) {
 	for _, w := range writes {
 		switch w.Table {
 		case state.TablePools:
-			delete(st.pools, w.Name())
+			if w.Row(s) == nil {
+				delete(st.pools, w.Name())
+			}
 		case state.TableRuns, state.TableWorkflows:
 			for _, l := range st.pools {
 				l.runsChanged = true
@@ -99,7 +106,7 @@ func (st *Statuses) follow(s *state.Snapshot) {
 }
 
 func newLedger(s *state.Snapshot, p *provisionrv1.Pool) *ledger {
-	l := &ledger{record: p}
+	l := &ledger{record: p, carry: s.LastCarry(p.GetMetadata().GetName())}
 	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
 		l.mark(m.GetSpec().GetIndex(), m.GetSpec().GetSlot())
 	}
@@ -107,6 +114,33 @@ func newLedger(s *state.Snapshot, p *provisionrv1.Pool) *ledger {
 		l.mark(slot.GetIndex(), slot.GetMetadata().GetName())
 	}
 	return l
+}
+
+// takeRecord moves the ledger to another record or carry of its pool. It reports false if the spec differs in more than the size.
+// A slot that has rested is not read again if it stays and has proven the generation.
+func (l *ledger) takeRecord(s *state.Snapshot, p *provisionrv1.Pool) bool {
+	name := p.GetMetadata().GetName()
+	if l.record == p && l.carry == s.LastCarry(name) {
+		return true
+	}
+	resized := state.ShallowCopy(l.record.GetSpec())
+	resized.Size = p.GetSpec().GetSize()
+	if !proto.Equal(resized, p.GetSpec()) || !slices.Equal(l.record.GetSlotProviders(), p.GetSlotProviders()) || p.GetMetadata().GetDeleted() != nil {
+		return false
+	}
+	l.record, l.carry = p, s.LastCarry(name)
+	for i := range l.entries {
+		l.entries[i].stale = l.entries[i].slot != ""
+	}
+	for m := range s.MachinesOf(name) {
+		status, index := m.GetStatus(), m.GetSpec().GetIndex()
+		proven := status.GetPhase() == ready && status.GetProvenGeneration() == p.GetMetadata().GetGeneration()
+		if e := &l.entries[index]; e.rested && proven && state.IsMember(p, index) && state.Stays(p, index) {
+			since := max(status.GetProvenAt().GetSeconds(), status.GetSince().GetSeconds())
+			*e = entry{slot: e.slot, counts: counts{machines: 1, resting: 1, restingSince: since}, available: 1, upToDate: 1, rested: true}
+		}
+	}
+	return true
 }
 
 // mark makes an entry stale. l may be nil.
@@ -131,7 +165,9 @@ func (l *ledger) view(s *state.Snapshot) (*Pool, census) {
 	for i := range l.entries {
 		e := &l.entries[i]
 		if e.stale || e.readsRuns && l.runsChanged {
+			rested := e.rested
 			*e = l.read(s, uint32(i), e.slot)
+			e.rested = rested || e.resting == 1 && e.says == topics{}
 		}
 		sum.add(&e.counts)
 		if e.records != nil {

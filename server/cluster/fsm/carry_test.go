@@ -1,0 +1,54 @@
+package fsm
+
+import (
+	"bytes"
+	"testing"
+
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+func carry(from, to uint64, except ...string) *raftlogv1.Command {
+	c := recordProven("zk", to)
+	c.GetRecordProven().ResizedFrom, c.GetRecordProven().Except = from, except
+	return c
+}
+
+func TestCarryGivesTheStateThatSingleRecordsGive(t *testing.T) {
+	single, carried, restored := serve(t), serve(t), serve(t)
+	for i, step := range [][2]*raftlogv1.Command{
+		{scale("zk", 4), scale("zk", 4)},
+		{recordProven("zk", 2, "m-1", "m-2"), carry(1, 2, "m-3")},
+		{scale("zk", 5), scale("zk", 5)},
+		{recordProven("zk", 3, "m-1"), carry(2, 3, "m-2")},
+		{move("m-1", degraded, ready), move("m-1", degraded, ready)},
+		{scale("zk", 6), scale("zk", 6)},
+		{recordProven("zk", 4, "m-2"), carry(2, 4)},
+	} {
+		single.must(step[0])
+		carried.must(step[1])
+		restored.must(step[1])
+		if err := restored.store.Restore(bytes.NewReader(restored.snapshot())); err != nil {
+			t.Fatal(err)
+		}
+		if want := single.snapshot(); !bytes.Equal(carried.snapshot(), want) || !bytes.Equal(restored.snapshot(), want) {
+			t.Fatalf("the states differ after step %d", i)
+		}
+	}
+}
+
+func TestCarryProvesNoOtherChange(t *testing.T) {
+	atOnce := &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "zk", AtOnce: true}}}
+	for name, commands := range map[string][]*raftlogv1.Command{
+		"a change on trial":       {zoned("Europe/Berlin", 4), carry(1, 2)},
+		"a resize after a change": {zoned("Europe/Berlin", 3), atOnce, scale("zk", 4), carry(1, 3)},
+		"a later resize":          {scale("zk", 4), scale("zk", 5), carry(1, 2)},
+	} {
+		w := serve(t)
+		for _, c := range commands {
+			w.must(c)
+		}
+		if got := w.store.Read().Machine("m-1").GetStatus().GetProvenGeneration(); got != 1 {
+			t.Errorf("with %s, generation %d is proven, want 1", name, got)
+		}
+	}
+}
