@@ -29,7 +29,8 @@ type outcome struct {
 	stays   bool
 }
 
-// outcomes decides on each slot that a pool has, would have, or has left kept disks of, by number.
+// outcomes decides on each slot that a pool has, would have, or has left kept disks of, by number. It leaves out those that are
+// [Plan.untouched].
 func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
 	name := pool.GetMetadata().GetName()
 	numbers := slices.AppendSeq(r.Before.NumbersWithDisks(name), state.FinalNumbers(pool))
@@ -37,7 +38,11 @@ func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
 		numbers = append(numbers, slot.GetIndex())
 	}
 	slices.Sort(numbers)
+	untouched := r.untouched(pool)
 	for _, n := range slices.Compact(numbers) {
+		if untouched[n] {
+			continue
+		}
 		o := outcome{slot: state.SlotNamed(name, n), stays: state.Stays(pool, n)}
 		o.machine = r.Before.Machine(r.Before.Slot(o.slot).GetHolder())
 		if leaving(o.machine) {
@@ -48,6 +53,32 @@ func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
 		all = append(all, o)
 	}
 	return all
+}
+
+// untouched returns the numbers of the slots of which a plan has nothing to say, because the request only resizes a proven pool, and
+// they stay with a ready machine and without kept disks.
+func (r *Plan) untouched(pool *provisionrv1.Pool) map[uint32]bool {
+	name := pool.GetMetadata().GetName()
+	was := r.Before.CurrentRevision(r.Before.Pool(name))
+	onlyResizes := r.Refused == nil && was.GetProven() && state.SameButForSize(was, r.After.CurrentRevision(pool))
+	if !onlyResizes || len(r.Objects) > 1 || r.automaticUndo(pool) != nil || len(state.KeptDisks(pool.GetSpec().GetHardware())) > 0 {
+		return nil
+	}
+	numbers := make(map[uint32]bool, pool.GetSpec().GetSize())
+	for m := range r.Before.MachinesOf(name) {
+		status, n := m.GetStatus(), m.GetSpec().GetIndex()
+		if status.GetPhase() == provisionrv1.Phase_PHASE_GONE {
+			continue
+		}
+		_, hasAnother := numbers[n]
+		proven := status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetProvenGeneration() == was.GetGeneration()
+		dismissed := status.GetReplace() != "" || m.GetMetadata().GetDeleted() != nil
+		numbers[n] = proven && !dismissed && !hasAnother && state.Stays(pool, n) && state.DisksOf(m) == nil
+	}
+	for _, n := range r.Before.NumbersWithDisks(name) {
+		delete(numbers, n)
+	}
+	return numbers
 }
 
 func decide(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) replace.Decision {
