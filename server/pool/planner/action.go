@@ -33,6 +33,8 @@ const (
 	Move Op = "move"
 	// RecordProven records a generation as proven on ready machines: Pool, Generation, Machines, Reason, and Index to number the parts.
 	RecordProven Op = "record proven"
+	// CarryProofs records a resize as proven on all ready machines except Machines: Pool, ResizedFrom, Generation, Reason.
+	CarryProofs Op = "carry proofs"
 	// Fail moves to failed and keeps the console as evidence: Machine, Provider, ProviderID, Phase.
 	Fail Op = "fail"
 	// Terminate deletes the machine at the provider: Machine, Provider, ProviderID.
@@ -118,6 +120,8 @@ type Action struct {
 	// AsReplacement makes Create add a machine beside the slot's holder. Replacement is the one to which HandOver gives the slot.
 	AsReplacement bool
 	Replacement   string
+	// ResizedFrom is the generation whose proofs CarryProofs extends.
+	ResizedFrom uint64
 	// InTurn makes HandOver fail if the budget has no room.
 	InTurn bool
 	// SpotOnly makes Begin give the machine up unless there is spot capacity.
@@ -161,7 +165,7 @@ func (a Action) Key() string {
 		return "network/" + a.Network
 	case Release, Steer, Undo:
 		return "rollout/" + a.Pool
-	case Publish, Examine, UpgradeAgent, Survey, Autoscale, Expire:
+	case Publish, Examine, UpgradeAgent, Survey, Autoscale, Expire, CarryProofs:
 		return string(a.Op) + "/" + a.Pool
 	case Say:
 		return "say/" + a.Event.GetReason() + "/" + a.Event.GetPool() + "/" + a.Event.GetMachine() + "/" + a.Event.GetMessage()
@@ -180,6 +184,8 @@ func (a Action) String() string {
 		return fmt.Sprintf("hand over %s-%d to %s: %s", a.Pool, a.Index, a.Replacement, a.Reason)
 	case RecordProven:
 		return fmt.Sprintf("record generation %d of %s as proven on %d machines", a.Generation, a.Pool, len(a.Machines))
+	case CarryProofs:
+		return fmt.Sprintf("record generation %d of %s as proven on all but %d machines", a.Generation, a.Pool, len(a.Machines))
 	case Prune:
 		return fmt.Sprintf("prune %s to %s", a.Machine, a.ProviderID)
 	case Identify:

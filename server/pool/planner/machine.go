@@ -291,6 +291,9 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 	if late := p.overdue(m); late != nil {
 		v, objection = refuted, late
 	}
+	if s := ps.slots[m.GetSpec().GetIndex()]; m == s.holder {
+		s.proven = v == proven
+	}
 	switch phase := m.GetStatus().GetPhase(); {
 	case phase == ready && v == refuted:
 		p.moveFor(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})

@@ -17,6 +17,7 @@ func (p *planner) planPool(ps *poolState) {
 	others := p.wake
 	p.wake, p.current = time.Time{}, ps
 	p.trackWitnesses(ps)
+	ps.dropEmptySlots()
 	p.beginRound(ps)
 	p.slots += len(ps.stale)
 	before := len(p.actions)
@@ -103,6 +104,7 @@ func (p *planner) beginRound(ps *poolState) {
 	for _, s := range ps.stale {
 		s.Decision, s.outdated, s.prepared, s.restless, s.wake = replace.Decision{}, "", false, false, time.Time{}
 		s.reclaimed, s.returns, s.relocation, s.unapproved, s.uninstallable = p.reclaimed(s.holder), false, relocation{}, nil, nil
+		s.proven = false
 		if !s.member {
 			ps.countLeavers(s)
 			continue
@@ -113,13 +115,15 @@ func (p *planner) beginRound(ps *poolState) {
 			ps.view.Set(view)
 		}
 	}
-	if !ps.needsAll {
+	if !ps.needsAll || ps.ending {
 		for _, s := range ps.stale {
 			if !s.unsettled {
 				s.unsettled, ps.unsettled = true, append(ps.unsettled, s)
 			}
 		}
 		slices.SortFunc(ps.unsettled, byIndex)
+	}
+	if !ps.needsAll {
 		ps.considered = ps.unsettled
 	}
 }

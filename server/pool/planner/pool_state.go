@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// poolState is one pool as the planner keeps it, for as long as the pool's record and its set of slots stay the same. It decides what the
+// poolState is one pool as the planner keeps it, for as long as no more than the pool's size changes. It decides what the
 // pool's [poolview.Budget] is spent on.
 type poolState struct {
 	name string
@@ -41,11 +41,14 @@ type poolState struct {
 	stale, unsettled []*slot
 	// needsAll is set if the decisions for the whole pool depend on calm slots too, as during a first wave.
 	needsAll bool
+	// ending is set if that is only because the rollout [poolState.mayEnd].
+	ending bool
 	// active is set if the pool must be planned even if no slot is stale.
 	active bool
 	// wake is when the decisions for the whole pool change by themselves. No slot's plan does before slotsWake.
 	wake, slotsWake time.Time
 
+	resizing
 	round
 }
 
@@ -85,26 +88,18 @@ func newPoolState(s *state.Snapshot, name string) *poolState {
 		past: map[uint64]*provisionrv1.Pool{}, agentLevels: map[uint64]uint32{},
 		slots: map[uint32]*slot{}, holders: map[string]*provisionrv1.Machine{}, replacements: map[string]bool{},
 	}
+	ps.carry = s.LastCarry(name)
 	ps.needsAll = pool != nil && (underWay(ps.rollout) || pool.GetSpec().GetJobs() != nil)
-	at := func(index uint32) *slot {
-		if ps.slots[index] == nil {
-			ps.slots[index] = &slot{index: index, member: state.IsMember(pool, index), readFrom: s}
-			ps.ordered = append(ps.ordered, ps.slots[index])
-			ps.mark(ps.slots[index])
-		}
-		return ps.slots[index]
-	}
 	for row := range s.SlotsOf(name) {
-		slot := at(row.GetIndex())
-		if slot.row = row; slot.member {
+		slot := ps.markIndex(row.GetIndex())
+		if slot.row, slot.readFrom = row, s; slot.member {
 			ps.members++
 		}
 	}
 	for m := range s.MachinesOf(name) {
-		slot := at(m.GetSpec().GetIndex())
-		slot.machines = append(slot.machines, m)
+		slot := ps.markIndex(m.GetSpec().GetIndex())
+		slot.machines, slot.readFrom = append(slot.machines, m), s
 	}
-	slices.SortFunc(ps.ordered, byIndex)
 	return ps
 }
 

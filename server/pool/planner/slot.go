@@ -2,6 +2,7 @@ package planner
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -35,6 +36,8 @@ type slot struct {
 	reclaimed, returns bool
 	// prepared is set if the replacement has nothing left to prove but the name.
 	prepared bool
+	// proven is set if the holder is in service and the verdict on its proofs is that they hold.
+	proven bool
 	relocation
 
 	// stale is set if the slot is among [poolState.stale], and restless if it stays there after this plan.
@@ -95,8 +98,33 @@ func (ps *poolState) mark(s *slot) {
 	}
 }
 
+// markIndex makes the slot with an index stale, and returns it. It adds the slot if it is new.
+func (ps *poolState) markIndex(index uint32) *slot {
+	s := ps.slots[index]
+	if s == nil {
+		s = &slot{index: index, member: state.IsMember(ps.pool, index)}
+		at, _ := slices.BinarySearchFunc(ps.ordered, s, byIndex)
+		ps.slots[index], ps.ordered = s, slices.Insert(ps.ordered, at, s)
+	}
+	ps.mark(s)
+	return s
+}
+
+// dropEmptySlots forgets the slots of which no record is left.
+func (ps *poolState) dropEmptySlots() {
+	empty := func(s *slot) bool { return s.row == nil && len(s.machines) == 0 }
+	if !slices.ContainsFunc(ps.stale, empty) {
+		return
+	}
+	maps.DeleteFunc(ps.slots, func(_ uint32, s *slot) bool { return empty(s) })
+	ps.ordered = slices.DeleteFunc(ps.ordered, empty)
+	ps.stale = slices.DeleteFunc(ps.stale, empty)
+	ps.unsettled = slices.DeleteFunc(ps.unsettled, empty)
+}
+
 // read brings the records of the stale slots up to date.
 func (ps *poolState) read(snapshot *state.Snapshot) {
+	slices.SortFunc(ps.stale, byIndex) // In this order, the view appends new slots instead of inserting them.
 	for _, s := range ps.stale {
 		delete(ps.holders, s.row.GetHolder())
 		delete(ps.replacements, s.row.GetHeir())
@@ -104,14 +132,26 @@ func (ps *poolState) read(snapshot *state.Snapshot) {
 	for _, s := range ps.stale {
 		if s.readFrom != snapshot {
 			s.machines = slices.AppendSeq(s.machines[:0], snapshot.MachinesAt(ps.name, s.index))
-			if s.row != nil {
-				s.row = snapshot.Slot(s.row.GetMetadata().GetName())
-				ps.view.Set(poolview.SlotOf(snapshot, ps.pool, s.row))
-			}
+			ps.readRow(snapshot, s)
 		}
 		s.readFrom = nil
 		ps.assignRoles(s)
 	}
+}
+
+// readRow reads the record of a slot, which may have been created or deleted.
+func (ps *poolState) readRow(snapshot *state.Snapshot, s *slot) {
+	if s.member && s.row != nil {
+		ps.members--
+	}
+	if s.row = snapshot.Slot(state.SlotNamed(ps.name, s.index)); s.row == nil {
+		ps.view.Remove(s.index)
+		return
+	}
+	if s.member {
+		ps.members++
+	}
+	ps.view.Set(poolview.SlotOf(snapshot, ps.pool, s.row))
 }
 
 // assignRoles finds the holder and the replacement among a slot's machines.

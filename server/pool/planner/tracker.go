@@ -18,7 +18,9 @@ import (
 //   - A slot is planned if one of its inputs has changed, if it had an action, or if it [planner.looksAround].
 //   - A pool's budget and rollout are planned if one of its slots is, or if they had an action. They rest on the sums of all slots, and
 //     read the results that were kept of those that are not [planner.calm], or of all if [poolState.needsAll] is set.
-//   - A write to a pool drops what was kept of it, unless only its wait was published.
+//   - A write to a pool drops what was kept of it, unless only its wait was published or it [poolState.keepsConfiguration].
+//   - A resized pool first gets a single [CarryProofs], in place of the moves that [Plan] has for the machines that the resize does not
+//     affect. Its other actions follow when that has ended.
 //   - Anything that is not known to be harmless drops everything.
 //
 // It keeps one entry for each slot on record.
@@ -64,22 +66,30 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 	}
 	anyHash := t.follow(v.Snapshot)
 	var pools []*poolState
+	var carries []Action
 	for name, ps := range t.pools {
-		if ps == nil {
+		if ps == nil || ps.outOfDate(v.Snapshot) && !ps.keepsConfiguration(v.Snapshot) {
 			ps = newPoolState(v.Snapshot, name)
 			t.pools[name] = ps
 		}
 		ps.view.Advance(v.Snapshot) // Also at rest, or each pool would keep another old state in memory.
+		ps.markDue(now)
+		if ps.outOfDate(v.Snapshot) {
+			if a, waits := newPlanner(v, now, t.firewalls).planCarry(ps); waits {
+				carries, out.Wake = append(carries, a), times.Earliest(out.Wake, ps.waitsUntil)
+				continue
+			}
+			ps.takeRecord(v.Snapshot)
+		}
 		if anyHash {
 			ps.markRehashed(v)
 		}
-		ps.markDue(now)
 		if len(ps.stale) == 0 && !ps.active && (ps.wake.IsZero() || ps.wake.After(now)) {
 			out.Wake = times.Earliest(out.Wake, times.Earliest(ps.wake, ps.slotsWake))
 			continue
 		}
 		if ps.read(v.Snapshot); !ps.needsAll && ps.mayEnd() {
-			ps.needsAll = true
+			ps.needsAll, ps.ending = true, true
 			ps.markRehashed(v)
 			ps.read(v.Snapshot)
 		}
@@ -95,7 +105,8 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 			delete(t.pools, ps.name)
 		}
 	}
-	return Outcome{Actions: actions, Wake: times.Earliest(out.Wake, wake), Pools: len(pools), Slots: p.slots}
+	slices.SortFunc(carries, func(a, b Action) int { return cmp.Compare(a.Pool, b.Pool) })
+	return Outcome{Actions: slices.Insert(actions, 0, carries...), Wake: times.Earliest(out.Wake, wake), Pools: len(pools), Slots: p.slots}
 }
 
 // ObserveSessions takes the machines whose agents have a session, and reports whether that is news. complete is false if a member has
@@ -163,6 +174,9 @@ func (t *Tracker) ObserveResult(a Action) {
 	}
 	if ps := t.pools[a.Pool]; ps != nil {
 		ps.active = true
+		if a.Op == CarryProofs {
+			ps.attempted = a.Generation
+		}
 	}
 }
 
@@ -229,15 +243,11 @@ func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool
 	case state.TableClaims:
 		clear(t.firewalls)
 	case state.TablePools, state.TableRevisions:
-		if is, ok := w.Row(after).(*provisionrv1.Pool); ok && t.pools[w.Name()].takeWait(is) {
-			break
-		}
-		if row := cmp.Or(w.Row(after), w.Row(before)); row != nil {
-			t.pools[state.PoolOf(row)] = nil
-			clear(t.firewalls)
-		}
+		t.followPool(w, before, after)
 	case state.TableSlots:
-		t.followSlot(before.Slot(w.Name()), after.Slot(w.Name()))
+		if row := cmp.Or(after.Slot(w.Name()), before.Slot(w.Name())); row != nil {
+			t.markSlot(row.GetPool(), row.GetIndex())
+		}
 	case state.TableMachines:
 		t.touched[w.Name()] = true
 		t.followMachine(before.Machine(w.Name()), after.Machine(w.Name()))
@@ -269,19 +279,6 @@ func (ps *poolState) takeWait(is *provisionrv1.Pool) bool {
 	return true
 }
 
-// followSlot takes two versions of a row, either of which may be nil.
-func (t *Tracker) followSlot(was, is *provisionrv1.Slot) {
-	if was != nil && is != nil && was.GetPool() == is.GetPool() && was.GetIndex() == is.GetIndex() {
-		t.markSlot(is.GetPool(), is.GetIndex())
-		return
-	}
-	for _, row := range []*provisionrv1.Slot{was, is} {
-		if row != nil {
-			t.pools[row.GetPool()] = nil
-		}
-	}
-}
-
 // followMachine takes two versions of a row, either of which may be nil. The newer one is among the touched.
 func (t *Tracker) followMachine(was, is *provisionrv1.Machine) {
 	t.markMachine(was)
@@ -302,8 +299,8 @@ func (t *Tracker) markMachine(m *provisionrv1.Machine) {
 }
 
 func (t *Tracker) markSlot(pool string, index uint32) {
-	if ps := t.pools[pool]; ps != nil && ps.slots[index] != nil {
-		ps.mark(ps.slots[index])
+	if ps := t.pools[pool]; ps != nil {
+		ps.markIndex(index)
 	} else {
 		t.pools[pool] = nil
 	}

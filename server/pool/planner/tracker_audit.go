@@ -35,9 +35,13 @@ func (t *Tracker) PlanChecked(v View, now time.Time) (out Outcome, differ []stri
 // audit repeats a plan over all machines, from the memory as it was before, and reports what differs. Only the subject is fit for a log.
 func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report func(subject, detail string)) {
 	mem.forgetMachines(v.Snapshot)
-	mem.observe(v, readAll(v.Snapshot), t.agents, now)
-	v.Memory = mem
-	actions, wake := Plan(v, now)
+	pools := readAll(v.Snapshot)
+	for len(got.Actions) > 0 && got.Actions[0].Op == CarryProofs {
+		carry := got.Actions[0]
+		t.auditCarry(v, mem.clone(), now, carry, report)
+		got.Actions, pools = got.Actions[1:], slices.DeleteFunc(pools, func(ps *poolState) bool { return ps.name == carry.Pool })
+	}
+	actions, wake := t.planAfresh(v, &mem, now, pools)
 	if got, want := spellOut(got.Actions), spellOut(actions); !slices.Equal(got, want) {
 		report("actions", fmt.Sprintf("the plan has\n%s\nand a whole plan has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n")))
 	}
@@ -50,6 +54,29 @@ func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report f
 	for id, want := range mem.Machines {
 		if got := t.recall(id); got != *want {
 			report("memory of "+id, fmt.Sprintf("the memory of %s is %+v, want %+v", id, got, *want))
+		}
+	}
+}
+
+// planAfresh observes and plans pools without anything that was kept of earlier plans.
+func (t *Tracker) planAfresh(v View, mem *Memory, now time.Time, pools []*poolState) ([]Action, time.Time) {
+	mem.observe(v, pools, t.agents, now)
+	v.Memory = *mem
+	return newPlanner(v, now, map[string][]*compiledFirewall{}).plan(pools)
+}
+
+// auditCarry reports the machines that a [CarryProofs] covers although a plan over all machines would not record them as proven.
+func (t *Tracker) auditCarry(v View, mem Memory, now time.Time, carry Action, report func(subject, detail string)) {
+	actions, _ := t.planAfresh(v, &mem, now, readAll(v.Snapshot))
+	proves := map[string]bool{}
+	for _, a := range actions {
+		if a.Phase.GetProvenGeneration() == carry.Generation {
+			proves[a.Machine] = true
+		}
+	}
+	for m := range v.Snapshot.MachinesOf(carry.Pool) {
+		if id := m.GetMetadata().GetName(); m.GetStatus().GetPhase() != gone && !proves[id] && !slices.Contains(carry.Machines, id) {
+			report("proof of "+id, fmt.Sprintf("generation %d is carried to %s, which has not proven it", carry.Generation, id))
 		}
 	}
 }

@@ -1,0 +1,184 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// carryWithin bounds how long a resized pool waits for its [CarryProofs]. After that, each of its machines is planned.
+const carryWithin = 5 * time.Second
+
+// resizing is what a [Tracker] needs to keep its plans of a pool through a resize.
+type resizing struct {
+	// rewritten is set if the pool or one of its revisions was written after the poolState took the pool's record.
+	rewritten bool
+	// carry is the pool's [state.Snapshot.LastCarry] as of that record.
+	carry *state.Carry
+	// waitsUntil is set while the pool is left out of plans because its CarryProofs is under way.
+	waitsUntil time.Time
+	// attempted is the generation of the latest CarryProofs that has ended, successfully or not.
+	attempted uint64
+}
+
+// followPool takes a write to a pool or to one of its revisions.
+func (t *Tracker) followPool(w state.Write, before, after *state.Snapshot) {
+	row := cmp.Or(w.Row(after), w.Row(before))
+	if row == nil {
+		return
+	}
+	name := state.PoolOf(row)
+	ps := t.pools[name]
+	if is, ok := w.Row(after).(*provisionrv1.Pool); ok && ps.takeWait(is) {
+		return
+	}
+	clear(t.firewalls)
+	if ps == nil || ps.pool == nil || w.Table == state.TableRevisions && revisionMatters(w, before, after) {
+		t.pools[name] = nil
+		return
+	}
+	ps.rewritten = true
+}
+
+// revisionMatters reports whether a write to a revision may change the plan of a calm slot.
+func revisionMatters(w state.Write, before, after *state.Snapshot) bool {
+	was, _ := w.Row(before).(*provisionrv1.Revision)
+	is, _ := w.Row(after).(*provisionrv1.Revision)
+	if was == nil || is == nil {
+		// A deleted revision matters too, because its readers get the current one in its place.
+		r := cmp.Or(was, is)
+		return !state.SameOnMachines(r, before.CurrentRevision(before.Pool(r.GetPool())))
+	}
+	rest := state.ShallowCopy(is)
+	rest.Proven, rest.Resizes = was.GetProven(), was.GetResizes()
+	return !proto.Equal(was, rest)
+}
+
+// outOfDate reports whether the pool's record, its revisions or its carry differ in a snapshot.
+func (ps *poolState) outOfDate(s *state.Snapshot) bool {
+	return ps.rewritten || ps.carry != s.LastCarry(ps.name)
+}
+
+// keepsConfiguration reports whether the pool has at most been resized in a snapshot, with no rollout under way before or after that.
+func (ps *poolState) keepsConfiguration(s *state.Snapshot) bool {
+	is := s.Pool(ps.name)
+	if ps.pool.GetRollout() == nil || is.GetRollout() == nil || is.GetSpec().GetJobs() != nil || s.FeatureLevel() < state.LevelCarried {
+		return false
+	}
+	rests := func(r rollout.Pool) bool { return !underWay(r) && len(r.Unproven) == 0 && r.Unresolved == nil }
+	return rests(ps.rollout) && proto.Equal(withoutSize(ps.pool), withoutSize(is)) && rests(rollout.Of(s, is))
+}
+
+// withoutSize returns a pool without the fields that a resize changes.
+func withoutSize(pool *provisionrv1.Pool) *provisionrv1.Pool {
+	p := state.ShallowCopy(pool)
+	p.Metadata, p.Spec, p.Rollout = state.ShallowCopy(p.Metadata), state.ShallowCopy(p.Spec), state.ShallowCopy(p.Rollout)
+	p.Metadata.Generation, p.Metadata.Version, p.Spec.Size, p.Origin = 0, nil, 0, nil
+	p.Fleet = &provisionrv1.FleetStatus{Expired: pool.GetFleet().GetExpired()}
+	r := p.Rollout
+	r.Settled, r.Approved, r.AtOnce, r.Members, r.Away, r.Top, r.Since, r.Wait = 0, 0, 0, 0, nil, 0, nil, nil
+	return p
+}
+
+// planCarry returns the action that records a resize as proven on the machines that it does not affect. It reports false if there are
+// none, or if the pool must not wait for that any longer.
+func (p *planner) planCarry(ps *poolState) (Action, bool) {
+	pool := p.Snapshot.Pool(ps.name)
+	from, generation := ps.rollout.Generation, pool.GetMetadata().GetGeneration()
+	last := p.Snapshot.LastCarry(ps.name)
+	ps.waitsUntil = cmp.Or(ps.waitsUntil, p.now.Add(carryWithin))
+	switch {
+	case generation == from, generation == ps.attempted, last != nil && last.Generation == generation:
+		return Action{}, false
+	case !ps.waitsUntil.After(p.now), p.Snapshot.Recovering():
+		return Action{}, false
+	case ps.peers <= 1: // A machine that has proven itself alone needs a peer's proof as soon as there is a peer.
+		return Action{}, false
+	}
+	// A stale slot's machine may have stopped being a witness.
+	inDoubt := map[string]bool{}
+	for _, s := range ps.stale {
+		for proof := range p.Snapshot.ProofsBy(s.witness.id) {
+			inDoubt[proof.GetMachine()] = true
+		}
+	}
+	a, carried := Action{Op: CarryProofs, Pool: ps.name, ResizedFrom: from, Generation: generation, Reason: allProven}, 0
+	for _, s := range ps.ordered {
+		if s.restsIn(pool) && !inDoubt[s.row.GetHolder()] && p.stillProven(pool, s.holder) {
+			carried++
+			continue
+		}
+		for m := range p.Snapshot.MachinesAt(ps.name, s.index) {
+			if m.GetStatus().GetPhase() != gone {
+				a.Machines = append(a.Machines, m.GetMetadata().GetName())
+			}
+		}
+	}
+	return a, carried > 0 && len(a.Machines) <= state.MaxProvenTogether
+}
+
+// restsIn reports whether a slot is calm, has a proven machine, and remains a member of a resized pool.
+func (s *slot) restsIn(pool *provisionrv1.Pool) bool {
+	return !s.stale && !s.unsettled && s.holder != nil && s.proven && len(s.Growths) == 0 && state.IsMember(pool, s.index)
+}
+
+// stillProven reports whether the proofs of a machine that was proven before a resize hold for the resized pool. They do not if its
+// desired state has changed, as it does for a neighbour of a new slot and for a machine that reads the size or the members.
+func (p *planner) stillProven(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
+	id := m.GetMetadata().GetName()
+	objects := func(e *provisionrv1.PoolEndpoint) bool {
+		v, _ := p.judgeEndpoint(pool, m, p.Snapshot.Proof(id, state.EndpointAssumption(e), id))
+		return v != proven
+	}
+	return p.converged(m) && !slices.ContainsFunc(pool.GetSpec().GetEndpoints(), objects)
+}
+
+// takeRecord takes the record of a pool that [poolState.keepsConfiguration]. Slots keep their plans if they are at rest and have
+// proven its generation. All others become stale.
+func (ps *poolState) takeRecord(snapshot *state.Snapshot) {
+	pool, buffer, carry := snapshot.Pool(ps.name), ps.rollout.Slots, snapshot.LastCarry(ps.name)
+	resized := pool.GetMetadata().GetGeneration() != ps.rollout.Generation || carry != ps.carry
+	ps.pool, ps.safety, ps.rollout, ps.resizing = pool, safetyOf(pool), rollout.Of(snapshot, pool), resizing{carry: carry}
+	ps.rollout.Slots, ps.active, ps.needsAll, ps.ending = buffer, true, false, false
+	ps.view.SetRecord(pool)
+	clear(ps.past)
+	clear(ps.agentLevels)
+	ps.members = 0
+	for _, s := range ps.ordered {
+		if s.unsettled || s.rollout.Restarted || resized && !s.restsIn(pool) {
+			ps.mark(s)
+		}
+		if s.member = state.IsMember(pool, s.index); s.member && s.row != nil {
+			ps.members++
+		}
+	}
+	if !resized {
+		return
+	}
+	for m := range snapshot.MachinesOf(ps.name) {
+		if s := ps.slots[m.GetSpec().GetIndex()]; !s.stale && m.GetMetadata().GetName() == s.row.GetHolder() {
+			ps.takeHolder(s, m)
+		}
+	}
+}
+
+// takeHolder takes the machine of a slot at rest after a resize. At most its proven generation has changed.
+func (ps *poolState) takeHolder(s *slot, m *provisionrv1.Machine) {
+	generation := ps.rollout.Generation
+	if m.GetStatus().GetProvenGeneration() != generation {
+		ps.mark(s)
+		return
+	}
+	s.machines[slices.Index(s.machines, s.holder)] = m
+	s.holder, ps.holders[s.row.GetHolder()] = m, m
+	view := ps.view.Slot(s.index)
+	view.Holder, view.Wanted, view.Proven, view.ProvenAt = m, generation, generation, m.GetStatus().GetProvenAt().AsTime()
+	ps.view.Set(view)
+	s.rollout.Holder, s.rollout.Wanted, s.rollout.Proven, s.rollout.ProvenAt = m, generation, generation, view.ProvenAt
+}
