@@ -40,7 +40,7 @@ func (p *planner) diagnose(ps *poolState, m *provisionrv1.Machine, objection *pr
 	d.failure.Since, d.failure.Command = p.since(m, f), cmp.Or(f.GetCommand(), "provisionr why "+m.GetSpec().GetSlot())
 	// A failed proof outlives the report of the generation that corrects it, until the proofs have been repeated.
 	d.failure.Generation = m.GetStatus().GetFailure().GetGeneration()
-	current := f == step || agent.ProvenHash == nil || agent.GetProvenHash() == agent.GetDesiredHash()
+	current := f == step || agent == nil || agent.ProvenHash == nil || agent.GetProvenHash() == agent.GetDesiredHash()
 	if wanted := state.Wanted(ps.pool, m); current && applied(m, wanted, p.DesiredHash) {
 		d.failure.Generation = wanted
 	}

@@ -2,6 +2,7 @@ package planner_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,5 +42,13 @@ func TestOnlyACompleteListRetiresRestoredRecords(t *testing.T) {
 	list.Known = false
 	if got := planner.CompareListing(&s.tx.Snapshot, "local", list); got != nil {
 		t.Errorf("a partial list shows %v", got)
+	}
+}
+
+func TestTakenBackMachineFailsAProofBeforeItsAgentReports(t *testing.T) {
+	s := newScene(1, nil).machine(1, provisionrv1.Phase_PHASE_READY, func(m *provisionrv1.Machine) { m.Status.Agent = nil })
+	s.proof(1, 1, provisionrv1.ProofState_PROOF_STATE_FAILED)
+	if got := strings.Join(s.plan(t, epoch.Add(time.Minute)), "\n"); !strings.Contains(got, "degraded") {
+		t.Errorf("the machine is not degraded: %s", got)
 	}
 }
