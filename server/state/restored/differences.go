@@ -37,7 +37,7 @@ func Differences(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference, com
 		return all, true
 	}
 	silent := unanswered(s)
-	return slices.Concat(pendingDeletions(s), all, pendingLaunches(s), silent), len(silent) == 0
+	return slices.Concat(unconfirmedMoves(s), pendingDeletions(s), all, pendingLaunches(s), silent), len(silent) == 0
 }
 
 func ofMachine(m *provisionrv1.Machine, message, onResume string) *difference {
