@@ -39,9 +39,8 @@ func StoredFile(ctx context.Context, h *host.Host, sha256 []byte, root *os.Root,
 	if err := f.Truncate(0); err != nil {
 		return err
 	}
-	if bytes.Equal(sha256, sum) {
-		err = getStored(ctx, h, sha256, f) // The transfer checks this digest itself.
-	} else if err = getStored(ctx, h, sha256, io.MultiWriter(f, check)); err == nil && !bytes.Equal(check.Sum(nil), sum) {
+	err = getStored(ctx, h, sha256, io.MultiWriter(f, check))
+	if err == nil && !bytes.Equal(check.Sum(nil), sum) {
 		err = ErrOtherContent
 	}
 	if err != nil {
