@@ -60,7 +60,7 @@ func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
 func (r *Plan) untouched(pool *provisionrv1.Pool) map[uint32]bool {
 	name := pool.GetMetadata().GetName()
 	was := r.Before.CurrentRevision(r.Before.Pool(name))
-	onlyResizes := r.Refused == nil && was.GetProven() && state.SameButForSize(was, r.After.CurrentRevision(pool))
+	onlyResizes := r.Refused == nil && was.GetProven() && state.OnlyResized(r.Before.Pool(name), pool) && !reconfigured(r.Before, r.After, name)
 	if !onlyResizes || len(r.Objects) > 1 || r.automaticUndo(pool) != nil || len(state.KeptDisks(pool.GetSpec().GetHardware())) > 0 {
 		return nil
 	}

@@ -72,18 +72,7 @@ func (ps *poolState) keepsConfiguration(s *state.Snapshot) bool {
 		return false
 	}
 	rests := func(r rollout.Pool) bool { return !underWay(r) && len(r.Unproven) == 0 && r.Unresolved == nil }
-	return rests(ps.rollout) && proto.Equal(withoutSize(ps.pool), withoutSize(is)) && rests(rollout.Of(s, is))
-}
-
-// withoutSize returns a pool without the fields that a resize changes.
-func withoutSize(pool *provisionrv1.Pool) *provisionrv1.Pool {
-	p := state.ShallowCopy(pool)
-	p.Metadata, p.Spec, p.Rollout = state.ShallowCopy(p.Metadata), state.ShallowCopy(p.Spec), state.ShallowCopy(p.Rollout)
-	p.Metadata.Generation, p.Metadata.Version, p.Spec.Size, p.Origin = 0, nil, 0, nil
-	p.Fleet = &provisionrv1.FleetStatus{Expired: pool.GetFleet().GetExpired()}
-	r := p.Rollout
-	r.Settled, r.Approved, r.AtOnce, r.Members, r.Away, r.Top, r.Since, r.Wait = 0, 0, 0, 0, nil, 0, nil, nil
-	return p
+	return rests(ps.rollout) && state.OnlyResized(ps.pool, is) && rests(rollout.Of(s, is))
 }
 
 // planCarry returns the action that records a resize as proven on the machines that it does not affect. It reports false if there are
