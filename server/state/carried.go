@@ -1,6 +1,7 @@
 package state
 
 import (
+	"iter"
 	"maps"
 	"sync/atomic"
 
@@ -79,6 +80,25 @@ func (s *Snapshot) derive(stored *provisionrv1.Machine) *provisionrv1.Machine {
 		return c.row()
 	}
 	return stored
+}
+
+// derivePool is [Snapshot.derive] for all rows of a pool, by index. It expects each row at the index after that of the one before, which
+// saves reading the stored row: in a large pool, that misses the processor's cache three times.
+func (s *Snapshot) derivePool(pool string, rows iter.Seq[*provisionrv1.Machine]) iter.Seq[*provisionrv1.Machine] {
+	carried := s.meta.carried[pool].machines
+	if len(carried) == 0 {
+		return rows
+	}
+	return func(yield func(*provisionrv1.Machine) bool) {
+		index := 0
+		rows(func(stored *provisionrv1.Machine) bool {
+			if index++; index < len(carried) && carried[index] != nil && carried[index].stored == stored {
+				return yield(carried[index].row())
+			}
+			index = int(stored.GetSpec().GetIndex())
+			return yield(s.derive(stored))
+		})
+	}
 }
 
 // visible returns a stored row of any table as readers see it.

@@ -12,8 +12,8 @@ import (
 // Snapshot is the state at one version. It is immutable and safe for concurrent use; so are its rows, which nobody may
 // change.
 type Snapshot struct {
-	// indexes lists those of each table, the primary one first.
-	indexes map[Table][]tableIndex
+	// indexes lists those of each table by its [Table.number], the primary one first.
+	indexes *[32][]tableIndex
 	trees   []tree
 	meta    meta
 	// publication counts the publications of the store: see [Store.Changes].
@@ -35,10 +35,7 @@ func (s *Snapshot) MachineCount() int { return s.meta.machines }
 func (s *Snapshot) RowsWritten() uint64 { return s.meta.rowsWritten }
 
 // Cluster returns the cluster record, or nil before InitCluster.
-func (s *Snapshot) Cluster() *provisionrv1.Cluster {
-	c, _ := get[singleton](s, TableCluster, key("cluster")).row.(*provisionrv1.Cluster)
-	return c
-}
+func (s *Snapshot) Cluster() *provisionrv1.Cluster { return s.meta.cluster }
 
 // SealedKey returns the cluster's wrapped data key, or nil.
 func (s *Snapshot) SealedKey() *raftlogv1.SealedKey {
@@ -94,7 +91,7 @@ func (s *Snapshot) MachinesFrom(id string) iter.Seq[*provisionrv1.Machine] {
 
 // MachinesOf yields the machines of a pool by slot index, gone ones included.
 func (s *Snapshot) MachinesOf(pool string) iter.Seq[*provisionrv1.Machine] {
-	return scan[*provisionrv1.Machine](s, TableMachines, "pool", key(pool))
+	return s.derivePool(pool, scanStored[*provisionrv1.Machine](s, TableMachines, "pool", key(pool)))
 }
 
 // MachinesAt yields the machines that one slot of a pool has or had.

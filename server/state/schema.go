@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/binary"
+	"math/bits"
 	"net/netip"
 	"strings"
 
@@ -50,6 +51,9 @@ const (
 	tableVpnGaps
 )
 
+// number returns the position of a single table in the list above.
+func (t Table) number() int { return bits.TrailingZeros32(uint32(t)) }
+
 // idIndex is the name of every table's primary index.
 const idIndex = "id"
 
@@ -65,6 +69,7 @@ type NameOwner struct {
 // meta holds the version, counters, the recent writes and the history, which commit and abort with the tables.
 type meta struct {
 	version             *provisionrv1.Version
+	cluster             *provisionrv1.Cluster // It repeats the row, which nearly every decision reads for the feature level.
 	machines            int
 	writes, proofWrites *writes
 	rowsWritten         uint64

@@ -150,7 +150,7 @@ func (tx *Tx) remove(t Table, row any) { tx.write(t, tx.touch(t, row), nil) }
 func (tx *Tx) touch(t Table, row any) string {
 	tx.touched |= t
 	tx.note(t, row)
-	return string(tx.indexes[t][0].keyOf(row))
+	return string(tx.indexes[t.number()][0].keyOf(row))
 }
 
 // SetVersion says which log position the state is at.

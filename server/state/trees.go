@@ -63,10 +63,10 @@ type tableIndex struct {
 
 // emptySnapshot returns a state with an empty tree for each index of the schema.
 func emptySnapshot() Snapshot {
-	s := Snapshot{indexes: map[Table][]tableIndex{}}
+	s := Snapshot{indexes: new([32][]tableIndex)}
 	empty := btree.NewG(degree, entry.less)
 	add := func(t Table, name string, by indexer) {
-		s.indexes[t] = append(s.indexes[t], tableIndex{by, name, len(s.trees)})
+		s.indexes[t.number()] = append(s.indexes[t.number()], tableIndex{by, name, len(s.trees)})
 		s.trees = append(s.trees, tree{BTreeG: empty})
 	}
 	for _, t := range schema() {
@@ -97,7 +97,7 @@ func (t *tree) share() *btree.BTreeG[entry] {
 }
 
 func (s *Snapshot) tree(t Table, index string) *tree {
-	for _, i := range s.indexes[t] {
+	for _, i := range s.indexes[t.number()] {
 		if i.name == index {
 			return &s.trees[i.tree]
 		}
@@ -175,7 +175,7 @@ const maxProofRows = 24
 // write replaces the row with a primary key in all indexes of a table. A nil row deletes it.
 func (tx *Tx) write(t Table, id string, row any) {
 	tx.meta.rowsWritten++
-	indexes := tx.indexes[t]
+	indexes := tx.indexes[t.number()]
 	before := tx.set(indexes[0].tree, id, row)
 	if t&undiffed == 0 {
 		tx.meta.writes = tx.meta.writes.with(Write{t, onlyProgress(tx.visible(before), row), cmp.Or(PoolOf(row), PoolOf(before)), id})

@@ -119,7 +119,7 @@ func tableOf(row any) (Table, bool) {
 // PutCluster replaces the cluster record, which holds the index of the last DNS change. It also makes the transaction's rows available to
 // [Store.Changes].
 func (tx *Tx) PutCluster(c *provisionrv1.Cluster) {
-	tx.named = true
+	tx.named, tx.meta.cluster = true, c
 	tx.insert(TableCluster, singleton{"cluster", c})
 }
 
