@@ -74,7 +74,11 @@ type Slot struct {
 
 // SlotOf returns the conditions of a slot of a pool.
 func SlotOf(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot) Slot {
-	m := s.Machine(slot.GetHolder())
+	return slotWith(s, p, slot, s.Machine(slot.GetHolder()))
+}
+
+// slotWith is [SlotOf] for a caller that has read the holder, which may be nil.
+func slotWith(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot, m *provisionrv1.Machine) Slot {
 	status, phase := m.GetStatus(), m.GetStatus().GetPhase()
 	recordsProofs := s.FeatureLevel() >= state.LevelProven
 	out := Slot{

@@ -49,8 +49,11 @@ func (s *survey) firstFailure() *provisionrv1.SlotFailure {
 // within a deadline.
 func (s *survey) lastingFailure(now time.Time) *obstacle {
 	fails := func(r *slotRecord) bool {
+		if r.idle || !r.Fails() {
+			return false
+		}
 		// A machine that only recovers its slot's data for a move may well fail with the pool's spec.
-		return r.Fails() && (state.Served(r.Holder) || r.Silent || r.Holder.GetStatus().GetEvidence() != nil || !awaitsMove(s.pool, r.Holder))
+		return state.Served(r.Holder) || r.Silent || r.Holder.GetStatus().GetEvidence() != nil || !awaitsMove(s.pool, r.Holder)
 	}
 	slots, rollout := s.inTheWay(), s.pool.GetRollout()
 	first := slices.IndexFunc(slots, fails)
@@ -109,13 +112,20 @@ func Deadline(policy *provisionrv1.RolloutPolicy) time.Duration {
 	return 10 * time.Minute
 }
 
-// TurnDeadline returns when a turn is overdue, or nil without one. An undo, a retry or a new generation gives a turn its full time again.
-func TurnDeadline(p *provisionrv1.Pool, turn *provisionrv1.Turn) *timestamppb.Timestamp {
-	renewed := p.GetRollout().GetSince().AsTime().Add(Deadline(p.GetSpec().GetRollout()))
-	if turn.GetDeadline() != nil && renewed.After(turn.GetDeadline().AsTime()) {
-		return timestamppb.New(renewed)
+// TurnEnds returns when a turn is overdue. An undo, a retry or a new generation renews the rollout, and gives a turn its full time again.
+func TurnEnds(turn *provisionrv1.Turn, policy *provisionrv1.RolloutPolicy, renewed time.Time) time.Time {
+	if again := renewed.Add(Deadline(policy)); again.After(turn.GetDeadline().AsTime()) {
+		return again
 	}
-	return turn.GetDeadline()
+	return turn.GetDeadline().AsTime()
+}
+
+// TurnDeadline is [TurnEnds] for a pool's record. It returns nil if there is no turn with a deadline.
+func TurnDeadline(p *provisionrv1.Pool, turn *provisionrv1.Turn) *timestamppb.Timestamp {
+	if turn.GetDeadline() == nil {
+		return nil
+	}
+	return timestamppb.New(TurnEnds(turn, p.GetSpec().GetRollout(), p.GetRollout().GetSince().AsTime()))
 }
 
 // StartsUntil returns until when a machine may take to come up with a change, or nil if that is not what it is doing.

@@ -155,7 +155,7 @@ func (v *Pool) fullCensus() census {
 // census counts the machines and the view's slots. Replacements and former holders can be blocked too, so the slots are not enough.
 func (v *Pool) census(machines iter.Seq[*provisionrv1.Machine]) (c census) {
 	for m := range machines {
-		c.countMachine(v.snapshot, m)
+		c.countMachine(v.snapshot, v.snapshot.Slot(m.GetSpec().GetSlot()), m)
 	}
 	for _, slot := range v.WorstFirst() {
 		c.countSlot(v.record, slot)
@@ -163,13 +163,13 @@ func (v *Pool) census(machines iter.Seq[*provisionrv1.Machine]) (c census) {
 	return c
 }
 
-func (c *census) countMachine(s *state.Snapshot, m *provisionrv1.Machine) {
+func (c *census) countMachine(s *state.Snapshot, row *provisionrv1.Slot, m *provisionrv1.Machine) {
 	status, slot := m.GetStatus(), m.GetSpec().GetSlot()
 	if status.GetPhase() == gone {
 		return
 	}
 	c.machines++
-	c.replacements += when(s.Slot(slot).GetHeir() == m.GetMetadata().GetName(), 1)
+	c.replacements += when(row.GetHeir() == m.GetMetadata().GetName(), 1)
 	switch f := status.GetFailure(); f.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 		c.delay = cmp.Or(c.delay, slot+" is "+findings.Line(f))

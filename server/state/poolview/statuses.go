@@ -1,11 +1,10 @@
 package poolview
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -33,7 +32,8 @@ type ledger struct {
 
 // entry is what one slot and its machines add to a status.
 type entry struct {
-	slot    string
+	// row is nil if the index has no slot.
+	row     *provisionrv1.Slot
 	records []*slotRecord
 	counts
 	available, upToDate int
@@ -68,9 +68,12 @@ func (st *Statuses) view(s *state.Snapshot, p *provisionrv1.Pool) (*Pool, census
 	st.follow(s)
 	name := p.GetMetadata().GetName()
 	l := st.pools[name]
-	if l == nil || !l.takeRecord(s, p) {
-		l = newLedger(s, p)
+	if l == nil {
+		l = newLedger(s, name)
 		st.pools[name] = l
+	}
+	if l.record != p || l.carry != s.LastCarry(name) {
+		l.takeRecord(s, p)
 	}
 	return l.view(s)
 }
@@ -95,9 +98,9 @@ func (st *Statuses) follow(s *state.Snapshot) {
 		case state.TableMachines, state.TableSlots:
 			switch row := w.Row(s).(type) {
 			case *provisionrv1.Machine:
-				st.pools[row.GetSpec().GetPool()].mark(row.GetSpec().GetIndex(), row.GetSpec().GetSlot())
+				st.pools[row.GetSpec().GetPool()].mark(row.GetSpec().GetIndex(), nil)
 			case *provisionrv1.Slot:
-				st.pools[row.GetPool()].mark(row.GetIndex(), row.GetMetadata().GetName())
+				st.pools[row.GetPool()].mark(row.GetIndex(), row)
 			default:
 				delete(st.pools, w.Pool) // Nothing says any more at which index the row was.
 			}
@@ -105,53 +108,58 @@ func (st *Statuses) follow(s *state.Snapshot) {
 	}
 }
 
-func newLedger(s *state.Snapshot, p *provisionrv1.Pool) *ledger {
-	l := &ledger{record: p, carry: s.LastCarry(p.GetMetadata().GetName())}
-	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
-		l.mark(m.GetSpec().GetIndex(), m.GetSpec().GetSlot())
+// newLedger returns a ledger that has yet to take its pool's record.
+func newLedger(s *state.Snapshot, pool string) *ledger {
+	l := &ledger{}
+	for m := range s.MachinesOf(pool) {
+		l.mark(m.GetSpec().GetIndex(), nil)
 	}
-	for slot := range s.SlotsOf(p.GetMetadata().GetName()) {
-		l.mark(slot.GetIndex(), slot.GetMetadata().GetName())
+	for row := range s.SlotsOf(pool) {
+		l.mark(row.GetIndex(), row)
 	}
 	return l
 }
 
-// takeRecord moves the ledger to another record or carry of its pool. It reports false if the spec differs in more than the size.
-// A slot that has rested is not read again if it stays and has proven the generation.
-func (l *ledger) takeRecord(s *state.Snapshot, p *provisionrv1.Pool) bool {
-	name := p.GetMetadata().GetName()
-	if l.record == p && l.carry == s.LastCarry(name) {
-		return true
-	}
-	resized := state.ShallowCopy(l.record.GetSpec())
-	resized.Size = p.GetSpec().GetSize()
-	if !proto.Equal(resized, p.GetSpec()) || !slices.Equal(l.record.GetSlotProviders(), p.GetSlotProviders()) || p.GetMetadata().GetDeleted() != nil {
-		return false
-	}
+// takeRecord moves the ledger to another record or carry of its pool, in one pass over the machines.
+func (l *ledger) takeRecord(s *state.Snapshot, p *provisionrv1.Pool) {
+	name, onlyResized := p.GetMetadata().GetName(), state.OnlyResized(l.record, p)
 	l.record, l.carry = p, s.LastCarry(name)
-	for i := range l.entries {
-		l.entries[i].stale = l.entries[i].slot != ""
-	}
-	for m := range s.MachinesOf(name) {
-		status, index := m.GetStatus(), m.GetSpec().GetIndex()
-		proven := status.GetPhase() == ready && status.GetProvenGeneration() == p.GetMetadata().GetGeneration()
-		if e := &l.entries[index]; e.rested && proven && state.IsMember(p, index) && state.Stays(p, index) {
-			since := max(status.GetProvenAt().GetSeconds(), status.GetSince().GetSeconds())
-			*e = entry{slot: e.slot, counts: counts{machines: 1, resting: 1, restingSince: since}, available: 1, upToDate: 1, rested: true}
+	rest := slices.AppendSeq(make([]*provisionrv1.Machine, 0, len(l.entries)), s.MachinesOf(name))
+	for index := range uint32(len(l.entries)) {
+		e, n := &l.entries[index], 0
+		for n < len(rest) && rest[n].GetSpec().GetIndex() == index {
+			n++
 		}
+		if e.rested = e.rested && onlyResized; !e.rested || !e.restAgain(p, rest[:n]) {
+			l.read(s, e, slices.Clone(rest[:n]))
+		}
+		rest = rest[n:]
 	}
-	return true
 }
 
-// mark makes an entry stale. l may be nil.
-func (l *ledger) mark(index uint32, slot string) {
+// restAgain counts a slot that has rested as resting, if it stays and has proven the pool's generation. It reports whether it did.
+func (e *entry) restAgain(p *provisionrv1.Pool, machines []*provisionrv1.Machine) bool {
+	for _, m := range machines {
+		status, index := m.GetStatus(), m.GetSpec().GetIndex()
+		proven := status.GetPhase() == ready && status.GetProvenGeneration() == p.GetMetadata().GetGeneration()
+		if proven && state.IsMember(p, index) && state.Stays(p, index) {
+			since := max(status.GetProvenAt().GetSeconds(), status.GetSince().GetSeconds())
+			*e = entry{row: e.row, counts: counts{machines: 1, resting: 1, restingSince: since}, available: 1, upToDate: 1, rested: true}
+			return true
+		}
+	}
+	return false
+}
+
+// mark makes an entry stale, and gives it another row unless that is nil. l may be nil.
+func (l *ledger) mark(index uint32, row *provisionrv1.Slot) {
 	if l == nil {
 		return
 	}
 	for len(l.entries) <= int(index) {
 		l.entries = append(l.entries, entry{})
 	}
-	l.entries[index] = entry{slot: slot, stale: true}
+	l.entries[index] = entry{row: cmp.Or(row, l.entries[index].row), stale: true}
 }
 
 // view takes its texts from the slots that may be quoted, and its numbers from the entries.
@@ -165,9 +173,7 @@ func (l *ledger) view(s *state.Snapshot) (*Pool, census) {
 	for i := range l.entries {
 		e := &l.entries[i]
 		if e.stale || e.readsRuns && l.runsChanged {
-			rested := e.rested
-			*e = l.read(s, uint32(i), e.slot)
-			e.rested = rested || e.resting == 1 && e.says == topics{}
+			l.read(s, e, slices.Collect(s.MachinesAt(l.record.GetMetadata().GetName(), uint32(i))))
 		}
 		sum.add(&e.counts)
 		if e.records != nil {
@@ -179,8 +185,8 @@ func (l *ledger) view(s *state.Snapshot) (*Pool, census) {
 		}
 		quoted[e.says]++
 		machines = slices.AppendSeq(machines, s.MachinesAt(l.record.GetMetadata().GetName(), uint32(i)))
-		if row := s.Slot(e.slot); row != nil {
-			v.slots = append(v.slots, SlotOf(s, l.record, row))
+		if e.row != nil {
+			v.slots = append(v.slots, SlotOf(s, l.record, e.row))
 		}
 	}
 	l.runsChanged = false
@@ -190,18 +196,22 @@ func (l *ledger) view(s *state.Snapshot) (*Pool, census) {
 }
 
 // read takes the census of one slot.
-func (l *ledger) read(s *state.Snapshot, index uint32, name string) entry {
+func (l *ledger) read(s *state.Snapshot, e *entry, machines []*provisionrv1.Machine) {
 	var c census
-	e, machines := entry{slot: name}, slices.Collect(s.MachinesAt(l.record.GetMetadata().GetName(), index))
+	var holder *provisionrv1.Machine
+	*e = entry{row: e.row, rested: e.rested}
 	for _, m := range machines {
-		c.countMachine(s, m)
+		if m.GetMetadata().GetName() == e.row.GetHolder() {
+			holder = m
+		}
+		c.countMachine(s, e.row, m)
 		e.readsRuns = e.readsRuns || m.GetStatus().GetTurn() != nil || m.GetStatus().GetPhase() == draining
 	}
 	e.says.blocked, e.says.unconfirmed, c.delay = c.delay != "", c.unconfirmed != "", ""
 	var slot Slot
-	if row := s.Slot(name); row != nil {
+	if e.row != nil {
 		var sums Pool
-		slot = SlotOf(s, l.record, row)
+		slot = slotWith(s, l.record, e.row, holder)
 		c.countSlot(l.record, slot)
 		sums.count(slot, 1)
 		e.available, e.upToDate, e.says.worst = sums.Available, sums.UpToDate, slot.worst()
@@ -210,5 +220,5 @@ func (l *ledger) read(s *state.Snapshot, index uint32, name string) entry {
 	e.counts, e.records = c.counts, c.records
 	e.says.delay, e.says.down, e.says.hold = c.delay != "", c.down != "", len(c.holds) > 0
 	e.says.failure, e.says.warning = len(c.failures) > 0, len(c.warnings) > 0
-	return e
+	e.rested = e.rested || e.resting == 1 && e.says == topics{}
 }

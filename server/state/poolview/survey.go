@@ -15,6 +15,9 @@ import (
 type slotRecord struct {
 	// stays is false if the pool's size leaves no room for the slot.
 	stays bool
+	// idle is set if the slot stays with a single machine, which is ready and has at most a generation left to prove. That holds for most
+	// slots during a rollout, and a survey need not read their machines.
+	idle bool
 	Slot
 	machines []*provisionrv1.Machine
 }
@@ -24,12 +27,13 @@ func (c *census) addRecord(p *provisionrv1.Pool, slot Slot, machines []*provisio
 	stays, agent := slot.Member && state.Stays(p, slot.Index), slot.Holder.GetStatus().GetAgent()
 	alone := !slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool { return m != slot.Holder && m.GetStatus().GetPhase() != gone })
 	busy := slot.disturbed() || len(agent.GetInterrupts()) > 0 || dismissed(slot.Holder) || hasRefusal(slot.Holder)
+	idle := stays && slot.Ready && alone && !busy && !slot.Fails()
 	switch {
-	case stays && slot.UpToDate && alone && !busy && !slot.Fails():
+	case idle && slot.UpToDate:
 		c.resting++
 		c.restingSince = max(c.restingSince, slot.ProvenAt.Unix(), slot.Holder.GetStatus().GetSince().GetSeconds())
 	case slot.Name != "" || !alone:
-		c.records = append(c.records, &slotRecord{stays, slot, machines})
+		c.records = append(c.records, &slotRecord{stays, idle, slot, machines})
 	}
 }
 
@@ -114,13 +118,8 @@ func (s *survey) enough() bool { return s.proven+s.renewing >= s.least && s.prov
 
 func (s *survey) addSlot(r *slotRecord) {
 	s.ready += when(r.Member && r.Ready && !r.Interrupting, 1)
-	for _, m := range r.machines {
-		if hasRefusal(m) {
-			s.refused = append(s.refused, m)
-		}
-		if s.leftover == nil && s.mustGo(r, m) {
-			s.leftover = because(oldMachinesRemain, "%s", join("the old machine of "+m.GetSpec().GetSlot()+" is not gone yet", s.census.delay))
-		}
+	if !r.idle {
+		s.addLeftovers(r)
 	}
 	if !r.stays {
 		return
@@ -135,6 +134,18 @@ func (s *survey) addSlot(r *slotRecord) {
 		s.awaited = append(s.awaited, r)
 	} else if !r.Ready {
 		s.excused = append(s.excused, r)
+	}
+}
+
+// addLeftovers notes the machines of a slot that must go, or may not.
+func (s *survey) addLeftovers(r *slotRecord) {
+	for _, m := range r.machines {
+		if hasRefusal(m) {
+			s.refused = append(s.refused, m)
+		}
+		if s.leftover == nil && s.mustGo(r, m) {
+			s.leftover = because(oldMachinesRemain, "%s", join("the old machine of "+m.GetSpec().GetSlot()+" is not gone yet", s.census.delay))
+		}
 	}
 }
 
