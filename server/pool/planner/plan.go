@@ -20,15 +20,20 @@ func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
 	return newPlanner(v, now, map[string][]*compiledFirewall{}).plan(readAll(v.Snapshot))
 }
 
-// readAll returns all pools by name, each set up to be planned without any shortcut.
+// readAll is [readWhole] for all pools, by name.
 func readAll(s *state.Snapshot) (pools []*poolState) {
 	for _, name := range slices.Sorted(maps.Keys(poolNames(s))) {
-		ps := newPoolState(s, name)
-		ps.needsAll = true
-		ps.read(s)
-		pools = append(pools, ps)
+		pools = append(pools, readWhole(s, name))
 	}
 	return pools
+}
+
+// readWhole returns a pool that is set up to be planned without any shortcut.
+func readWhole(s *state.Snapshot, name string) *poolState {
+	ps := newPoolState(s, name)
+	ps.needsAll = true
+	ps.read(s)
+	return ps
 }
 
 // poolNames returns those of all pools, and of the deleted ones that still have machines on record.

@@ -38,6 +38,8 @@ type Tracker struct {
 	firewalls map[string][]*compiledFirewall
 	// touched holds the machines with news since the last plan, by id.
 	touched map[string]bool
+	// lists holds what is kept of the latest complete list of each provider.
+	lists map[string]comparedList
 }
 
 // Outcome is the result of a [Tracker]'s plan.
@@ -53,7 +55,7 @@ type Outcome struct {
 // snapshots, and whether that of others may too.
 func NewTracker(desiredChanges func(before, after *state.Snapshot) (machines map[string]bool, others bool)) *Tracker {
 	return &Tracker{
-		Memory: NewMemory(), desiredChanges: desiredChanges,
+		Memory: NewMemory(), desiredChanges: desiredChanges, lists: map[string]comparedList{},
 		pools: map[string]*poolState{}, firewalls: map[string][]*compiledFirewall{}, touched: map[string]bool{},
 	}
 }
@@ -139,34 +141,6 @@ func (t *Tracker) ObserveSessions(connected map[string]bool, complete bool) bool
 	return true
 }
 
-// ObserveListing takes the list of a provider that follows another.
-func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before, l Listing) {
-	if before.Known != l.Known || before.Capabilities != l.Capabilities {
-		t.snapshot = nil
-	}
-	if !l.Known {
-		return
-	}
-	onRecord := 0
-	for m := range s.Machines() {
-		if m.GetSpec().GetProvider() != providerName || m.GetStatus().GetPhase() == gone {
-			continue
-		}
-		id := m.GetMetadata().GetName()
-		// A machine that starts may wait for just this list to confirm that it is down.
-		down := !l.running(id) && m.GetStatus().GetPhase() >= booting && m.GetStatus().GetPhase() <= converging
-		if t.Machine(id).trackDown(m, l) || down || !l.sameAs(before, id) {
-			t.touched[id] = true
-		}
-		if _, listed := l.Instances[id]; listed {
-			onRecord++
-		}
-	}
-	if onRecord < len(l.Instances) || len(t.Unexplained) > 0 {
-		t.trackOrphans(s, providerName, l)
-	}
-}
-
 // ObserveResult notes that an action has ended, so that the memory of its machine or pool may have changed.
 func (t *Tracker) ObserveResult(a Action) {
 	if a.Machine != "" {
@@ -203,6 +177,7 @@ func (t *Tracker) follow(s *state.Snapshot) (anyHash bool) {
 // startOver drops all that was kept of earlier plans.
 func (t *Tracker) startOver(s *state.Snapshot) {
 	clear(t.pools)
+	clear(t.lists)
 	for name := range poolNames(s) {
 		t.pools[name] = nil
 	}
@@ -250,7 +225,9 @@ func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool
 		}
 	case state.TableMachines:
 		t.touched[w.Name()] = true
-		t.followMachine(before.Machine(w.Name()), after.Machine(w.Name()))
+		if !w.Progress {
+			t.followMachine(before.Machine(w.Name()), after.Machine(w.Name()))
+		}
 	case state.TableRuns:
 		for _, s := range []*state.Snapshot{before, after} {
 			run, _ := w.Row(s).(*provisionrv1.WorkflowRun)

@@ -65,9 +65,9 @@ func (t *Tracker) planAfresh(v View, mem *Memory, now time.Time, pools []*poolSt
 	return newPlanner(v, now, map[string][]*compiledFirewall{}).plan(pools)
 }
 
-// auditCarry reports the machines that a [CarryProofs] covers although a plan over all machines would not record them as proven.
+// auditCarry reports the machines that a [CarryProofs] covers although a plan of its whole pool would not record them as proven.
 func (t *Tracker) auditCarry(v View, mem Memory, now time.Time, carry Action, report func(subject, detail string)) {
-	actions, _ := t.planAfresh(v, &mem, now, readAll(v.Snapshot))
+	actions, _ := t.planAfresh(v, &mem, now, []*poolState{readWhole(v.Snapshot, carry.Pool)})
 	proves := map[string]bool{}
 	for _, a := range actions {
 		if a.Phase.GetProvenGeneration() == carry.Generation {

@@ -19,14 +19,14 @@ type census struct {
 }
 
 // at returns the populations in a snapshot, by provider. They are valid until the next call. It shows each machine that may have
-// changed since the last call to written, or nil for one that was removed.
+// changed in more than its progress since the last call to written, or nil for one that was removed.
 func (c *census) at(s *state.Snapshot, written func(*provisionrv1.Machine)) map[string]population {
 	before := c.snapshot
 	c.snapshot = s
 	if before != nil {
 		if writes, known := s.Diff(before.Mark()); known {
 			for _, w := range writes {
-				if w.Table == state.TableMachines {
+				if w.Table == state.TableMachines && !w.Progress {
 					c.count(before.Machine(w.Name()), -1)
 					c.count(s.Machine(w.Name()), 1)
 					written(s.Machine(w.Name()))
