@@ -66,6 +66,10 @@ func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *prov
 	if !recipe.Bakes(q.after, q.pool, name) {
 		return
 	}
+	told := !q.grows && recipe.Bakes(q.snapshot, q.snapshot.Pool(q.change.Name), name)
+	if told && q.keepsBakedImage(q.network()) {
+		return
+	}
 	wish = proto.CloneOf(wish)
 	wish.Bakes = true
 	if pinned := q.pinnedImage(); pinned != nil && len(base.GetChoices()) > 0 && base.GetChoices()[0].GetImage() == pinned.GetId() {
@@ -75,7 +79,7 @@ func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *prov
 	if provider.KindOf(err) == provider.Invalid {
 		q.cannotBake = withoutName(name, err)
 	}
-	if !q.grows && recipe.Bakes(q.snapshot, q.snapshot.Pool(q.change.Name), name) {
+	if told {
 		return // An earlier plan has said the rest.
 	}
 	for _, note := range offer.GetNotes() {
@@ -83,6 +87,13 @@ func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *prov
 			q.change.Outlook = append(q.change.Outlook, "for baking, "+note)
 		}
 	}
+}
+
+// keepsBakedImage reports whether the change needs no other baked image, and asks the provider for the same machines as before.
+func (q *inquiry) keepsBakedImage(network *provisionrv1.Network) bool {
+	before := state.At(q.snapshot.Pool(q.change.Name), state.ProviderName(q.pool))
+	sameWish := proto.Equal(q.snapshot.WishOf(before, network), q.snapshot.WishOf(q.pool, network))
+	return sameWish && len(recipe.Changes(q.snapshot, q.after, q.change.Name, nil)) == 0
 }
 
 // refusedBakes returns the providers' reasons for not baking, by pool and then by provider.
