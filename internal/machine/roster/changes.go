@@ -1,12 +1,11 @@
 package roster
 
 import (
+	"bytes"
 	"cmp"
 	"iter"
 	"maps"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -41,7 +40,7 @@ func Diff(before, after []*agentv1.Member) (c *agentv1.MemberChanges, named bool
 		switch {
 		case is == nil:
 			c.Removed = append(c.Removed, was.Index)
-		case was == nil || !proto.Equal(withReady(was, is.Ready), is):
+		case was == nil || !sameButForReadiness(was, is):
 			c.Put = append(c.Put, is)
 		case was.Ready != is.Ready:
 			c.Toggled = append(c.Toggled, is.Index)
@@ -51,6 +50,13 @@ func Diff(before, after []*agentv1.Member) (c *agentv1.MemberChanges, named bool
 		named = named || was.GetAddress() != "" || is.GetAddress() != ""
 	}
 	return c, named
+}
+
+// sameButForReadiness compares two members of one slot. A batch compares so many that proto.Equal would be most of its cost.
+func sameButForReadiness(a, b *agentv1.Member) bool {
+	sameHolder := a.Name == b.Name && a.MachineId == b.MachineId && a.Leaving == b.Leaving
+	sameAddresses := SameNames(a, b) && a.VpnAddress == b.VpnAddress && slices.Equal(a.OtherAddresses, b.OtherAddresses)
+	return sameHolder && sameAddresses && bytes.Equal(a.ProtoReflect().GetUnknown(), b.ProtoReflect().GetUnknown())
 }
 
 // With returns the roster after changes, whose members it keeps. It ignores the removal or toggling of a slot that it does not have.

@@ -21,6 +21,9 @@ const (
 
 // Find returns the position of an index in members, or where it would be.
 func Find(members []*agentv1.Member, index uint32) (int, bool) {
+	if at := int(index) - 1; at >= 0 && at < len(members) && members[at].Index == index {
+		return at, true // Most pools have no gaps.
+	}
 	return slices.BinarySearchFunc(members, index, func(m *agentv1.Member, index uint32) int { return cmp.Compare(m.Index, index) })
 }
 
@@ -73,6 +76,21 @@ func Dialed(members []*agentv1.Member) []*agentv1.Member {
 // stand for them if they hold them all.
 func Listed(members []*agentv1.Member, cidrs ...string) bool {
 	return len(members) <= AllPeers || slices.ContainsFunc(members, Outside(cidrs...))
+}
+
+// Listed is [Listed] for the roster's members. It reads only the chunks that have changed since it was last given the same ranges.
+func (r *Roster) Listed(cidrs ...string) bool {
+	outside := Outside(cidrs...)
+	for _, c := range r.chunks {
+		if known := c.within.Load(); known != nil && slices.Equal(*known, cidrs) {
+			continue
+		}
+		if slices.ContainsFunc(c.members, outside) {
+			return true
+		}
+		c.within.Store(new(slices.Clone(cidrs)))
+	}
+	return len(r.Members) <= AllPeers
 }
 
 // Outside returns a function that reports whether a member, which may be nil, has an address outside all of some ranges.

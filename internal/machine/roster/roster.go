@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
 
@@ -53,6 +54,8 @@ type chunk struct {
 	members     []*agentv1.Member
 	digest      uint64
 	list, ready func() Part
+	// within has the last ranges that were found to hold the addresses of all members.
+	within atomic.Pointer[[]string]
 }
 
 func chunkOf(index uint32) uint32 { return (max(index, 1) - 1) / ChunkSize }

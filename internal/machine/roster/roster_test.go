@@ -80,7 +80,7 @@ func TestChangeEncodesOneChunk(t *testing.T) {
 
 func TestCloneKnowsEveryField(t *testing.T) {
 	if n := new(agentv1.Member).ProtoReflect().Descriptor().Fields().Len(); n != 10 {
-		t.Errorf("Member has %d fields; clone copies 10", n)
+		t.Errorf("Member has %d fields; clone and sameButForReadiness know 10", n)
 	}
 }
 
@@ -134,4 +134,15 @@ func FuzzWith(f *testing.F) {
 			t.Errorf("indexes %v", indexes(after.Members))
 		}
 	})
+}
+
+func TestListedFollowsMembersAndRanges(t *testing.T) {
+	inside, _ := New("web", members(30)...)
+	if inside.Listed("0.0.0.0/0") || !inside.Listed("203.0.113.0/24") {
+		t.Error("the members must be listed only for the range that lacks them")
+	}
+	grown, _ := inside.With(&agentv1.MemberChanges{Put: []*agentv1.Member{{Index: 31, Address: "2001:db8::1"}}})
+	if !grown.Listed("0.0.0.0/0") {
+		t.Error("a new member outside the range was overlooked")
+	}
 }
