@@ -33,6 +33,9 @@ const (
 	// every 10 s.
 	pingInterval = 30 * time.Second
 	pingTimeout  = 15 * time.Second
+	// streamWindow is how many bytes a server may send ahead. The agent acknowledges each quarter of it, and the members of the largest
+	// pool take about this much.
+	streamWindow = 1 << 20
 )
 
 // Dialer opens a connection to a server's host:port.
@@ -57,7 +60,7 @@ func connect(endpoint string, config *tls.Config, agentVersion string, dial Dial
 		grpc.WithContextDialer(dial),
 		grpc.WithReadBufferSize(0),
 		grpc.WithWriteBufferSize(4<<10),
-		grpc.WithInitialWindowSize(64<<10),
+		grpc.WithInitialWindowSize(streamWindow),
 		grpc.WithInitialConnWindowSize(filestream.ConnectionWindow),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(desired.MaxComponent+64<<10)),
