@@ -27,7 +27,7 @@ type announced struct {
 }
 
 // Split divides the changed pools. The urgent ones concern every machine whose state [State.Reads] them. The others come with the sorted
-// indexes of their changed members, and concern only the states for which [State.ReadsMembers] or [State.IsNeighbour] is true.
+// indexes of their changed members, and concern only the states for which [State.ReadsMembers] or [Neighbourhood.Includes] is true.
 func (a *Audience) Split(c *Compiler, s *state.Snapshot, changes Changes) (urgent map[string]bool, others map[string][]uint32) {
 	if a.pools == nil || changes.Everyone {
 		a.pools = map[string]announced{}
@@ -111,25 +111,48 @@ func (c *State) ReadsMembers(pools map[string]bool) bool {
 	if c == nil {
 		return true
 	}
-	if inVpn := len(c.common.settings) > 1; inVpn || c.common.namesPeers {
+	if c.common.readsDistantPeers() {
 		return c.Reads(pools)
 	}
 	return slices.ContainsFunc(c.common.rosters, func(r *roster.Roster) bool { return r != c.common.ring && pools[r.Pool] })
 }
 
-// IsNeighbour reports whether one of the sorted indexes of the machine's pool lies between its predecessor and the last peer that it probes.
-func (c *State) IsNeighbour(changed map[string][]uint32) bool {
+// Neighbourhood is the part of a pool's ring from a machine's predecessor to the last peer that it probes. It lets a pass over all
+// machines skip most of them without reading their states. The zero value is that of a machine without a ring.
+type Neighbourhood struct {
+	pool        string
+	first, last uint32
+	wraps       bool
+	// IsAllItReads is set if [State.ReadsMembers] is false for every pool.
+	IsAllItReads bool
+}
+
+// Neighbourhood returns that of the state, which may be nil.
+func (c *State) Neighbourhood() Neighbourhood {
 	if c == nil || c.common.ring == nil {
+		return Neighbourhood{}
+	}
+	n := Neighbourhood{pool: c.common.ring.Pool, last: math.MaxUint32}
+	n.IsAllItReads = len(c.common.rosters) == 1 && !c.common.readsDistantPeers()
+	if len(c.neighbours) > roster.RingPeers {
+		n.first, n.last = c.neighbours[roster.RingPeers].GetIndex(), c.neighbours[roster.RingPeers-1].GetIndex()
+		n.wraps = n.last < c.index
+	}
+	return n
+}
+
+// Includes reports whether one of the sorted indexes of its pool lies in the neighbourhood.
+func (n Neighbourhood) Includes(changed map[string][]uint32) bool {
+	indexes := changed[n.pool]
+	if len(indexes) == 0 {
 		return false
 	}
-	indexes := changed[c.common.ring.Pool]
-	if len(indexes) == 0 || len(c.neighbours) <= roster.RingPeers {
-		return len(indexes) > 0
+	at, _ := slices.BinarySearch(indexes, n.first)
+	if n.wraps {
+		return at < len(indexes) || indexes[0] <= n.last
 	}
-	first, last := c.neighbours[roster.RingPeers].GetIndex(), c.neighbours[roster.RingPeers-1].GetIndex()
-	at, _ := slices.BinarySearch(indexes, first)
-	if wraps := last < c.index; wraps {
-		return at < len(indexes) || indexes[0] <= last
-	}
-	return at < len(indexes) && indexes[at] <= last
+	return at < len(indexes) && indexes[at] <= n.last
 }
+
+// readsDistantPeers reports whether a VPN or the manifest makes machines depend on members of their ring that are not their neighbours.
+func (c *common) readsDistantPeers() bool { return len(c.settings) > 1 || c.namesPeers }

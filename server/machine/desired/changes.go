@@ -87,7 +87,12 @@ func (d *comparison) write(w state.Write) {
 	case state.TableUsers, state.TableTokens, state.TableJoinTokens, state.TableRevocations, state.TableZoneKeys, state.TableWorkflows:
 		// No desired state reads them.
 	case state.TableDiskHomes:
-		// Only launches read them.
+		// No desired state reads them, but the receipts that go with the states of the slot's machines do.
+		slot := after.Slot(w.Name())
+		d.copiers(slot)
+		if holder := slot.GetHolder(); holder != "" {
+			d.Machines[holder] = true
+		}
 	case state.TableZones, state.TableSecrets:
 		// The caller considers them once for all rows.
 	case state.TableMachines:

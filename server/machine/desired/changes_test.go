@@ -222,6 +222,16 @@ func TestReportIsNoWorkForOtherMachines(t *testing.T) {
 	}
 }
 
+func TestDisksOfASlotConcernItsHolder(t *testing.T) {
+	l := newLog(t)
+	id := l.launch(t, "zk", 1)
+	before := l.store.Read()
+	rows(t, l.store, &raftlogv1.DiskHome{Slot: "zk-1"})
+	if changes := new(Compiler).Changes(before, l.store.Read()); !changes.Machines[id] {
+		t.Errorf("the changes are %+v, want the holder", changes)
+	}
+}
+
 func TestStateThatReadsAnyPoolChangesOnlyWithOne(t *testing.T) {
 	s := &State{common: &common{readsAny: true}}
 	if none, one := s.Reads(nil), s.Reads(map[string]bool{"db": true}); none || !one {

@@ -68,7 +68,7 @@ func readsOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) reads {
 // where each probes every other.
 func (r reads) of(members *roster.Roster, pool string, in networks) (some []*agentv1.Member, all bool) {
 	own := members.Pool == pool
-	if r.whole[members.Pool] || own && (len(members.Members) <= roster.AllPeers || r.firewall && roster.Listed(members.Members, in.all()...)) {
+	if r.whole[members.Pool] || own && (len(members.Members) <= roster.AllPeers || r.firewall && members.Listed(in.all()...)) {
 		return nil, true
 	}
 	if r.dialed[members.Pool] {
@@ -96,7 +96,7 @@ func (r reads) namesSlotOf(pool string) bool {
 }
 
 // appendNeighbours appends the members that one machine of a pool probes or waits for, and its own while its slot moves.
-// [State.IsNeighbour] relies on this order.
+// [State.Neighbourhood] relies on this order.
 func appendNeighbours(to, members []*agentv1.Member, index uint32, machineID string) []*agentv1.Member {
 	to = append(roster.AppendPeers(to, members, index, machineID), roster.Predecessor(members, index))
 	if own := roster.Moving(members, index); own != nil {

@@ -1,10 +1,6 @@
 package desired
 
 import (
-	"slices"
-
-	"google.golang.org/protobuf/proto"
-
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -24,16 +20,6 @@ func (d *comparison) onlyResized(row any) bool {
 	if written, ok := row.(*provisionrv1.Revision); ok && !state.SameButForSize(written, current) {
 		return false
 	}
-	samePause := d.was.s.Paused(was) == d.is.s.Paused(is) && slices.Equal(was.GetRollout().GetHeldDomains(), is.GetRollout().GetHeldDomains())
-	return samePause && state.SameButForSize(d.was.s.CurrentRevision(was), current) && proto.Equal(withoutSize(was), withoutSize(is))
-}
-
-// withoutSize returns a pool without the fields that a resize writes.
-func withoutSize(p *provisionrv1.Pool) *provisionrv1.Pool {
-	p = state.ShallowCopy(p)
-	p.Metadata = &provisionrv1.Metadata{Uid: p.GetMetadata().GetUid(), Deleted: p.GetMetadata().GetDeleted()}
-	p.Status, p.Rollout, p.Fleet, p.Origin = nil, nil, nil, nil
-	p.Spec = state.ShallowCopy(p.Spec)
-	p.Spec.Size = 0
-	return p
+	samePause := d.was.s.Paused(was) == d.is.s.Paused(is)
+	return samePause && state.SameButForSize(d.was.s.CurrentRevision(was), current) && state.OnlyResized(was, is)
 }

@@ -6,8 +6,10 @@
 package receipt
 
 import (
+	"bytes"
 	"crypto/hmac"
 	"crypto/sha256"
+	"maps"
 
 	"google.golang.org/protobuf/proto"
 
@@ -48,7 +50,8 @@ func (n *Notary) Issue(s *state.Snapshot, id string, last *raftlogv1.Receipt) (*
 		Restore: s.RestoreID(), Index: last.GetIndex(), Machine: lasting(m), Configuration: configuration,
 		Holder: s.Slot(m.GetSpec().GetSlot()).GetHolder() == id, Disks: s.DiskHome(m.GetSpec().GetSlot()),
 	}
-	if proto.Equal(r, last) {
+	// In a rollout the digests differ, and they are much quicker to compare than the record.
+	if maps.EqualFunc(configuration, last.GetConfiguration(), bytes.Equal) && proto.Equal(r, last) {
 		return last, nil
 	}
 	r.Index = s.Version().GetIndex()

@@ -33,7 +33,7 @@ func (s *session) follows(pools map[string]bool, now time.Time) bool {
 	if !s.asksForNames || s.withheld || now.UnixNano() < s.followsUntil.Load() {
 		return s.compiled.Reads(pools)
 	}
-	return s.compiled.ReadsMembers(pools)
+	return !s.neighbourhood.IsAllItReads && s.compiled.ReadsMembers(pools)
 }
 
 // confirmNames answers a request for names with an update, even if the agent lacks none.
@@ -41,7 +41,7 @@ func (o *outbox) confirmNames() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.owesUpdate = o.offered != nil
-	wake(o.wake)
+	o.wakeSender()
 }
 
 // serveBatch offers all sessions the members that they lack.

@@ -99,6 +99,22 @@ func TestNewMemberGoesAtOnceOnlyToThoseWhoNeedIt(t *testing.T) {
 	}
 }
 
+func TestReceiptIsMadeAgainOnlyAfterAWriteThatMayChangeIt(t *testing.T) {
+	p := newLargePool(t, "plain", true)
+	s := p.web[10]
+	before := s.receiptBasis
+	report := &raftlogv1.ReportMachine{Id: s.machine, Agent: &provisionrv1.AgentStatus{Version: "new"}}
+	p.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
+	p.grow(t)
+	if p.serveBatch(); s.receiptBasis != before {
+		t.Error("it was made again for a report, a resize and a batch")
+	}
+	p.log.phase(t, s.machine, provisionrv1.Phase_PHASE_UNREACHABLE)
+	if p.pass(); s.receiptBasis == before {
+		t.Error("it was not made again after a write to the record")
+	}
+}
+
 func TestNewSettingGoesToAllAtOnce(t *testing.T) {
 	p := newLargePool(t, "plain", true)
 	p.log.must(t, webPool(largeSize+1, "other"))

@@ -23,12 +23,13 @@ const (
 // outbox holds the pending messages for one agent. Adding never blocks; an overflow fails the session.
 type outbox struct {
 	mu sync.Mutex
-	// wake needs only one slot, because the sender drains all queues when it wakes.
-	wake    chan struct{}
-	queue   []*agentv1.ServerMessage
-	trust   *agentv1.Trust
-	receipt []byte
-	wanted  [][]byte
+	// sender calls next until that returns no message, and senderRuns is set meanwhile. An idle session thus has no goroutine for sending.
+	sender     func()
+	senderRuns bool
+	queue      []*agentv1.ServerMessage
+	trust      *agentv1.Trust
+	receipt    []byte
+	wanted     [][]byte
 	// offered is the newest desired state. sent is the one that the agent has once it has got the messages in sending. Until
 	// there is one, it has the components in cached.
 	offered, sent *desired.State
@@ -47,7 +48,23 @@ type outbox struct {
 }
 
 func newOutbox(hello *agentv1.Hello) outbox {
-	return outbox{wake: make(chan struct{}, 1), cached: hello.GetHave(), takesUpdates: hello.GetTakesUpdates()}
+	return outbox{cached: hello.GetHave(), takesUpdates: hello.GetTakesUpdates()}
+}
+
+// start sets the sender, and runs it for the messages that are waiting.
+func (o *outbox) start(sender func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sender = sender
+	o.wakeSender()
+}
+
+// wakeSender runs the sender unless it is running. The caller holds the lock.
+func (o *outbox) wakeSender() {
+	if o.sender != nil && !o.senderRuns {
+		o.senderRuns = true
+		go o.sender()
+	}
 }
 
 // fail ends the sender with the first error that it is called with.
@@ -55,7 +72,7 @@ func (o *outbox) fail(err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.err = cmp.Or(o.err, err)
-	wake(o.wake)
+	o.wakeSender()
 }
 
 // add queues a message.
@@ -70,7 +87,7 @@ func (o *outbox) add(m *agentv1.ServerMessage) {
 	} else {
 		o.queue = append(o.queue, m)
 	}
-	wake(o.wake)
+	o.wakeSender()
 }
 
 func slow() error {
@@ -86,7 +103,7 @@ func (o *outbox) offer(c *desired.State) bool {
 		return false
 	}
 	o.offered, o.unwritten = c, true
-	wake(o.wake)
+	o.wakeSender()
 	return true
 }
 
@@ -121,7 +138,7 @@ func (o *outbox) offerTrust(t *agentv1.Trust) {
 		return
 	}
 	o.sentTrust, o.trust = t, t
-	wake(o.wake)
+	o.wakeSender()
 }
 
 // offerReceipt queues a receipt in place of any earlier one. It leaves before the desired state, so that no machine is ahead of its receipt.
@@ -129,7 +146,7 @@ func (o *outbox) offerReceipt(signed []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.receipt = signed
-	wake(o.wake)
+	o.wakeSender()
 }
 
 func sameTrust(a, b *agentv1.Trust) bool {
@@ -149,7 +166,7 @@ func (o *outbox) want(w *agentv1.Want) {
 	} else {
 		o.wanted = append(o.wanted, hashes...)
 	}
-	wake(o.wake)
+	o.wakeSender()
 }
 
 // next returns the next message, or nil. It skips components of superseded states, since the agent has been sent a newer one.
@@ -193,7 +210,7 @@ func (o *outbox) next() (*agentv1.ServerMessage, error) {
 			return &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: &agentv1.Component{Hash: hash, Body: body}}}, nil
 		}
 	}
-	o.queue, o.wanted, o.unwritten = nil, nil, false
+	o.queue, o.wanted, o.unwritten, o.senderRuns = nil, nil, false, false
 	return nil, nil
 }
 

@@ -129,6 +129,9 @@ func (p *pusher) check() {
 		if differ := append(p.overlooked(sessions), p.compiler.Check(p.last)...); len(differ) > 0 {
 			p.cfg.Differs(differ)
 		}
+		for _, s := range sessions {
+			s.inputsWritten = true
+		}
 		p.offer(p.last, sessions)
 	})
 }
@@ -183,20 +186,20 @@ func (p *pusher) serveChanged(now time.Time) int {
 	maps.Copy(changes.Machines, p.recent)
 	shared := changes.Shared && !changes.Names || p.owesRound() && !now.Before(p.paid)
 	var sessions []*session
+	for id := range changes.Machines {
+		if s := p.find(id); s != nil && s.current {
+			s.inputsWritten, sessions = true, append(sessions, s)
+		}
+	}
 	var round time.Duration
 	if shared || len(others) > 0 {
 		sessions = p.served()
 		round = time.Duration(len(sessions)) * namesEvery
 		sessions = slices.DeleteFunc(sessions, func(s *session) bool {
-			inRound := shared && (changes.Everyone || s.compiled.Reads(p.owed) || s.follows(p.owedToFollowers, now))
-			return !inRound && !changes.Machines[s.machine] && !s.compiled.IsNeighbour(others)
+			s.inputsWritten = s.inputsWritten || changes.Everyone
+			inRound := shared && (len(p.owed) > 0 && s.compiled.Reads(p.owed) || s.follows(p.owedToFollowers, now))
+			return !inRound && !s.inputsWritten && !s.neighbourhood.Includes(others)
 		})
-	} else {
-		for id := range changes.Machines {
-			if s := p.find(id); s != nil && s.current {
-				sessions = append(sessions, s)
-			}
-		}
 	}
 	p.last, p.recent = snapshot, map[string]bool{}
 	if sent := p.offer(snapshot, sessions); shared {
@@ -215,6 +218,10 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 	trusts := map[string]*agentv1.Trust{}
 	for _, s := range sessions {
 		m := snapshot.Machine(s.machine)
+		if s.inputsWritten && m.GetMetadata().GetVersion() != s.receiptBasis.record {
+			s.receiptBasis = receiptBasis{}
+		}
+		s.inputsWritten = false
 		if m == nil {
 			kind := errs.Denied
 			if snapshot.KeepsInstance(s.machine) {
@@ -228,7 +235,7 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 			continue
 		}
 		compiled, err := h.compiler.Compile(snapshot, s.machine)
-		if s.compiled = compiled; err != nil {
+		if s.compiled, s.neighbourhood = compiled, compiled.Neighbourhood(); err != nil {
 			h.cfg.Logger.Error("cannot compile desired state", "machine", s.machine, "error", err)
 			continue
 		}

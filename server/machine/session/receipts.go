@@ -40,7 +40,7 @@ func (h *Hub) readReceipt(ctx context.Context, id string, cert *x509.Certificate
 // offerReceipt queues the receipt for a session's compiled state, unless the agent has it.
 func (h *Hub) offerReceipt(snapshot *state.Snapshot, s *session, m *provisionrv1.Machine) error {
 	basis := receiptBasis{m.GetMetadata().GetVersion(), s.compiled.Hash()}
-	if basis == s.receiptBasis {
+	if basis.hash == s.receiptBasis.hash {
 		return nil
 	}
 	last := s.receipt.Load()
@@ -61,6 +61,7 @@ func (h *Hub) offerReceipt(snapshot *state.Snapshot, s *session, m *provisionrv1
 }
 
 // receiptBasis is what a receipt was made from. While it stays the same, a pass over many sessions need not make the receipt again.
+// The record is compared only after a write to the machine's inputs, because reports and resizes change nothing in it that lasts.
 type receiptBasis struct {
 	record *provisionrv1.Version
 	hash   string

@@ -399,6 +399,8 @@ func eventOf(s *session, c *agentv1.ResourceChange, generation uint64) *provisio
 	case c.GetDrift():
 		e.Reason = "DriftRepaired"
 		e.Message = fmt.Sprintf("%s had drifted and was repaired: %s", c.GetResource(), c.GetDiff())
+	case c.GetResource() == "copy":
+		e.Reason, e.Warning, e.Message = "CopySlow", true, c.GetDiff()
 	default:
 		return nil
 	}

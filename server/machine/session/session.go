@@ -43,8 +43,11 @@ type session struct {
 	level uint32
 	// current is set once this server has everything that was committed before the session began. Only push uses it.
 	current bool
-	// compiled is the state that push compiled last, or nil.
-	compiled *desired.State
+	// inputsWritten is set from a change of the machine's own inputs until push offers it a state.
+	inputsWritten bool
+	// compiled is the state that push compiled last, or nil, and neighbourhood is that state's.
+	neighbourhood desired.Neighbourhood
+	compiled      *desired.State
 	// receipt describes the configuration that the agent has. If it began without one, cached has the hashes of its components.
 	receipt atomic.Pointer[raftlogv1.Receipt]
 	cached  [][]byte
@@ -197,21 +200,17 @@ func (h *Hub) quarantine(ctx context.Context, s *session) error {
 
 // serve sends and receives until either fails or the session is ended. Returning ends the stream, and with it any call on it.
 func (h *Hub) serve(ctx context.Context, s *session, stream agentv1.AgentService_SessionServer) error {
-	context.AfterFunc(ctx, func() { s.out.fail(context.Cause(ctx)) })
 	go func() { s.end(h.receive(ctx, s, stream)) }()
 	wake(h.opened)
-	// Only the handler's return interrupts a Send that waits for the agent. A goroutine for each burst spares idle sessions one.
-	for sent := make(chan error, 1); ; <-s.out.wake {
-		go func() { sent <- s.flush(stream, h.cfg.SendTimeout) }()
-		select {
-		case err := <-sent:
-			if err != nil {
-				return err
-			}
-		case <-ctx.Done():
-			return context.Cause(ctx)
+	s.out.start(func() {
+		if err := s.flush(stream, h.cfg.SendTimeout); err != nil {
+			s.end(err)
 		}
-	}
+	})
+	// Only the handler's return interrupts a Send that waits for the agent, so the handler does not send.
+	<-ctx.Done()
+	s.out.fail(context.Cause(ctx))
+	return context.Cause(ctx)
 }
 
 func (h *Hub) receive(ctx context.Context, s *session, stream agentv1.AgentService_SessionServer) error {

@@ -35,6 +35,6 @@ func (o *outbox) offerSSH(access *agentv1.SshAccess) {
 	defer o.mu.Unlock()
 	if !proto.Equal(o.sentSSH, access) {
 		o.sentSSH, o.ssh = access, access
-		wake(o.wake)
+		o.wakeSender()
 	}
 }
