@@ -151,7 +151,7 @@ func (w *planner) overdue(s Slot) bool {
 	case w.Unresolved != nil, !s.WatchedUntil.IsZero(), s.Turn.GetStage() == provisionrv1.Turn_STAGE_LEAVING:
 		return false
 	case s.Turn != nil && !s.AtRest:
-		return w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(deadline)))
+		return w.due(poolview.TurnEnds(s.Turn, w.Policy, w.Since))
 	}
 	return s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(deadline))
 }
