@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/prove/health"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -49,10 +50,17 @@ func (p *proofs) check(ctx context.Context) bool {
 	p.checking.Lock()
 	defer p.checking.Unlock()
 	s, at := p.stateToProve()
+	if run := p.last(); at.hash != "" && (run == nil || !run.AwaitsLock()) {
+		p.inEffect = s.Pool
+	}
 	if s == nil || p.examine == nil || len(s.Pool.GetChecks())+len(p.checked.proofs) == 0 {
 		return true
 	}
 	p.lastChecked = time.Now()
+	if at.hash == "" {
+		// This round cannot prove the state. Once the machine has settled, the round that can is waiting for it.
+		ctx = health.WithHurry(ctx, func() bool { return p.requested.Load() && p.settled().hash != "" })
+	}
 	examined, err := p.examine(ctx, s, &agentv1.Examine{Checks: s.Pool.GetChecks()})
 	if ctx.Err() != nil {
 		return false // cancelled, so the result is meaningless
@@ -71,6 +79,9 @@ func (p *proofs) check(ctx context.Context) bool {
 			outcome = examined.Outcomes[i]
 		}
 		proofs[i], all = proofOf(s, c, outcome), all && outcome.GetHolds()
+		if proofs[i].State == agentv1.ProofState_PROOF_STATE_FAILED && p.awaitsItsChange(c) {
+			proofs[i].State, proofs[i].Remedy = agentv1.ProofState_PROOF_STATE_UNPROVABLE, "wait until the change that adds the check is applied"
+		}
 		// Output that differs only in counters or times is not reported again.
 		if old := before[proofs[i].Assumption]; withoutNumbers(old) == withoutNumbers(proofs[i].Found) {
 			proofs[i].Found = old
@@ -78,6 +89,11 @@ func (p *proofs) check(ctx context.Context) bool {
 	}
 	p.publish(&p.checked, set{proofs, at}, false)
 	return all
+}
+
+// awaitsItsChange reports whether a check was added by a change that is not in effect yet, so that its service may not even be installed.
+func (p *proofs) awaitsItsChange(c *agentv1.Check) bool {
+	return p.inEffect != nil && !slices.ContainsFunc(p.inEffect.Checks, func(had *agentv1.Check) bool { return had.GetName() == c.GetName() })
 }
 
 // proofOf converts a check's outcome to a proof. A check for one or any machine never fails here: it reports yes or no, and the

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/desired"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -127,6 +128,56 @@ func TestProofOfCheck(t *testing.T) {
 		got := proofOf(s, &agentv1.Check{Name: "quorum", Command: []string{"zkcheck", "--password", "x"}, Expect: "leader", On: c.on}, &agentv1.CheckOutcome{Holds: c.holds, Found: "exit 1"})
 		if got.State != c.state || got.Found != c.found || got.Assumption != "check.quorum" || (got.Remedy == "") != (got.State == proven) {
 			t.Errorf("on %s, %v: %v", c.on, c.holds, got)
+		}
+	}
+}
+
+func TestNewCheckFailsOnlyOnceItsChangeIsInEffect(t *testing.T) {
+	const failed, unprovable = agentv1.ProofState_PROOF_STATE_FAILED, agentv1.ProofState_PROOF_STATE_UNPROVABLE
+	for name, c := range map[string]struct {
+		settledIn string
+		wait      error
+		want      agentv1.ProofState
+	}{
+		"half applied":        {"1", nil, unprovable},
+		"the lock is pending": {"2", converge.LockPending{}, unprovable},
+		"applied":             {"2", nil, failed},
+	} {
+		at, run := moment{hash: "1"}, &converge.Run{}
+		p := newProofs(instant{}, &atomic.Pointer[desired.State]{}, func() moment { return at })
+		p.last = func() *converge.Run { return run }
+		p.examine = func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error) {
+			return &agentv1.Examination{Outcomes: []*agentv1.CheckOutcome{{}, {}}}, nil
+		}
+		checks := []*agentv1.Check{{Name: "old"}, {Name: "new"}}
+		p.state.Store(&desired.State{Hash: []byte("1"), Pool: &agentv1.PoolComponent{Checks: checks[:1]}})
+		p.check(t.Context())
+		p.state.Store(&desired.State{Hash: []byte("2"), Pool: &agentv1.PoolComponent{Checks: checks}})
+		at.hash, run.Outcomes = c.settledIn, []converge.Outcome{{Err: c.wait}}
+		p.check(t.Context())
+		if got := p.checked.proofs; got[0].State != failed || got[1].State != c.want {
+			t.Errorf("%s: got %v, want the old check failed and the new one %s", name, got, c.want)
+		}
+	}
+}
+
+func TestRestartInATurnRepeatsOnlyTheChecks(t *testing.T) {
+	for name, c := range map[string]struct {
+		wait, shaky bool
+		rounds      int
+	}{
+		"in the turn":     {shaky: true},
+		"before the turn": {wait: true, shaky: true, rounds: 1},
+		"steady again":    {rounds: 1},
+	} {
+		a := &Agent{settling: settling{shaky: true}}
+		a.proofs = newProofs(instant{}, &a.state, a.settling.now)
+		a.state.Store(&desired.State{Wait: c.wait})
+		a.proofs.applied.Store(a.state.Load())
+		a.lastRun.Store(&converge.Run{Outcomes: []converge.Outcome{{Interrupts: "restarts db"}}})
+		a.unitChanged(vitals.Change{Shaky: c.shaky})
+		if rounds, checks := len(a.proofs.wake), len(a.proofs.recheck); rounds != c.rounds || checks != 1 {
+			t.Errorf("%s: got %d rounds of proofs and %d of checks, want %d and 1", name, rounds, checks, c.rounds)
 		}
 	}
 }

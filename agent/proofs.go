@@ -57,6 +57,8 @@ type proofs struct {
 	// requested makes the next round run every health check. lastChecked is when one last did; checking guards it.
 	requested   atomic.Bool
 	lastChecked time.Time
+	// inEffect is the last configuration in which the machine had settled at a round of checks, or nil. checking guards it.
+	inEffect *agentv1.PoolComponent
 	// proving guards reuse.
 	reuse reuse
 
@@ -84,8 +86,13 @@ func newProofs(p Prover, state *atomic.Pointer[desired.State], settled func() mo
 
 // requestRound asks for a new set soon: something may have changed.
 func (p *proofs) requestRound() {
-	p.requested.Store(true)
 	notify(p.wake)
+	p.requestChecks()
+}
+
+// requestChecks asks only for the health checks and the published ports, which show whether the machine serves.
+func (p *proofs) requestChecks() {
+	p.requested.Store(true)
 	notify(p.recheck)
 	notify(p.wakePorts)
 }

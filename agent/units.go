@@ -98,7 +98,15 @@ func (a *Agent) unitChanged(c vitals.Change) {
 		return
 	}
 	// Proofs of a state that is half applied would fail for no reason, and a round follows its first run. Only bad news cannot wait.
-	if applied := a.proofs.applied.Load(); applied != nil && (c.Fails || bytes.Equal(applied.Hash, a.state.Load().Hash)) {
-		a.proofs.requestRound()
+	applied, s := a.proofs.applied.Load(), a.state.Load()
+	if applied == nil || !c.Fails && !bytes.Equal(applied.Hash, s.Hash) {
+		return
 	}
+	// Each stage of a restart in the machine's turn is a change. Whole rounds would slow the service's start, and one follows when it is steady.
+	takesTurn := !s.Wait && len(interrupted(a.lastRun.Load())) > 0
+	if takesTurn && c.Shaky && !c.Fails && !c.Recovered {
+		a.proofs.requestChecks()
+		return
+	}
+	a.proofs.requestRound()
 }

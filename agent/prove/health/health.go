@@ -26,7 +26,18 @@ const (
 	timeout = 10 * time.Second
 	// pause is the delay between attempts.
 	pause = time.Second
+	// Extra attempts are extraShare times the duration of an attempt apart, but at least extraPause. A slow check thus gets none.
+	extraPause = 100 * time.Millisecond
+	extraShare = 4
 )
+
+type hurryKey struct{}
+
+// WithHurry gives the checks that run under the returned context extra attempts between their retries, while hurry returns true. That
+// favours a check that passes only sometimes, so the caller must confirm the result without it.
+func WithHurry(ctx context.Context, hurry func() bool) context.Context {
+	return context.WithValue(ctx, hurryKey{}, hurry)
+}
 
 // Examiner runs checks on a machine. It is safe for concurrent use.
 type Examiner struct {
@@ -69,16 +80,27 @@ func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Exami
 // runWithRetries runs a check until it passes or its attempts are used up.
 func (x *Examiner) runWithRetries(ctx context.Context, address string, c *agentv1.Check) *agentv1.CheckOutcome {
 	outcome := &agentv1.CheckOutcome{Name: c.GetName()}
-	for attempt := uint32(0); ; attempt++ {
+	var gap time.Duration
+	passes := func() bool {
+		began := time.Now()
 		holds, found, exit := x.runOnce(ctx, address, c)
 		outcome.Holds, outcome.Found, outcome.Exit = holds, text.Clip(found, maxFound), int32(exit)
-		if holds || attempt >= c.GetRetries() {
-			return outcome
+		gap = max(extraPause, extraShare*time.Since(began))
+		return holds
+	}
+	hurry, _ := ctx.Value(hurryKey{}).(func() bool)
+	for retries := c.GetRetries(); !passes() && retries > 0; retries-- {
+		retry := time.Now().Add(pause)
+		for hurry != nil && time.Until(retry) > gap && times.Sleep(ctx, gap) {
+			if hurry() && passes() {
+				return outcome
+			}
 		}
-		if !times.Sleep(ctx, pause) {
-			return outcome
+		if !times.Sleep(ctx, time.Until(retry)) {
+			break
 		}
 	}
+	return outcome
 }
 
 func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check) (holds bool, found string, exit int) {

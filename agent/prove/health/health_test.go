@@ -122,3 +122,32 @@ func TestOversizedHeadersFailTheCheck(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestHurryNoticesARecoverySoonerAndGivesUpNoSooner(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		hurry           bool
+		takes, up, want time.Duration
+	}{
+		"no hurry":     {up: 1150 * ms, want: 2000 * ms},
+		"hurry":        {hurry: true, up: 1150 * ms, want: 1200 * ms},
+		"never up":     {hurry: true, up: time.Hour, want: 3000 * ms},
+		"a slow check": {hurry: true, takes: 300 * ms, up: 400 * ms, want: 1600 * ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h, commands, _ := hosttest.New(t)
+			began := time.Now()
+			commands.On("late", func(hosttest.Call) (host.Result, error) {
+				if time.Sleep(c.takes); time.Since(began) < c.up {
+					return host.Result{Exit: 1}, nil
+				}
+				return host.Result{}, nil
+			})
+			ctx := WithHurry(t.Context(), func() bool { return c.hurry })
+			got := New(&h).runWithRetries(ctx, "", &agentv1.Check{Command: []string{"late"}, Retries: 3})
+			if took := time.Since(began); took != c.want || got.Holds != (c.up < took) {
+				t.Errorf("%s: got %v after %s, want an answer after %s", name, got, took, c.want)
+			}
+		})
+	}
+}
