@@ -112,6 +112,9 @@ func (p *planner) cacheTime(m *provisionrv1.Machine) time.Duration {
 	if spec.GetJobs() != nil && len(spec.GetAliases())+len(spec.GetEndpoints())+len(spec.GetRoles()) == 0 {
 		return 0 // Workers fetch their jobs, and would take new ones while they wait.
 	}
+	if p.stopsWithoutWaiting(m) {
+		return 0
+	}
 	ttl := cmp.Or(p.Snapshot.Zone(m.GetSpec().GetZone()).GetSpec().GetTtl(), defaultTTL)
 	return min(time.Duration(ttl)*time.Second, maxDrain)
 }

@@ -65,6 +65,21 @@ func (p *planner) servicesStopped(ps *poolState, s *slot) bool {
 	return !s.copying() && p.due(status.GetStandby().AsTime().Add(leaveWithin(ps.pool.GetSpec().GetRollout())))
 }
 
+// stopsWithoutWaiting reports whether a holder that drains for a move need not wait for DNS caches. If no other machine can be in its shared
+// names before it has stopped, its clients have nowhere to go, and waiting would only leave those names empty for longer.
+func (p *planner) stopsWithoutWaiting(m *provisionrv1.Machine) bool {
+	if m.GetStatus().GetPhase() != draining {
+		return false
+	}
+	pool, slot := p.Snapshot.Pool(m.GetSpec().GetPool()), p.Snapshot.Slot(m.GetSpec().GetSlot())
+	if slot.GetHolder() != m.GetMetadata().GetName() {
+		return false
+	}
+	alone := pool.GetSpec().GetSize() == 1 && state.IsMember(pool, slot.GetIndex()) && len(pool.GetSpec().GetRoles()) == 0
+	stopsFirst := p.Snapshot.Machine(slot.GetHeir()).GetStatus().GetStandby() != nil
+	return alone && stopsFirst || m.GetStatus().GetStandby() != nil
+}
+
 // promoteMover plans the next step towards a prepared replacement in another place. If that needs a turn, it only sets s.cleared.
 func (ps *poolState) promoteMover(p *planner, s *slot) {
 	phase, standsBy := s.holder.GetStatus().GetPhase(), s.holder.GetStatus().GetStandby() != nil

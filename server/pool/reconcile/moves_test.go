@@ -135,6 +135,25 @@ func TestPoolMovesThereAndBack(t *testing.T) {
 	}
 }
 
+func TestMoveWaitsForCachesOnlyIfClientsCanGoElsewhere(t *testing.T) {
+	for size, want := range map[uint32]bool{1: false, 3: true} {
+		moving(t, withData, nil, func(m *mover) {
+			resize := func(s *provisionrv1.PoolSpec) { s.Size = size }
+			m.least = 0
+			m.to("a", resize)
+			m.Until("the surplus is gone", func(*state.Snapshot) bool { return len(m.Instances()) == int(size) })
+			m.to("b", resize)
+			m.stall(true, "")
+			old := m.first().GetStatus()
+			if waited := old.GetStandby().AsTime().Sub(old.GetSince().AsTime()); (waited > time.Second) != want {
+				t.Errorf("a pool of %d has drained for %s before the stop", size, waited)
+			}
+			m.SetCopies(nil)
+			m.arrives("b")
+		})
+	}
+}
+
 func TestMoveSurvivesEveryLeader(t *testing.T) {
 	var passed sync.Map
 	moving(t, quorum, func(s *reconciletest.Server, point string) {
