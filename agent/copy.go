@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/transfer"
@@ -19,8 +20,9 @@ type copying struct {
 	order *agentv1.Copy
 	// converged tells the job that the machine matches a state with its order. stop ends the job and waits for it.
 	converged, stop func()
-	// checksums outlives the jobs of single passes.
+	// checksums outlives the jobs of single passes. So does warned, whose keys are the warnings that were reported.
 	checksums *transfer.Checksums
+	warned    sync.Map
 }
 
 // setCopy ends the present job unless it has this order, which may be nil. It must precede the plan of the order's state, so that rsync
@@ -38,6 +40,7 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 	}
 	if c.order = order; order == nil {
 		c.checksums = nil
+		c.warned.Clear()
 		return
 	}
 	if c.checksums == nil {
@@ -46,7 +49,7 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 	converged := make(chan struct{})
 	job := transfer.Job{
 		Order: order, Address: address, Certificate: a.identity.Certificate, Converged: converged, Checksums: c.checksums,
-		Report: a.reporter.copied,
+		Report: a.reporter.copied, Warn: a.warnOfSlowCopy, Logger: a.config.Logger,
 	}
 	c.converged = sync.OnceFunc(func() { close(converged) })
 	c.stop = a.startService(context.Background(), "copy of kept disks", func(ctx context.Context) error {
@@ -56,6 +59,14 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 		}
 		return err
 	})
+}
+
+// warnOfSlowCopy reports each message once in a move. Servers turn it into the event CopySlow, and older ones ignore it.
+func (a *Agent) warnOfSlowCopy(message string) {
+	if _, repeated := a.copying.warned.LoadOrStore(message, true); !repeated {
+		a.config.Logger.Warn("the copy of kept disks is slow", "reason", message)
+		a.reporter.event(&agentv1.ResourceChange{Resource: "copy", At: timestamppb.Now(), Diff: clip(message)})
+	}
 }
 
 // matches notes that the machine has converged to a state, which may be nil.

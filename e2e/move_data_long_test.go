@@ -47,11 +47,30 @@ spec:
         Type=notify
         User=postgres
         ExecStart=/usr/lib/postgresql/15/bin/postgres -D /srv/postgres/data
+        ExecStartPost=/usr/bin/touch /srv/postgres/serving
+        ExecStop=/usr/bin/touch /srv/postgres/stopping
         KillMode=mixed
         KillSignal=SIGINT
   # The manual says to raise this for slow disks, and an emulated machine is slow to copy and verify even a small one.
   rollout: {deadline: 1800s}
 `
+
+// printStopOfMove prints how long the database was stopped, by the times of the two files that its unit touches. Both machines have proven
+// their clocks.
+func (d *dev) printStopOfMove(place string) {
+	const script = `stat -c %.3Y /srv/postgres/stopping /srv/postgres/serving
+		journalctl -u provisionr-agent -o cat | sed -n 's/.*final pass of the copy is done.*seconds=//p' | tail -n 1`
+	var stopping, serving, pass float64
+	out := d.pv("exec", "db-1", "--", "sh", "-c", script)
+	if _, err := fmt.Sscan(out, &stopping, &serving, &pass); err != nil {
+		d.t.Fatalf("cannot read the times of the move from %q: %v", out, err)
+	}
+	fmt.Printf("RESULT move_%s_stop %.2f s goal none ok\n", place, serving-stopping)
+	fmt.Printf("RESULT move_%s_stop_without_pass %.2f s goal none ok\n", place, serving-stopping-pass)
+	if events := d.pv("events"); strings.Contains(events, "CopySlow") {
+		d.t.Errorf("the move has read all the data in the stop:\n%s", events)
+	}
+}
 
 // TestPostgresMovesWithItsDisk moves a database to another qemu provider and, after new writes, back. It boots three machines.
 func TestPostgresMovesWithItsDisk(t *testing.T) {
@@ -77,6 +96,7 @@ func TestPostgresMovesWithItsDisk(t *testing.T) {
 		if got := sql(digest); got != want || d.bySlot("db")["db-1"].Metadata.Name == old {
 			t.Fatalf("at %s the table is %s, want %s on another machine than %s", place, got, want, old)
 		}
+		d.printStopOfMove(place)
 		if got := strings.TrimSpace(d.pv("exec", "db-1", "--", "stat", "-c", "%U", "/srv/postgres/owned")); got != "owner" {
 			t.Errorf("at %s the file belongs to %s, want owner", place, got)
 		}

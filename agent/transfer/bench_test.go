@@ -3,79 +3,167 @@
 package transfer
 
 import (
-	"crypto/rand"
+	"context"
 	"flag"
 	"fmt"
-	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/e2e/support/porttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 var (
-	benchMiB     = flag.Int64("mib", 200, "the amount of data that BenchmarkMove moves")
-	benchRounds  = flag.Int("rounds", 3, "how often it measures")
-	benchRestart = flag.Duration("restart", 900*time.Millisecond, "the restart that it adds to both sides; the default is ZooKeeper's")
-	benchSpread  = flag.Bool("spread", false, "change 1 % of every file, instead of 1 % of the files")
+	benchMiB    = flag.Int64("mib", 200, "the amount of data that BenchmarkMove moves")
+	benchRounds = flag.Int("rounds", 5, "how often it measures a change in 1 % of the files")
 )
 
-const benchFiles = 1000
+const benchTables = 100
 
-// BenchmarkMove times the final pass between two ext4 file systems, beside a last pass of rsync and a sync by hand, and beside the full
-// comparison of earlier releases. It runs no servers and no service: only virtual machines have kept disks, and emulation would be all
-// that it measured.
+// BenchmarkMove moves PostgreSQL between two ext4 file systems, and measures the time from a client's last commit on the old one to its
+// first on the new one. It compares that with a stop, a last rsync, a sync and a start by hand, which pays for no network or encryption.
+//
+// It leaves out the servers and the agents' convergence, because only virtual machines have kept disks, and emulation would be all that it
+// measured. TestPostgresMovesWithItsDisk in e2e prints what they add.
 func BenchmarkMove(b *testing.B) {
-	p, size := newSerialPair(b), *benchMiB*mib/benchFiles
-	for dir, side := range map[string]*directories{p.from: &p.old, p.to: &p.new} {
-		mountDisk(b, dir, (*benchMiB*5/4+64)*mib, "mkfs.ext4", "-T", "default")
-		side.freeze = func() error { return unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, "") }
-		side.thaw = func() error { return unix.Mount("", dir, "", unix.MS_REMOUNT, "") }
-	}
-	overwrite := func(every int, bytes int64) {
-		for i := 0; i < benchFiles; i += every {
-			f, err := os.OpenFile(filepath.Join(p.from, fmt.Sprint(i)), os.O_WRONLY|os.O_CREATE, 0o600)
-			check(b, err)
-			_, err = io.CopyN(f, rand.Reader, bytes)
-			check(b, err, f.Close())
+	m := newMoveBench(b)
+	rows := int(*benchMiB * mib / benchTables / pageSize)
+	for table := range benchTables {
+		if table%20 == 0 {
+			m.progress("loading table %d of %d", table+1, benchTables)
 		}
-		run(b, "sync", "-f", p.from, p.to)
+		m.db.load(table, rows, true)
 	}
-	measure := func(lastPass func()) float64 {
-		check(b, p.old.thaw(), p.attempt(0))
-		if *benchSpread {
-			overwrite(1, size/100)
-		} else {
-			overwrite(100, size)
-		}
-		began := time.Now()
-		lastPass()
-		return time.Since(began).Seconds()
+	m.progress("copying and verifying %d MiB while the database runs", *benchMiB)
+	rewriteOneTable := func() {
+		check(b, m.attempt(0))
+		m.db.load(0, rows, true)
 	}
-	finalPass := func() { check(b, p.attempt(1)) }
-	overwrite(1, size)
 	var byHand, moves []float64
 	for range *benchRounds {
-		byHand = append(byHand, measure(func() {
-			// Over a network, --no-whole-file is the default.
-			run(b, "rsync", "-aHAXS", "--inplace", "--delete", "--no-whole-file", "--modify-window=-1", p.from+"/", p.to+"/")
-			run(b, "sync", "-f", p.to)
-		}))
-		moves = append(moves, measure(finalPass))
+		byHand = append(byHand, m.measure("1 % of the files, by hand", rewriteOneTable, m.copyByHand))
+		moves = append(moves, m.measure("1 % of the files, in a move", rewriteOneTable, m.finalPass))
 	}
-	run(b, "diff", "-r", p.from, p.to)
-	p.holder.Checksums = nil
-	b.Logf("seconds by hand %.2f, in a move %.2f, with the full comparison %.2f", byHand, moves, measure(finalPass))
-
+	if warning := m.warning.Load(); warning != nil {
+		b.Fatal(warning)
+	}
 	median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
-	b.Logf("the ratio is %.2f without the assumed restart of %s", median(moves)/median(byHand), *benchRestart)
+	printStops("some_files", median(byHand), median(moves))
+
+	checksums := m.holder.Checksums
+	m.holder.Checksums = nil
+	full := m.measure("1 % of the files, with the full comparison of earlier releases", rewriteOneTable, m.finalPass)
+	fmt.Printf("RESULT move_stop_full_comparison %.3f s goal none ok\n", full)
+	m.holder.Checksums = checksums
+
+	growAllTables := func() { // This would outdate whatever another first pass verified.
+		for table := range benchTables {
+			m.db.load(table, max(1, rows/100), false)
+		}
+	}
+	printStops("every_file",
+		m.measure("1 % of every file, by hand", growAllTables, m.copyByHand),
+		m.measure("1 % of every file, in a move", growAllTables, m.finalPass))
+}
+
+func printStops(name string, byHand, move float64) {
 	const goal = 1.5
-	ratio, verdict := (median(moves)+benchRestart.Seconds())/(median(byHand)+benchRestart.Seconds()), "ok"
-	if ratio > goal {
+	verdict := "ok"
+	if move/byHand > goal {
 		verdict = "short"
 	}
-	fmt.Printf("RESULT move_last_pass_and_restart_ratio %.3f x goal %g %s\n", ratio, goal, verdict)
+	fmt.Printf("RESULT move_stop_%s_by_hand %.3f s goal none ok\n", name, byHand)
+	fmt.Printf("RESULT move_stop_%s %.3f s goal none ok\n", name, move)
+	fmt.Printf("RESULT move_stop_%s_ratio %.3f x goal %g %s\n", name, move/byHand, goal, verdict)
+}
+
+// moveBench is a pair with a database, which runs on the old side between measurements.
+type moveBench struct {
+	*pair
+	db    *postgres
+	began time.Time
+}
+
+func newMoveBench(b *testing.B) *moveBench {
+	m := &moveBench{pair: newSerialPair(b), began: time.Now()}
+	for dir, side := range map[string]*directories{m.from: &m.old, m.to: &m.new} {
+		mountDisk(b, dir, (*benchMiB*11/10+512)*mib, "mkfs.ext4", "-T", "default", "-m", "0", "-E", "lazy_itable_init=0")
+		// The host would otherwise cache everything twice.
+		run(b, "sh", "-c", `losetup --direct-io=on "$(findmnt -no SOURCE "$0")"`, dir)
+		check(b, os.Chmod(filepath.Join(dir, ".."), 0o711), os.Chmod(filepath.Join(dir, "../.."), 0o711))
+		side.freeze = func() error { return remount(dir, "ro", unix.ST_RDONLY) }
+		side.thaw = func() error { return remount(dir, "rw", 0) }
+	}
+	m.db = newPostgres(b, m.from)
+	return m
+}
+
+// remount runs mount(8) as the agent does: only if the mode differs.
+func remount(dir, mode string, flag int64) error {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil || fs.Flags&unix.ST_RDONLY == flag {
+		return err
+	}
+	return exec.Command("mount", "-o", "remount,"+mode, dir).Run()
+}
+
+func (m *moveBench) progress(format string, args ...any) {
+	fmt.Printf("%4.0f s  %s\n", time.Since(m.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// measure changes the data, and returns the seconds for which the client cannot commit.
+func (m *moveBench) measure(what string, change, lastPass func()) float64 {
+	change()
+	m.db.sql(nil, "CHECKPOINT")
+	run(m.t, "sync", "-f", m.from, m.to)
+	const digest = "SELECT count(*), sum(hashtext(md5(v))) FROM t0"
+	want := m.db.sql(nil, digest)
+
+	lastCommit := m.db.commit()
+	m.db.stop()
+	stopped := time.Now()
+	lastPass()
+	pass := time.Since(stopped)
+	m.db.start(m.to)
+	stop := m.db.commit().Sub(lastCommit)
+
+	if got := m.db.sql(nil, digest); got != want {
+		m.t.Fatalf("the changed table is %s after the move, want %s", got, want)
+	}
+	m.progress("%s: stopped for %.3f s, of which the last pass took %.3f s", what, stop.Seconds(), pass.Seconds())
+	m.db.stop()
+	check(m.t, m.old.thaw())
+	m.db.start(m.from)
+	m.db.commit()
+	return stop.Seconds()
+}
+
+func (m *moveBench) copyByHand() {
+	// Over a network, --no-whole-file is the default.
+	run(m.t, "rsync", "-aHAXS", "--inplace", "--delete", "--no-whole-file", "--modify-window=-1", m.from+"/", m.to+"/")
+	run(m.t, "sync", "-f", m.to)
+}
+
+// finalPass runs both jobs as the agents do, without the tests' relay.
+func (m *moveBench) finalPass() {
+	ctx, cancel := context.WithCancelCause(m.t.Context())
+	var holder sync.WaitGroup
+	defer holder.Wait()
+	defer cancel(nil)
+	m.holder.Order.Final, m.replacement.Order.Final = 1, 1
+	m.replacement.Report = func(c *agentv1.CopyProgress) {
+		if c.Error != "" {
+			cancel(fmt.Errorf("the final pass fails: %s", c.Error))
+		}
+	}
+	port := int(porttest.Reserve(m.t))
+	holder.Go(func() { cancel(Rsync{Filesystems: &m.old, Root: filepath.Dir(m.from), Port: port}.Run(ctx, m.holder)) })
+	check(m.t, Rsync{Filesystems: &m.new, Root: filepath.Dir(m.to), Port: port}.Run(ctx, m.replacement), context.Cause(ctx))
 }

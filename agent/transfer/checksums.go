@@ -12,14 +12,15 @@ import (
 // maxRemembered bounds the checksums that are kept for a file system, at about 30 MiB. Beyond it, the smallest files are forgotten.
 const maxRemembered = 400_000
 
-// checksum is the BLAKE2b hash of a file's content.
+// checksum is a keyed hash of a file's content.
 type checksum [16]byte
 
 // Checksums remembers the checksums of a machine's own files from one pass to the next. It is never stored, because timestamps prove
 // nothing about the content of files after a crash.
 type Checksums struct {
-	// id lets the other machine notice that the agent has restarted.
-	id string
+	// idMu guards id and the calls of clockWasSet.
+	idMu sync.Mutex
+	id   string
 	// clockWasSet reports whether the clock may have been set since the last call.
 	clockWasSet func() bool
 	// processes matches the directories of all processes that may write to the files.
@@ -35,13 +36,22 @@ func NewChecksums() *Checksums {
 	return &Checksums{id: rand.Text(), clockWasSet: watchClock(), processes: "/proc/[0-9]*", byRoot: map[string]*remembered{}}
 }
 
-// of returns what is known of the file system at root.
-func (c *Checksums) of(root string, device uint64) *remembered {
-	if c.clockWasSet() { // A file may have got the same ctime twice.
-		clear(c.byRoot)
+// currentID changes whenever the checksums are lost: when the agent restarts, and when the clock is set, because a file may then get the
+// same ctime twice. It does not wait for a scan.
+func (c *Checksums) currentID() string {
+	c.idMu.Lock()
+	defer c.idMu.Unlock()
+	if c.clockWasSet() {
+		c.id = rand.Text()
 	}
-	if known := c.byRoot[root]; known == nil || known.device != device {
-		c.byRoot[root] = &remembered{device: device, byInode: map[uint64]record{}, limit: maxRemembered}
+	return c.id
+}
+
+// of returns what is known of the file system at root.
+func (c *Checksums) of(root string, device uint64, key string) *remembered {
+	id := c.currentID()
+	if known := c.byRoot[root]; known == nil || known.id != id || known.key != key || known.device != device {
+		c.byRoot[root] = &remembered{id: id, key: key, device: device, byInode: map[uint64]record{}, limit: maxRemembered}
 	}
 	return c.byRoot[root]
 }
@@ -69,6 +79,7 @@ type record struct {
 
 // remembered holds the checksums of one file system. It knows no names, so renames and hard links cannot mislead it.
 type remembered struct {
+	id, key string
 	device  uint64
 	byInode map[uint64]record
 	scans   int
@@ -99,6 +110,14 @@ func (r *remembered) put(is *unix.Stat_t, sum checksum) {
 	if is.Size > r.tooSmall {
 		r.byInode[is.Ino] = record{versionOf(is), sum, r.scans}
 	}
+}
+
+// bytes returns the size of the files whose checksums are remembered.
+func (r *remembered) bytes() (sum int64) {
+	for _, known := range r.byInode {
+		sum += known.size
+	}
+	return sum
 }
 
 // endScan forgets the files that a complete scan has not found again.

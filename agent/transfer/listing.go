@@ -25,15 +25,16 @@ type listed struct {
 }
 
 // list sends the name and checksum of each regular file.
-func (r Rsync) list(ctx context.Context, j Job, path string, to io.Writer) error {
+func (r Rsync) list(ctx context.Context, j Job, path, key string, to io.Writer) error {
 	buffered := bufio.NewWriter(to)
 	lines, last := json.NewEncoder(buffered), listed{End: true}
-	files := scan{live: j.Order.GetFinal() == 0, quietFor: cmp.Or(r.quietFor, quietFor), found: func(f file) error {
+	files := scan{key: key, live: j.Order.GetFinal() == 0, quietFor: cmp.Or(r.quietFor, quietFor), found: func(f file) error {
 		if err := lines.Encode(listed{Name: []byte(f.name), Sum: f.sum[:]}); err != nil || !f.wasRead {
 			return err
 		}
 		return buffered.Flush() // Both machines can then read their next file at the same time.
 	}}
+	files.warn = func(reason string) { j.warnOfReading(path, "on the old machine "+reason) }
 	if err := files.run(ctx, j.Checksums, filepath.Join(r.Root, path)); err != nil {
 		last.Error = err.Error()
 	}

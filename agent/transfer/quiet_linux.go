@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -13,37 +14,49 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// findQuietFiles returns the files of a file system whose next change will show in their ctime, and none if anything is in doubt.
+// findQuietFiles returns the files of a file system whose next change will show in their ctime, or an error if anything is in doubt.
 // docs/adr/0035-verify-while-serving.md gives the reason for each step.
-func findQuietFiles(root *os.File, quietFor time.Duration, processPattern string) quietFiles {
+func findQuietFiles(root *os.File, quietFor time.Duration, processPattern string) (quietFiles, error) {
 	var fs unix.Statfs_t
-	if unix.Fstatfs(int(root.Fd()), &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC {
-		return quietFiles{}
-	}
 	var top unix.Stat_t
-	if unix.Fstat(int(root.Fd()), &top) != nil {
-		return quietFiles{}
+	var now unix.Timespec // No later timestamp is below the coarse clock.
+	fd := int(root.Fd())
+	if err := cmp.Or(unix.Fstatfs(fd, &fs), unix.Fstat(fd, &top), unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &now)); err != nil {
+		return quietFiles{}, fmt.Errorf("the file system cannot be examined: %w", err)
 	}
-	var now unix.Timespec
-	if unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &now) != nil { // No later timestamp is below this clock.
-		return quietFiles{}
+	if fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC {
+		return quietFiles{}, errors.New("the file system is neither ext4 nor XFS")
 	}
 	quiet := quietFiles{changedBefore: time.Unix(now.Unix()).Add(-quietFor), exceptInodes: map[uint64]bool{}}
 	processes, _ := filepath.Glob(processPattern) // The pattern is valid.
+	if len(processes) == 0 {
+		return quietFiles{}, errors.New("/proc lists no processes")
+	}
 	for _, process := range processes {
-		if errors.Join(addMapped(quiet.exceptInodes, top.Dev, process), addDirect(quiet.exceptInodes, top.Dev, process)) == nil {
-			continue
-		}
-		if _, err := os.Readlink(process + "/exe"); !errors.Is(err, os.ErrNotExist) { // Otherwise the process has ended.
-			return quietFiles{}
+		if err := addProcess(quiet.exceptInodes, top.Dev, process); err != nil {
+			return quietFiles{}, fmt.Errorf("a process may write there unnoticed: %w", err)
 		}
 	}
 	// Writing a page out protects it in every mapping, so that the next write faults and sets the ctime. Unlike fsync(2), this call does
 	// not consume the report of a failed write that a database has yet to see.
-	if len(processes) == 0 || unix.Syncfs(int(root.Fd())) != nil {
-		return quietFiles{}
+	if err := unix.Syncfs(fd); err != nil {
+		return quietFiles{}, fmt.Errorf("the file system cannot be written out: %w", err)
 	}
-	return quiet
+	return quiet, nil
+}
+
+// addProcess adds the files on a device that a process can write without setting their ctime. It tries twice, because /proc can answer
+// with EACCES or ESRCH for a process that is just ending.
+func addProcess(inodes map[uint64]bool, device uint64, process string) (err error) {
+	for range 2 {
+		if err = cmp.Or(addMapped(inodes, device, process), addDirect(inodes, device, process)); err == nil {
+			return nil
+		}
+		if _, err := os.Readlink(process + "/exe"); errors.Is(err, os.ErrNotExist) { // It has ended, or is a thread of the kernel.
+			return nil
+		}
+	}
+	return err
 }
 
 // addMapped adds the files on a device that a process can write through a mapping.

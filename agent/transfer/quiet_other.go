@@ -3,12 +3,15 @@
 package transfer
 
 import (
+	"errors"
 	"os"
 	"time"
 )
 
 // Only Linux's timestamps are trusted.
 
-func findQuietFiles(*os.File, time.Duration, string) quietFiles { return quietFiles{} }
+func findQuietFiles(*os.File, time.Duration, string) (quietFiles, error) {
+	return quietFiles{}, errors.ErrUnsupported
+}
 
 func watchClock() func() bool { return func() bool { return true } }

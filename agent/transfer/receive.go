@@ -67,8 +67,9 @@ type pass struct {
 
 	mu       sync.Mutex
 	progress *agentv1.CopyProgress
-	// held is the old machine's last answer.
-	held answer
+	// held is the old machine's last answer, and admitted the time of its first.
+	held     answer
+	admitted time.Time
 }
 
 func (r Rsync) newPass(j Job) *pass {
@@ -169,6 +170,7 @@ func (p *pass) attempt(ctx context.Context) error {
 			return fmt.Errorf("cannot verify %s: %w", path, err)
 		}
 	}
+	p.Logger.Info("the final pass of the copy is done", "seconds", time.Since(p.admitted).Seconds())
 	return nil
 }
 
@@ -239,7 +241,7 @@ func (p *pass) greet(conn *tls.Conn, asked request) error {
 		return errors.New("the old machine's agent was replaced with one that lists no checksums")
 	}
 	p.mu.Lock()
-	p.held = reply
+	p.held, p.admitted = reply, cmp.Or(p.admitted, time.Now())
 	p.mu.Unlock()
 	return p.fits(asked.Path, reply)
 }

@@ -3,6 +3,9 @@ package transfer
 import (
 	"cmp"
 	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -12,9 +15,14 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/crypto/blake2b"
 	"golang.org/x/sys/unix"
 )
+
+// pieceSize is how much is hashed at a time. Checksums depend on it, so it is part of the protocol.
+const pieceSize = 256 << 10
+
+// noticeableBytes take a basic cloud disk two seconds to read. Less is not worth a warning.
+const noticeableBytes = 256 * mib
 
 // file is a regular file that a scan has found.
 type file struct {
@@ -49,10 +57,17 @@ type scan struct {
 	live     bool
 	quietFor time.Duration
 	found    func(file) error
+	// key is the secret that both machines compute checksums with: the ID of the old machine's [Checksums].
+	key string
+	// warn is told why the final pass has much to read.
+	warn func(reason string)
 
 	known  *remembered
 	quiet  quietFiles
+	mac    cipher.AEAD
 	buffer []byte
+	// bytes is the size of all files so far.
+	bytes int64
 }
 
 func (s scan) run(ctx context.Context, c *Checksums, root string) error {
@@ -67,14 +82,27 @@ func (s scan) run(ctx context.Context, c *Checksums, root string) error {
 	if err := unix.Fstat(int(dir.Fd()), &top); err != nil {
 		return err
 	}
-	s.known, s.buffer = c.of(root, uint64(top.Dev)), make([]byte, 256<<10)
+	if s.mac, err = newMAC(s.key); err != nil {
+		return err
+	}
+	s.known, s.buffer = c.of(root, uint64(top.Dev), s.key), make([]byte, pieceSize)
+	var doubt error
 	if s.live {
-		s.quiet = findQuietFiles(dir, s.quietFor, c.processes)
+		s.quiet, doubt = findQuietFiles(dir, s.quietFor, c.processes)
+	} else if s.known.scans == 0 {
+		doubt = errors.New("the checksums were lost when an agent restarted or a clock was set")
+	}
+	if doubt != nil {
+		s.warn(doubt.Error())
 	}
 	if err := s.directory(ctx, dir, ""); err != nil {
 		return err
 	}
 	s.known.endScan()
+	if s.live && doubt == nil && s.bytes-s.known.bytes() > max(noticeableBytes, s.bytes/10) {
+		s.warn("over a tenth of the data is in files that keep changing, are mapped for writing, are open with O_DIRECT, have hard links " +
+			"or are too many to track")
+	}
 	return nil
 }
 
@@ -102,6 +130,7 @@ func (s *scan) entry(ctx context.Context, dir int, name string) error {
 		return nil
 	}
 	if sum, ok := s.known.get(&is); ok {
+		s.bytes += is.Size
 		return s.found(file{name: name, sum: sum})
 	}
 	fd, err := unix.Openat(dir, path.Base(name), unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
@@ -128,20 +157,35 @@ func (s *scan) entry(ctx context.Context, dir int, name string) error {
 	if s.quiet.include(&is) { // If the file has changed while it was read, it will never have this version again.
 		s.known.put(&is, sum)
 	}
+	s.bytes += is.Size
 	return s.found(file{name: name, sum: sum, wasRead: true})
 }
 
+// newMAC returns AES-GCM with a key that is derived from a secret.
+func newMAC(secret string) (cipher.AEAD, error) {
+	key := sha256.Sum256([]byte(secret))
+	block, err := aes.NewCipher(key[:])
+	if err != nil {
+		return nil, err
+	}
+	return cipher.NewGCM(block)
+}
+
+// hash returns the SHA-256 of the GMACs (NIST SP 800-38D) of the content's pieces, which is several times faster than hashing the content.
+// One nonce is enough, because nothing is encrypted and no GMAC is disclosed.
 func (s *scan) hash(ctx context.Context, content io.Reader) (checksum, error) {
-	hash, err := blake2b.New(len(checksum{}), nil)
-	for err == nil {
-		n, readErr := content.Read(s.buffer)
-		hash.Write(s.buffer[:n])
-		err = cmp.Or(ctx.Err(), readErr)
+	hash, nonce := sha256.New(), make([]byte, s.mac.NonceSize())
+	for ctx.Err() == nil {
+		n, err := io.ReadFull(content, s.buffer)
+		hash.Write(s.mac.Seal(nil, nonce, nil, s.buffer[:n]))
+		if err == io.EOF || err == io.ErrUnexpectedEOF {
+			return checksum(hash.Sum(nil)), nil
+		}
+		if err != nil {
+			return checksum{}, err
+		}
 	}
-	if err != io.EOF {
-		return checksum{}, err
-	}
-	return checksum(hash.Sum(nil)), nil
+	return checksum{}, ctx.Err()
 }
 
 // failure returns nil if a running service has only removed, replaced or leased a file.

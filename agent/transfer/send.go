@@ -78,7 +78,7 @@ func (r Rsync) serve(ctx context.Context, j Job, conn *tls.Conn) error {
 		return err
 	}
 	if asked.List && j.Checksums != nil {
-		return r.list(ctx, j, asked.Path, conn)
+		return r.list(ctx, j, asked.Path, reply.Checksums, conn)
 	}
 	conf, err := os.CreateTemp(filepath.Join(r.Root, r.Dir), "rsyncd-*.conf")
 	if err != nil {
@@ -107,7 +107,7 @@ func (r Rsync) admit(ctx context.Context, j Job, asked request) (answer, error) 
 	}
 	reply := answer{Used: map[string]uint64{}, Inodes: map[string]uint64{}}
 	if j.Checksums != nil {
-		reply.Checksums = j.Checksums.id
+		reply.Checksums = j.Checksums.currentID()
 	}
 	for _, path := range j.Order.GetPaths() {
 		usage, err := r.Filesystems.Usage(path)

@@ -57,15 +57,15 @@ func (p *pass) measure(ctx context.Context) error {
 }
 
 // watch returns when it is no longer known that a final pass would fit, or ctx ends. A slot may wait days for its turn. Numbers are
-// cheap, but only a copy shows what shared extents take, or the inodes of an old machine that reports none. It also returns when the
-// old machine's agent has restarted, so that its checksums are computed again before the services stop.
+// cheap, but only a copy shows what shared extents take, or the inodes of an old machine that reports none. It also returns when
+// either machine has lost its checksums, so that they are computed again before the services stop.
 func (p *pass) watch(ctx context.Context) {
 	ctx, fail := context.WithCancel(ctx)
 	defer fail()
-	verifiedWith := p.peerChecksums()
+	theirs, ours := p.peerChecksums(), p.Checksums.currentID()
 	repeat := func(check func(context.Context) error, pause func() time.Duration) {
 		for times.Sleep(ctx, pause()) {
-			if check(ctx) != nil || p.peerChecksums() != verifiedWith {
+			if check(ctx) != nil || p.peerChecksums() != theirs || p.Checksums.currentID() != ours {
 				fail() // The next attempt reports the cause, if it lasts.
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
+	"log/slog"
 	"net"
 	"strconv"
 	"time"
@@ -26,6 +28,15 @@ type Job struct {
 	Checksums *Checksums
 	// Report takes the replacement's progress, and keeps its argument.
 	Report func(*agentv1.CopyProgress)
+	// Warn tells the operator that the services will be stopped for longer than the plan has estimated. Each pass may repeat a message.
+	Warn   func(message string)
+	Logger *slog.Logger
+}
+
+// warnOfReading warns that the final pass cannot rely on the checksums that the first one has computed for a file system.
+func (j Job) warnOfReading(path, reason string) {
+	const format = "the move may have to read all of %s while the services are stopped, which takes longer than planned, because %s"
+	j.Warn(fmt.Sprintf(format, path, reason))
 }
 
 // Filesystems are the machine's mounts.

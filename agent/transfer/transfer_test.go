@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -63,6 +64,8 @@ type pair struct {
 	// sent counts the bytes from the holder. The connection breaks once, after limit bytes, if that is set.
 	sent  atomic.Int64
 	limit int64
+	// warning is the first that either side has given.
+	warning atomic.Value
 }
 
 func newPair(t *testing.T) *pair {
@@ -83,6 +86,9 @@ func newSerialPair(t testing.TB) *pair {
 	p.replacement.Certificate, p.holder.Order.PeerKey = identity(t)
 	p.holder.Checksums, p.replacement.Checksums = NewChecksums(), NewChecksums()
 	p.holder.Checksums.processes, p.replacement.Checksums.processes = "/proc/self", "/proc/self" // The host may hide others.
+	for _, j := range []*Job{&p.holder, &p.replacement} {
+		j.Warn, j.Logger = func(message string) { p.warning.CompareAndSwap(nil, message) }, slog.New(slog.DiscardHandler)
+	}
 	check(t, os.Mkdir(p.from, 0o750), os.Mkdir(p.to, 0o755))
 	return p
 }

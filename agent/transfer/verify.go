@@ -19,6 +19,8 @@ import (
 // clockTick is long enough for the clock behind files' timestamps to advance.
 const clockTick = 20 * time.Millisecond
 
+var errOlderAgent = errors.New("the old machine has an older agent, which `provisionr agents upgrade` replaces")
+
 // peerChecksums returns the ID of the old machine's [Checksums], or "" if its agent is too old to have any.
 func (p *pass) peerChecksums() string {
 	p.mu.Lock()
@@ -30,6 +32,7 @@ func (p *pass) peerChecksums() string {
 // differs, and what has changed meanwhile.
 func (p *pass) verifyLive(ctx context.Context, path string) error {
 	if p.peerChecksums() == "" {
+		p.warnOfReading(path, errOlderAgent.Error())
 		return nil
 	}
 	times.Sleep(ctx, clockTick) // The files that were copied last could not be remembered otherwise.
@@ -49,7 +52,8 @@ func (p *pass) verifyFinal(ctx context.Context, path string) error {
 		}
 		var more []string
 		difference, err := p.compareQuickly(ctx, path)
-		if err != nil { // Whatever the reason is, rsync can still read everything.
+		if err != nil && ctx.Err() == nil { // Whatever the reason is, rsync can still read everything.
+			p.warnOfReading(path, err.Error())
 			more = []string{"--checksum"}
 			difference, err = p.dryRun(ctx, path, more...)
 		}
@@ -68,7 +72,7 @@ func (p *pass) verifyFinal(ctx context.Context, path string) error {
 // compareQuickly returns a difference in names, attributes or contents, or "". It uses the checksums that each machine remembers.
 func (p *pass) compareQuickly(ctx context.Context, path string) (string, error) {
 	if p.peerChecksums() == "" {
-		return "", errors.ErrUnsupported
+		return "", errOlderAgent
 	}
 	var attributes string
 	var rsyncErr error
@@ -76,7 +80,10 @@ func (p *pass) compareQuickly(ctx context.Context, path string) (string, error) 
 	rsync.Go(func() { attributes, rsyncErr = p.dryRun(ctx, path) })
 	contents, err := p.compareContents(ctx, path)
 	rsync.Wait()
-	return cmp.Or(contents, attributes), cmp.Or(err, rsyncErr)
+	if err := cmp.Or(err, rsyncErr); err != nil {
+		return "", fmt.Errorf("the quick comparison has failed: %w", err)
+	}
+	return cmp.Or(contents, attributes), nil
 }
 
 // dryRun returns the first change that rsync would make, or "".
@@ -95,7 +102,7 @@ func (p *pass) compareContents(ctx context.Context, path string) (different stri
 		}
 		theirs := listing{lines: bufio.NewScanner(conn)}
 		var ours, common int
-		files := scan{live: live, found: func(f file) error {
+		files := scan{key: p.peerChecksums(), live: live, found: func(f file) error {
 			ours++
 			err := theirs.skipWhile(func(name string) bool { return scanOrder(name, f.name) < 0 })
 			if err != nil || string(theirs.current.Name) != f.name {
@@ -108,6 +115,7 @@ func (p *pass) compareContents(ctx context.Context, path string) (different stri
 			different = f.name
 			return markOutdated(root, f.name)
 		}}
+		files.warn = func(reason string) { p.warnOfReading(path, "on the new machine "+reason) }
 		if err := files.run(ctx, p.Checksums, root); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -46,7 +47,7 @@ func newExt4Pair(t *testing.T, options ...string) *pair {
 func (p *pair) expectReads(j Job, root string, want ...string) {
 	p.t.Helper()
 	var got []string
-	check(p.t, scan{found: func(f file) error {
+	check(p.t, scan{key: p.holder.Checksums.currentID(), warn: func(string) {}, found: func(f file) error {
 		if f.wasRead {
 			got = append(got, f.name)
 		}
@@ -177,7 +178,8 @@ func TestRecentFilesAreNotRemembered(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
 	check(t, p.attempt(1)) // The clock ticks meanwhile.
-	check(t, scan{live: true, quietFor: time.Hour, found: func(file) error { return nil }}.run(t.Context(), p.holder.Checksums, p.from))
+	files := scan{key: p.holder.Checksums.currentID(), live: true, quietFor: time.Hour, found: func(file) error { return nil }}
+	check(t, files.run(t.Context(), p.holder.Checksums, p.from))
 	p.expectReads(p.holder, p.from, "table")
 }
 
@@ -189,6 +191,75 @@ func TestNothingIsRememberedBesideAProcessThatCannotBeExamined(t *testing.T) {
 	p.expectReads(p.holder, p.from, "table")
 }
 
+func TestWarnsOfALongStop(t *testing.T) {
+	for want, with := range map[string]func(*pair){
+		"older agent": func(p *pair) { p.holder.Checksums = nil },
+		"on the new machine the file system is neither": func(p *pair) {
+			check(p.t, unix.Mount("tmpfs", p.to, "tmpfs", 0, ""))
+			p.t.Cleanup(func() { check(p.t, unix.Unmount(p.to, unix.MNT_DETACH)) })
+		},
+		"on the old machine a process may write": func(p *pair) {
+			p.holder.Checksums.processes = p.t.TempDir()
+			check(p.t, os.Symlink("program", p.holder.Checksums.processes+"/exe"))
+		},
+		"over a tenth of the data": func(p *pair) {
+			p.sh("truncate -s 1M 0; for i in $(seq 300); do ln 0 $i; done")
+		},
+		"the checksums were lost": func(p *pair) { check(p.t, p.attempt(1)) },
+	} {
+		t.Run(want, func(t *testing.T) {
+			p := newExt4Pair(t)
+			with(p)
+			check(t, p.attempt(0))
+			if got := fmt.Sprint(p.warning.Load()); !strings.Contains(got, want) {
+				t.Errorf("the warning is %q", got)
+			}
+		})
+	}
+}
+
+func TestProcessThatHasEndedCostsNothing(t *testing.T) {
+	p := newExt4Pair(t)
+	p.write("table", "rows")
+	p.holder.Checksums.processes = t.TempDir()
+	check(t, p.attempt(0), p.attempt(1))
+	p.expectReads(p.holder, p.from)
+	if warning := p.warning.Load(); warning != nil {
+		t.Errorf("got the warning %q", warning)
+	}
+}
+
+func TestSettingTheClockRepeatsTheFirstPass(t *testing.T) {
+	p := newExt4Pair(t)
+	p.write("table", "rows")
+	var set atomic.Bool
+	p.holder.Checksums.clockWasSet = func() bool { return set.Swap(false) }
+	p.connected(func(r Rsync) {
+		r.measureEvery = 10 * time.Millisecond
+		await, stop := p.follow(r)
+		defer stop()
+		await(true, "")
+		set.Store(true)
+		await(false, "")
+		await(true, "")
+	})
+	p.expectReads(p.holder, p.from)
+}
+
+func TestChecksumCoversEveryPieceAndTheirOrder(t *testing.T) {
+	mac, err := newMAC("secret")
+	check(t, err)
+	s, seen := scan{mac: mac, buffer: make([]byte, 2)}, map[checksum]string{}
+	for _, content := range []string{"", "\x00", "\x00\x00", "aabb", "bbaa", "xabb", "aabx", "aabbc", "aabbd"} {
+		sum, err := s.hash(t.Context(), strings.NewReader(content))
+		check(t, err)
+		if other, ok := seen[sum]; ok {
+			t.Errorf("%q and %q have the same checksum", content, other)
+		}
+		seen[sum] = content
+	}
+}
+
 func TestTimestampWithoutAFractionCoversItsSecond(t *testing.T) {
 	if v := (version{ctime: 5e9}); v.changedBefore(time.Unix(5, 9e8)) || !v.changedBefore(time.Unix(6, 1)) {
 		t.Error("a ctime of 5 s must count as recent until 6 s, and no longer")
@@ -197,7 +268,7 @@ func TestTimestampWithoutAFractionCoversItsSecond(t *testing.T) {
 
 func TestFullMemoryKeepsTheLargestFiles(t *testing.T) {
 	p := newExt4Pair(t)
-	p.holder.Checksums.of(p.from, stat(t, p.from).Dev).limit = 2
+	p.holder.Checksums.of(p.from, stat(t, p.from).Dev, p.holder.Checksums.currentID()).limit = 2
 	p.sh("echo >a; fill 1 b; echo >c; fill 1 d; echo >e")
 	check(t, p.attempt(0))
 	p.expectReads(p.holder, p.from, "a", "c", "e")

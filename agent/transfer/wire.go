@@ -45,7 +45,7 @@ type answer struct {
 	Used map[string]uint64 `json:"used,omitempty"`
 	// Inodes are those in use. An agent of 0.3.0 sends none.
 	Inodes map[string]uint64 `json:"inodes,omitempty"`
-	// Checksums identifies the agent's memory of checksums. An older agent sends none, and cannot be asked for a listing.
+	// Checksums identifies the agent's memory of checksums, and is their key. An older agent sends none, and cannot be asked for a listing.
 	Checksums string `json:"checksums,omitempty"`
 }
 

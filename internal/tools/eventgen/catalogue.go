@@ -77,6 +77,8 @@ var catalogue = []group{
 		{"ReplacementCancelled", normal, "The request to replace a machine was withdrawn.", ""},
 		{"CopyFailing", warning, "The data of a slot that moves cannot be copied. The old machine serves, and the agents keep trying.",
 			"Mend the cause, or undo the move."},
+		{"CopySlow", warning, "A move may have to read all the data of a slot while its services are stopped. The message says why.",
+			"Remove the cause, or [allow for a longer stop](../how-to/pools/move.md#prepare-kept-disks)."},
 		{"SlotHandedOver", normal, "A replacement has taken over the name of the machine that it replaces.", ""},
 		{"MachineDeleting", normal, "The deletion of a machine was requested.", ""},
 		{"MachineDraining", normal, "A machine has left the shared DNS names, and waits for its clients or its job.", ""},
