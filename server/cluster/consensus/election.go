@@ -25,6 +25,9 @@ func (n *Node) detectLeaderCrash() {
 	var leader raft.Server
 	var contact time.Time
 	for {
+		if term, _ := n.leading.now(); term != nil {
+			<-term.Done() // A leader has nobody to watch, and the ticks would wake it more often than anything else.
+		}
 		select {
 		case <-n.ctx.Done():
 			return
