@@ -13,6 +13,9 @@ func (a *applier) recallDraining(present, pool *provisionrv1.Pool) {
 	if retiresMachines(present) || retiresMachines(pool) || len(a.BeforeLeaving(name)) > 0 || a.FeatureLevel() < state.LevelLosses {
 		return
 	}
+	if a.InDoubt(name) == 0 {
+		return // No machine drains.
+	}
 	for m := range a.MachinesOf(name) {
 		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_DRAINING && a.isWantedAgain(pool, m) {
 			m, _ = a.machine(m.GetMetadata().GetName()) // It exists.

@@ -178,7 +178,7 @@ func (a *applier) fitVpn(present, pool *provisionrv1.Pool) {
 	case a.FeatureLevel() >= state.LevelBrakes:
 		a.enterAll(pool, func(m *provisionrv1.Machine) bool {
 			in := m.GetStatus().GetVpn()
-			return in != a.VpnOf(pool, m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && (in != "" || waitsForVpn(m))
+			return (in != "" || waitsForVpn(m)) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && in != a.VpnOf(pool, m)
 		})
 	case present != nil && present.GetSpec().GetVpn().GetName() != pool.GetSpec().GetVpn().GetName():
 		a.enterAll(pool, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE })
