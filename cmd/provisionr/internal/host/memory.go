@@ -28,10 +28,11 @@ const (
 	busyFor, busyHeadroom, maxGOGC = 10 * time.Second, 128 << 20, 500
 	// A heap of more than largeHeap bytes may grow by that many, and at least by minGOGC percent.
 	largeHeap, minGOGC = 256 << 20, 50
-	// Memory is returned after at least minGarbage bytes were allocated, and at most once per releaseInterval.
-	minGarbage, releaseInterval = 16 << 20, time.Minute
-	// A large heap of a server that is not busy is left alone until it has grown by idleGrowth percent.
-	idleGrowth = 12
+	// Memory is returned after at least minGarbage bytes were allocated, and at most once per releaseInterval. That takes a whole
+	// collection, so the interval is repeated for each releaseStep live bytes.
+	minGarbage, releaseInterval, releaseStep = 16 << 20, time.Minute, 64 << 20
+	// A large heap is left alone while it has less than idleGarbage bytes of garbage. That is less than it may grow in any case.
+	idleGarbage = largeHeap * 3 / 4
 	// collectorOff is a GOGC of -1, as the runtime's metrics show it.
 	collectorOff = math.MaxUint64
 )
@@ -68,7 +69,7 @@ func tuneMemory(ctx context.Context) {
 		case now := <-tick:
 			metrics.Read(samples)
 			percent, release := history.sample(now, samples[0].Value.Uint64(), samples[1].Value.Uint64())
-			if history.needsNoCollection(now, samples[1].Value.Uint64(), samples[3].Value.Uint64()) {
+			if history.needsNoCollection(samples[1].Value.Uint64(), samples[3].Value.Uint64()) {
 				percent = collectorOff
 			}
 			if percent != samples[2].Value.Uint64() && os.Getenv("GOGC") == "" {
@@ -84,26 +85,29 @@ func tuneMemory(ctx context.Context) {
 // heapHistory has the allocation total at the last sample and at the last release of memory.
 type heapHistory struct {
 	atSample, atRelease uint64
-	busy, released      time.Time
+	busy, nextRelease   time.Time
+	// rate is the bytes allocated between the last two samples.
+	rate uint64
 }
 
 // needsNoCollection reports whether the collector can be off until the next sample. used counts live bytes and garbage.
-func (h *heapHistory) needsNoCollection(now time.Time, live, used uint64) bool {
-	return live > largeHeap && now.Sub(h.busy) >= busyFor && used < live+live*idleGrowth/100
+// A short burst, such as a scrape of the metrics, must not turn it on, because the runtime would at once make the collection that it missed.
+func (h *heapHistory) needsNoCollection(live, used uint64) bool {
+	return live > largeHeap && used+h.rate < live+idleGarbage
 }
 
 // sample takes the bytes allocated since the start and those that are live. It returns the GOGC to use, and whether to release memory.
 func (h *heapHistory) sample(now time.Time, allocated, live uint64) (percent uint64, release bool) {
-	rate := allocated - h.atSample
+	h.rate = allocated - h.atSample
 	h.atSample, percent = allocated, min(max(100*largeHeap/max(live, 1), minGOGC), 100)
-	if rate >= busyBytes {
+	if h.rate >= busyBytes {
 		h.busy = now
 	}
 	if now.Sub(h.busy) < busyFor {
 		percent = min(max(percent, 100*busyHeadroom/max(live, 1)), maxGOGC)
 	}
-	if release = rate <= quietBytes && allocated-h.atRelease >= max(minGarbage, live) && now.Sub(h.released) >= releaseInterval; release {
-		h.atRelease, h.released = allocated, now
+	if release = h.rate <= quietBytes && allocated-h.atRelease >= max(minGarbage, live) && !now.Before(h.nextRelease); release {
+		h.atRelease, h.nextRelease = allocated, now.Add(releaseInterval*time.Duration(max(1, live/releaseStep)))
 	}
 	return percent, release
 }

@@ -55,20 +55,33 @@ func TestOnlyASmallBusyHeapGetsHeadroom(t *testing.T) {
 	}
 }
 
-func TestOnlyALargeIdleHeapWithLittleGarbageIsLeftAlone(t *testing.T) {
-	h := heapHistory{busy: time.Unix(0, 0)}
+func TestOnlyALargeHeapWithLittleGarbageIsLeftAlone(t *testing.T) {
 	for name, test := range map[string]struct {
-		idleFor    time.Duration
-		live, used uint64
-		want       bool
+		rate, live, used uint64
+		want             bool
 	}{
-		"idle":    {busyFor, 500 << 20, 520 << 20, true},
-		"busy":    {0, 500 << 20, 520 << 20, false},
-		"garbage": {busyFor, 500 << 20, 600 << 20, false},
-		"small":   {busyFor, 50 << 20, 50 << 20, false},
+		"idle":    {0, 500 << 20, 520 << 20, true},
+		"scraped": {50 << 20, 500 << 20, 570 << 20, true},
+		"busy":    {200 << 20, 500 << 20, 520 << 20, false},
+		"garbage": {0, 500 << 20, 700 << 20, false},
+		"small":   {0, 50 << 20, 50 << 20, false},
 	} {
-		if got := h.needsNoCollection(h.busy.Add(test.idleFor), test.live, test.used); got != test.want {
+		var h heapHistory
+		h.sample(time.Now(), test.rate, test.live)
+		if got := h.needsNoCollection(test.live, test.used); got != test.want {
 			t.Errorf("%s: got %t, want %t", name, got, test.want)
+		}
+	}
+}
+
+func TestALargeHeapIsReleasedLessOften(t *testing.T) {
+	const live = 3 * releaseStep
+	var h heapHistory
+	for minute, want := range []bool{true, false, false, true} {
+		now, allocated := time.Unix(60*int64(minute), 0), uint64(minute+1)*live
+		h.sample(now, allocated, live)
+		if _, got := h.sample(now.Add(time.Second), allocated, live); got != want {
+			t.Errorf("after a burst in minute %d: released %t, want %t", minute, got, want)
 		}
 	}
 }
