@@ -110,7 +110,7 @@ func parseFlags() (s settings, err error) {
 	if slices.Contains(s.scenarios, "day") && (s.pools < 2 || s.sizes[0]/s.pools < minDayPool) {
 		return s, fmt.Errorf("the day needs at least 2 pools of %d machines: set POOLS and SIZES", minDayPool)
 	}
-	for _, compared := range []string{"file", "memory", "restart"} {
+	for _, compared := range []string{"memory", "restart"} {
 		if slices.Contains(s.scenarios, compared) {
 			s.scenarios = append(s.scenarios, "bare")
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -22,19 +23,20 @@ type scenario struct {
 
 // scenarios are in the order in which they run. The template makes every later change dearer, until failover removes it.
 // After a restart, agents go on reporting for minutes. Failover and day are last, because the others measure a single server.
+// Idle follows add and replace, which end with idle periods, so that little of the work of earlier changes is left.
 func scenarios() []scenario {
 	return []scenario{
 		{"bare", (*fleet).bare, false},
 		{"apply", (*fleet).apply, true},
 		{"add", (*fleet).add, true},
 		{"replace", (*fleet).replace, true},
+		{"idle", (*fleet).idle, true},
+		{"memory", (*fleet).memory, false},
 		{"file", (*fleet).file, true},
 		{"report", (*fleet).report, true},
 		{"verify", (*fleet).verify, true},
 		{"exec", (*fleet).exec, true},
 		{"scrape", (*fleet).scrape, true},
-		{"idle", (*fleet).idle, true},
-		{"memory", (*fleet).memory, false},
 		{"template", (*fleet).template, true},
 		{"stall", (*fleet).stall, false},
 		{"restart", (*fleet).restart, false},
@@ -86,6 +88,9 @@ func (f *fleet) file(ctx context.Context) error {
 	g := noGoals()
 	g.seconds, g.commands = 15, float64(2*len(c.slots))
 	f.printCost("file", c, g, len(c.slots))
+	if f.baseline.broadcast == 0 {
+		return nil
+	}
 	f.print("file_cpu_to_broadcast_and_write", float64(c.serverCPU)/float64(f.baseline.broadcastCPU), "x", noGoal)
 	f.print("file_time_to_broadcast_and_write", float64(c.wall)/float64(f.baseline.broadcast), "x", noGoal)
 	return nil
@@ -163,17 +168,26 @@ func (f *fleet) scrape(ctx context.Context) error {
 	})
 }
 
-// idle lasts as long as the Go runtime waits between two collections, so that it includes one. A large heap is collected less often.
+// idle lasts as long as the Go runtime waits between two collections, so that it includes one unless the server puts that off.
 func (f *fleet) idle(ctx context.Context) error {
-	length := 2 * f.minute
-	if f.size > maxComplete {
-		length *= 3
-	}
-	c, err := f.count(ctx, func(ctx context.Context) error { return sleep(ctx, length) })
+	// Each part has one ping of every agent. Their median leaves out what happens once after a change, such as the check of all plans.
+	part, percents := f.minute/3, make([]float64, 6)
+	c, err := f.count(ctx, func(ctx context.Context) error {
+		for i := range percents {
+			before := f.server.cpu()
+			if err := sleep(ctx, part); err != nil {
+				return err
+			}
+			percents[i] = 100 * float64(f.server.cpu()-before) / float64(part)
+		}
+		return nil
+	})
 	if err != nil {
 		return err
 	}
 	f.print("idle_server_cpu", 100*float64(c.serverCPU)/float64(c.counted), "%", 3)
+	slices.Sort(percents)
+	f.print("idle_server_cpu_median", percents[len(percents)/2], "%", noGoal)
 	f.printCounter("idle", c, "plans", 0)
 	return nil
 }
