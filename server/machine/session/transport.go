@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,6 +21,10 @@ const (
 	maxHandshakes = 64
 	// handshakeTimeout is how long a handshake may take, and how long a connection waits for its turn.
 	handshakeTimeout = 10 * time.Second
+	// A connection that has been silent for pingAfter is pinged, and closed if it stays so for pingTimeout.
+	pingAfter, pingTimeout = 20 * time.Second, 10 * time.Second
+	// pingBeat is the time between two batches of pings. The wait for it is part of pingTimeout.
+	pingBeat = 500 * time.Millisecond
 )
 
 // ServerOptions returns gRPC options that keep idle streams small, detect dead peers and limit handshakes. Agents may ping every 10 s.
@@ -28,15 +33,14 @@ const (
 func ServerOptions(config *tls.Config, waited func(time.Duration)) []grpc.ServerOption {
 	const window = 64 << 10
 	return []grpc.ServerOption{
-		grpc.Creds(&admission{credentials.NewTLS(config), make(chan struct{}, maxHandshakes), waited, &pinger{began: time.Now()}}),
+		grpc.Creds(&admission{credentials.NewTLS(config), make(chan struct{}, maxHandshakes), waited}),
 		grpc.ForceServerCodecV2(newSharingCodec()),
 		grpc.ConnectionTimeout(2 * handshakeTimeout),
 		// A connection has a write buffer only while it writes.
 		grpc.ReadBufferSize(0), grpc.WriteBufferSize(32 << 10),
 		grpc.InitialWindowSize(window), grpc.InitialConnWindowSize(filestream.ConnectionWindow), grpc.MaxConcurrentStreams(8),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxHeaderListSize(16 << 10),
-		// The pinger sends the pings. gRPC makes this timeout the limit for data that TCP cannot deliver.
-		grpc.KeepaliveParams(keepalive.ServerParameters{Timeout: pingTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 10 * time.Second, PermitWithoutStream: true}),
 	}
 }
@@ -46,7 +50,6 @@ type admission struct {
 	credentials.TransportCredentials
 	slots  chan struct{}
 	waited func(time.Duration)
-	pinger *pinger
 }
 
 // ServerHandshake waits for its turn. Where it returns an error, gRPC closes the connection.
@@ -70,10 +73,34 @@ func (a *admission) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthIn
 		return nil, nil, err
 	}
 	// gRPC clears the deadline after the HTTP/2 preface.
-	return a.pinger.watch(secured), info, conn.SetDeadline(time.Now().Add(handshakeTimeout))
+	return &batched{Conn: secured, opened: time.Now()}, info, conn.SetDeadline(time.Now().Add(handshakeTimeout))
 }
 
 // Clone shares the limit with the original.
 func (a *admission) Clone() credentials.TransportCredentials {
-	return &admission{a.TransportCredentials.Clone(), a.slots, a.waited, a.pinger}
+	return &admission{a.TransportCredentials.Clone(), a.slots, a.waited}
+}
+
+// batched is a connection whose pings leave together with those of all others. Waking an idle process costs more than a ping does, and
+// gRPC would do so twice for each.
+type batched struct {
+	net.Conn
+	opened time.Time
+	// heard is the time from opened until the last read.
+	heard atomic.Int64
+}
+
+func (c *batched) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.heard.Store(int64(time.Since(c.opened)))
+	return n, err
+}
+
+// Write waits for the next beat if the connection is due for a ping.
+func (c *batched) Write(p []byte) (int, error) {
+	now := time.Now()
+	if silence := now.Sub(c.opened) - time.Duration(c.heard.Load()); silence >= pingAfter {
+		time.Sleep(pingBeat - now.Sub(now.Truncate(pingBeat)))
+	}
+	return c.Conn.Write(p)
 }
