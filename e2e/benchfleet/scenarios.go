@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -168,26 +167,17 @@ func (f *fleet) scrape(ctx context.Context) error {
 	})
 }
 
-// idle lasts as long as the Go runtime waits between two collections, so that it includes one unless the server puts that off.
+// idle lasts as long as the Go runtime waits between two collections, so that it includes one. A large heap is collected less often.
 func (f *fleet) idle(ctx context.Context) error {
-	// Each part has one ping of every agent. Their median leaves out what happens once after a change, such as the check of all plans.
-	part, percents := f.minute/3, make([]float64, 6)
-	c, err := f.count(ctx, func(ctx context.Context) error {
-		for i := range percents {
-			before := f.server.cpu()
-			if err := sleep(ctx, part); err != nil {
-				return err
-			}
-			percents[i] = 100 * float64(f.server.cpu()-before) / float64(part)
-		}
-		return nil
-	})
+	length := 2 * f.minute
+	if f.size > maxComplete {
+		length *= 3
+	}
+	c, err := f.count(ctx, func(ctx context.Context) error { return sleep(ctx, length) })
 	if err != nil {
 		return err
 	}
 	f.print("idle_server_cpu", 100*float64(c.serverCPU)/float64(c.counted), "%", 3)
-	slices.Sort(percents)
-	f.print("idle_server_cpu_median", percents[len(percents)/2], "%", noGoal)
 	f.printCounter("idle", c, "plans", 0)
 	return nil
 }
