@@ -375,7 +375,7 @@ bench-rollout: prerequisites build ## Measure how soon a change is everywhere, b
 	@tools/bench-rollout
 
 .PHONY: bench-move
-bench-move: ## Time the last pass of a move of MIB (default 10240) MiB of which 1 % changed, beside rsync by hand (root)
+bench-move: ## Time the stop of PostgreSQL in a move of MIB (default 10240) MiB, beside rsync by hand (root, the package postgresql)
 	go test -count=1 -v -tags machine -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkMove$$' ./agent/transfer -args -mib $${MIB:-10240}
 
 .PHONY: bench-backup

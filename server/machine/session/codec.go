@@ -17,8 +17,7 @@ import (
 // shareFrom is the size in bytes from which sharing a body is cheaper than copying it.
 const shareFrom = 4 << 10
 
-// sharingCodec encodes like gRPC's codec, but refers to the immutable bodies that many agents get. gRPC would copy them for each agent, and
-// takes a buffer of 1 MiB for any message above 32 KiB.
+// sharingCodec encodes like gRPC's codec, but refers to the immutable bodies that many agents get. gRPC would copy them for each agent.
 type sharingCodec struct{ encoding.CodecV2 }
 
 func newSharingCodec() sharingCodec { return sharingCodec{encoding.GetCodecV2(grpcproto.Name)} }
