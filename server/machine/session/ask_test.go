@@ -157,6 +157,23 @@ func TestAuditedDifferencesAreEvents(t *testing.T) {
 	}
 }
 
+func TestSlowCopyIsAWarning(t *testing.T) {
+	const reason = "the file system is neither ext4 nor XFS"
+	m := start(t, nil)
+	a := m.join(t, m.log.launch(t, "zk", 1))
+	a.mustConnect(m)
+
+	a.say(reportMessage(&agentv1.Report{Sequence: 1, Changes: []*agentv1.ResourceChange{{Resource: "copy", Diff: reason}}}))
+	a.hear(isAck)
+
+	for e := range m.log.store.Read().Events(0) {
+		if e.GetReason() == "CopySlow" && e.GetWarning() && strings.Contains(e.GetMessage(), reason) {
+			return
+		}
+	}
+	t.Errorf("want the warning CopySlow with %q among the events", reason)
+}
+
 func TestProgramOfAnAgentIsKnown(t *testing.T) {
 	m := start(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
