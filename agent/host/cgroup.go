@@ -34,17 +34,28 @@ func (h Host) Processes(group string) (pids []string) {
 	return pids
 }
 
-// beganBefore reports whether a process is known to have begun before a moment.
-func (h Host) beganBefore(pid string, moment time.Time) bool {
-	// starttime is the 20th field after the name, in hundredths of a second since the boot (proc_pid_stat(5)).
-	const field, tick = 19, 10 * time.Millisecond
+// ParentAndStart returns the ID of a process's parent, and its own start time in hundredths of a second since the boot. Both are empty if
+// the process has ended.
+func (h Host) ParentAndStart(pid string) (parent, ticks string) {
+	// These are the positions after the name (proc_pid_stat(5)).
+	const ppid, starttime = 1, 19
 	stat, _ := h.ReadFile("/proc/" + pid + "/stat")
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
+	if len(fields) <= starttime {
+		return "", ""
+	}
+	return fields[ppid], fields[starttime]
+}
+
+// beganBefore reports whether a process is known to have begun before a moment.
+func (h Host) beganBefore(pid string, moment time.Time) bool {
+	const tick = 10 * time.Millisecond
 	var uptime unix.Timespec
-	if len(fields) <= field || unix.ClockGettime(linux.CLOCK_BOOTTIME, &uptime) != nil {
+	if unix.ClockGettime(linux.CLOCK_BOOTTIME, &uptime) != nil {
 		return false
 	}
-	ticks, err := strconv.ParseInt(fields[field], 10, 64)
+	_, start := h.ParentAndStart(pid)
+	ticks, err := strconv.ParseInt(start, 10, 64)
 	age := time.Duration(uptime.Nano()) - time.Duration(ticks)*tick
 	return err == nil && age > time.Since(moment)
 }

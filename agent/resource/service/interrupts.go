@@ -105,7 +105,7 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 
 // outdatedAfter is like outdated, but for the time when the unit's own files have been written.
 func (s *service) outdatedAfter(ctx context.Context, u host.Unit) (string, error) {
-	if s.trial.RestartOwed {
+	if s.trial.RestartOwed || conffile.Exists(s.host, s.survivorsPath()) {
 		return s.outdated(ctx, u)
 	}
 	now, err := s.hashAfter()

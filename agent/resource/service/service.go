@@ -182,6 +182,9 @@ func (s *service) outdated(ctx context.Context, u host.Unit) (string, error) {
 	if s.trial.RestartOwed {
 		return "it has its last accepted files back", nil
 	}
+	if conffile.Exists(s.host, s.survivorsPath()) {
+		return "its last restart replaced no process", nil
+	}
 	now, err := starts.Hash(s.host, s.watched)
 	if err != nil {
 		return "", err

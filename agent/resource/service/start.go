@@ -30,13 +30,29 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, renewed bo
 	}
 	all := maps.Clone(now)
 	maps.Copy(all, loading)
-	failure := s.launch(ctx, u, todo.has(restart), s.vitals.Starting(s.want.Name, all, renewed))
+	replaced, err := s.replacedSince(ctx, u, all)
+	if err != nil {
+		return err
+	}
+	var before map[string]string
+	var failure error
+	if !replaced {
+		if _, before, err = s.daemonProcesses(ctx); err != nil {
+			return err
+		}
+		failure = s.launch(ctx, u, todo.has(restart), s.vitals.Starting(s.want.Name, all, renewed))
+	}
 	status, err := s.vitals.Look(ctx, s.want.Name)
 	if err != nil {
 		return errors.Join(failure, err)
 	}
 	if slices.Contains(status.Down, s.want.Name) || failure != nil && !s.underway(ctx) {
 		return s.explain(ctx, append([]string{s.want.Name}, status.Down...), failure)
+	}
+	if renewed {
+		if err := s.requireNewProcess(ctx, before, all); err != nil {
+			return err
+		}
 	}
 	if !s.canReload(ctx) {
 		loading = nil // The reload stays due, and keeps failing.

@@ -72,6 +72,9 @@ func (s *service) steer(ctx context.Context, u host.Unit, turn bool) error {
 	if todo.has(startParts) && (err == nil || todo.has(reload)) {
 		err = errors.Join(err, s.revive(ctx))
 	}
+	if _, survived := errors.AsType[survivedError](err); survived {
+		return err
+	}
 	why, failed := errors.AsType[*converge.Failure](err)
 	if is.fails = failed && ctx.Err() == nil; decide(is).has(fallBack) {
 		return s.fallBack(ctx, why)
