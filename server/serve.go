@@ -145,7 +145,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca,
 		Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node, Files: s.files, Locks: s.lockResolver(),
 		Agents: s.router, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
-		Future: cluster.Future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview,
+		Future: cluster.Future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, NewHasher: s.newHasher,
 		AgentProgram: s.agents.Agent, LocalBackups: local.BackupsDir(s.config.DataDir),
 		SignInLink: sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
@@ -168,6 +168,11 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	s.apiPort = listener
 	group.Go(func() error { return service.Run(ctx, listener, config) })
 	return nil
+}
+
+// newHasher gives a wait its own compiler. A shared one would lose its cache whenever a wait came with an older snapshot.
+func (s *Server) newHasher() func(*state.Snapshot, string) string {
+	return (&desired.Compiler{Programs: s.agents.Helpers()}).Hash
 }
 
 func (s *Server) bootHandler() (http.Handler, error) {
@@ -225,7 +230,7 @@ func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 	whileLeading(s.lockResolver().Run)
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.router, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
-		Commit: s.member.Commit, Notify: s.warner.TellOfRun, Logs: s.logs, Seal: s.ca.SealSecret,
+		Commit: s.member.Commit, Notify: s.warner.TellOfRun, Logs: s.logs, Seal: s.ca.SealSecret, NewHasher: s.newHasher,
 	})
 	group.Go(func() error { return s.logs.Run(ctx) })
 	whileLeading(runs.Run)

@@ -143,6 +143,8 @@ type Config struct {
 	Future func(from *state.Snapshot, caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error)
 	// Preview is the desired state of a machine at a snapshot.
 	Preview func(s *state.Snapshot, machineID string) (*agentv1.Preview, error)
+	// NewHasher returns the function that hashes desired states for one wait. If it is nil, waits compare only generations.
+	NewHasher func() func(s *state.Snapshot, machineID string) string
 	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil.
 	AgentProgram func(goarch string) []byte
 	// LocalBackups is the directory in which local providers keep their pools' repositories. Default: the working directory.

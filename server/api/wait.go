@@ -73,6 +73,9 @@ func goalOf(snapshot *state.Snapshot, req *provisionrv1.WaitRequest) (poolview.G
 
 // await returns the verdict on a goal and the state that it is about, as soon as it is decided or the deadline has passed.
 func (b *base) await(ctx context.Context, goal poolview.Goal, deadline time.Time) (*provisionrv1.WaitResponse, *state.Snapshot, error) {
+	if b.NewHasher != nil {
+		goal.DesiredHash = b.NewHasher()
+	}
 	for {
 		changed := b.State.Watch(b.pools.tables...)
 		snapshot, sessions := b.State.Read(), sync.OnceValues(b.Agents.Connected)

@@ -67,6 +67,9 @@ func (t target) unready(x *executor, goal *poolview.Goal) (problem string, final
 func (x *executor) goal(s *state.Snapshot, pool string, generation uint64) poolview.Goal {
 	goal := poolview.NewGoal(s, pool, generation, time.Now())
 	goal.Connected = x.Agents.HasSession
+	if x.NewHasher != nil {
+		goal.DesiredHash = x.NewHasher()
+	}
 	return goal
 }
 

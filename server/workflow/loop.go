@@ -54,6 +54,8 @@ type Config struct {
 	Agents       Agents
 	Actor        Actor
 	Logs         Logs
+	// NewHasher returns the function that hashes desired states for one wait. If it is nil, waits compare only generations.
+	NewHasher func() func(s *state.Snapshot, machineID string) string
 	// Secret decrypts a secret.
 	Secret func(s *provisionrv1.Secret) ([]byte, error)
 	// Seal encrypts what Secret decrypts.

@@ -66,6 +66,9 @@ func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisio
 		}
 	}
 	unsettled := cmp.Or(outdated, refusal, s.leftover, s.unfinishedGrowth(), s.unrecordedProof(now))
+	if unsettled == nil {
+		unsettled = s.unprovenDeparture(now) // It is asked last, because it compiles desired states.
+	}
 	var stall *obstacle
 	if unsettled != nil && deleting == nil {
 		stall = cmp.Or(s.recovery(), halt, refusal, s.failingLock(), s.lastingFailure(now))

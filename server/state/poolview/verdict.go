@@ -36,6 +36,8 @@ type Goal struct {
 	Started time.Time
 	// Connected reports whether a machine's agent has a session. If it is nil, all count as connected.
 	Connected func(machineID string) bool
+	// DesiredHash returns the hash of a machine's desired state. If it is nil, only generations are compared.
+	DesiredHash func(s *state.Snapshot, machineID string) string
 }
 
 // NewGoal returns the goal that the pool which has this name now settles with a generation. 0 stands for the current one.

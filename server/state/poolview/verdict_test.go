@@ -155,3 +155,19 @@ func TestVerdictSaysWhyAMachineGetsNoTurn(t *testing.T) {
 		}
 	}
 }
+
+func TestShrinkWaitsForWhatTheDepartureChanges(t *testing.T) {
+	for hash, want := range map[string]provisionrv1.WaitResult{"three members": poolview.Undecided, "two members": poolview.Reached} {
+		w := newWaiting(&status{Phase: provisionrv1.Phase_PHASE_GONE, Since: ago(time.Second)})
+		w.pool.Spec.Size, w.pool.Rollout.Members = 2, 2
+		w.goal.DesiredHash = func(*state.Snapshot, string) string { return "two members" }
+		for id, hash := range map[string]string{"m-1": hash, "m-2": "two members"} {
+			m := proto.CloneOf(w.Read().Machine(id))
+			m.Status.Agent = &provisionrv1.AgentStatus{Converged: true, DesiredHash: hash, ProvenHash: &hash}
+			w.put(m)
+		}
+		if got := new(poolview.Statuses).Verdict(w.Read(), w.goal, noon); got.GetResult() != want {
+			t.Errorf("web-1 has proven %s: got %s (%s), want %s", hash, got.GetResult(), got.GetMessage(), want)
+		}
+	}
+}
