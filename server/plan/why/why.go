@@ -49,6 +49,8 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 		reason = findings.Line(status.GetFailure())
 	} else if status.GetPhase() == provisionrv1.Phase_PHASE_READY && findings.Unapplied(status.GetAgent(), s.HoldOf(m)) != "" {
 		reason = "it works as before, but is not up to date" // The stored reason says that everything is proven.
+	} else if status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetFailure() != nil {
+		reason = "" // The stored reason is older than the failure.
 	}
 	text := withReason(fmt.Sprintf("%s is %s (since %s)", m.GetSpec().GetSlot(), state.PhaseName(status.GetPhase()),
 		state.Moment(status.GetSince().AsTime())), reason)

@@ -146,3 +146,12 @@ func TestRolloutExpectsNoProofsFromADrainingMachine(t *testing.T) {
 		}
 	}
 }
+
+func TestReadyMachineWithAFailureIsNotCalledProven(t *testing.T) {
+	m := degraded()
+	m.Status.Phase, m.Status.Reason = provisionrv1.Phase_PHASE_READY, "every assumption is proven"
+	m.Status.Failure = &provisionrv1.Failure{Cause: "nothing listens"}
+	if got := summary(state.New().Read(), m); strings.Contains(got, "proven") || !strings.Contains(got, "nothing listens") {
+		t.Error(got)
+	}
+}
