@@ -89,6 +89,12 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		}
 		next := replace.Of(snapshot, slot.Holder, now)
 		line := machineInRollout(snapshot, p, slot, interruption(slot.Holder, next), now)
+		if line.State == machineChanging && slot.Turn == nil && slot.StartsUntil(p, now) != nil && slot.Proven != 0 {
+			// The time counts from the wave, not from the first failure. If it has passed, the leader has allowed more, as after a hold.
+			if end := history[name].waveDeadline(p); end.After(now) && end.Before(line.Deadline.AsTime()) {
+				line.Deadline = timestamppb.New(end)
+			}
+		}
 		addMove(line, snapshot, p, slot, next)
 		out.Machines = append(out.Machines, line)
 		if line.State == machineProven && state.Stays(p, slot.Index) {

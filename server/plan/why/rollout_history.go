@@ -9,11 +9,14 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // rolloutHistory summarizes the events of a pool's rollout.
 type rolloutHistory struct {
 	paused, halted *timestamppb.Timestamp
+	// released is when the latest wave began.
+	released *timestamppb.Timestamp
 	// turns holds the durations of the latest turns.
 	turns []time.Duration
 }
@@ -40,6 +43,8 @@ func rolloutHistories(snapshot *state.Snapshot) map[string]rolloutHistory {
 			t.paused = e.GetTime()
 		case "RolloutHalted":
 			t.halted = e.GetTime()
+		case "GenerationReleased", "GenerationSettled":
+			t.released = e.GetTime()
 		case "ResourceFailed":
 			delete(begun, e.GetMachine()) // A failed turn does not predict the duration of the next.
 			continue
@@ -59,6 +64,15 @@ func rolloutHistories(snapshot *state.Snapshot) map[string]rolloutHistory {
 		out[e.GetPool()] = t
 	}
 	return out
+}
+
+// waveDeadline returns when the rollout halts for a machine of the latest wave that needs no turn and has not proven the change.
+func (h rolloutHistory) waveDeadline(p *provisionrv1.Pool) time.Time {
+	began := p.GetRollout().GetSince().AsTime()
+	if h.released.AsTime().After(began) {
+		began = h.released.AsTime()
+	}
+	return began.Add(poolview.Deadline(p.GetSpec().GetRollout()))
 }
 
 // Revisions describes the stored generations of a pool, newest first.
