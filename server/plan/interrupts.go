@@ -104,13 +104,12 @@ func (e *Sample) Describe(c *provisionrv1.Change, turns []time.Duration) {
 	for i, what := range e.order {
 		if i == text.MaxNamed {
 			lines.add("and %d more", len(e.order)-i)
-			sentences.add("`provisionr plan --machines` lists %s", text.Count(len(e.order)-i, "more interruption"))
 			break
 		}
 		where := e.where(len(e.machines[what]), !strings.HasPrefix(what, "reload "), turns)
 		lines.add("%s, %s", what, where)
-		sentences.add("%s", interruption(what, where))
 	}
+	e.addSentences(sentences, turns)
 	if len(e.order) > 0 && e.closes {
 		const clients = "clients of the closed ports, at once, even while a restart waits or after it is rejected: " +
 			"to move a service to another port, keep the old one open until the rollout is done"
@@ -130,11 +129,35 @@ func (e *Sample) Describe(c *provisionrv1.Change, turns []time.Duration) {
 	e.plan.sayIfUninterrupted(c)
 }
 
-// interruption makes a sentence of what an agent predicts, such as "restart db.service: /etc/db.conf changes".
-func interruption(predicted, where string) string {
-	action, why, hasReason := strings.Cut(predicted, ": ")
-	if hasReason {
-		where += " (" + why + ")"
+// addSentences adds one sentence for each action, however many reasons the agents give for it.
+func (e *Sample) addSentences(sentences *listing, turns []time.Duration) {
+	var actions []string
+	reasons, machines := map[string][]string{}, map[string][]string{}
+	for _, what := range e.order {
+		action, why, hasReason := strings.Cut(what, ": ")
+		if machines[action] == nil {
+			actions = append(actions, action)
+		}
+		machines[action] = append(machines[action], e.machines[what]...)
+		if hasReason {
+			reasons[action] = append(reasons[action], why)
+		}
+	}
+	for i, action := range actions {
+		if i == text.MaxNamed {
+			sentences.add("`provisionr plan --machines` lists %s", text.Count(len(actions)-i, "more interruption"))
+			break
+		}
+		slices.Sort(machines[action])
+		where := e.where(len(slices.Compact(machines[action])), !strings.HasPrefix(action, "reload "), turns)
+		sentences.add("%s", interruption(action, where, reasons[action]))
+	}
+}
+
+// interruption makes a sentence of an action that agents predict, such as "restart db.service".
+func interruption(action, where string, reasons []string) string {
+	if len(reasons) > 0 {
+		where += " (" + text.Few(reasons) + ")"
 	}
 	switch work, services, whileRunning := strings.Cut(action, " under "); {
 	case action == "not known":
