@@ -207,6 +207,10 @@ type Gap struct {
 // GapOf explains a result that is [Missing].
 func (s Sheet) GapOf(m *provisionrv1.Machine, assumption string) Gap {
 	gap := Gap{Slot: Name(m), Reason: "not reported yet", Assumptions: []string{assumption}}
+	given, newest := max(s.Pool.GetRollout().GetSettled(), m.GetStatus().GetRelease()), s.Pool.GetMetadata().GetGeneration()
+	if given != 0 && given < newest && m.GetStatus().GetProvenGeneration() == given {
+		gap.Reason = fmt.Sprintf("the rollout of generation %d has not reached this machine", newest)
+	}
 	for _, p := range s.Proofs(m, assumption) {
 		if missing := p.GetMissing(); missing != nil {
 			gap.Slot, gap.Reason, gap.Observed = s.Name(p.GetObserver()), missing.GetReason(), missing.GetObserved()

@@ -113,3 +113,15 @@ func TestFiguresOfOlderServers(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestGapOfAMachineThatWasNotGivenTheCheck(t *testing.T) {
+	a := healthy()
+	a.Metadata.Generation, a.Rollout = 2, &provisionrv1.Rollout{Settled: 1}
+	for release, want := range map[uint64]string{0: "the rollout of generation 2 has not reached this machine", 2: "not reported yet"} {
+		m := a.Machines[0]
+		m.Status.ProvenGeneration, m.Status.Release = 1, release
+		if got := NewSheet(a.Pool, a.ListProofsResponse).GapOf(m, "check.new").Reason; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
