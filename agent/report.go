@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -69,7 +70,9 @@ func (r *reporter) applying(resource string) {
 			next.Failure = nil
 		}
 		if retry := next.Failure.GetSubject() == resource; !retry {
-			next.Converged, next.Failed, next.Message = false, false, "changing "+resource
+			next.Converged, next.Failed = false, false
+			// The resource "file//etc/motd" is shown as "file /etc/motd".
+			next.Message = "changing " + strings.Replace(resource, "//", " /", 1)
 		}
 		r.put(next, nil, nil)
 	})

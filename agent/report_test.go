@@ -89,6 +89,8 @@ func TestStatusTellsWhatIsSlow(t *testing.T) {
 		r.send = func(report *agentv1.Report) { messages = append(messages, report.Message) }
 		state := &desired.State{Hash: []byte("h"), PoolGeneration: 2}
 		r.applying("file//quick")
+		r.applying("file//slow")
+		time.Sleep(time.Minute)
 		r.applying("package/all")
 		time.Sleep(time.Minute)
 		synctest.Wait()
@@ -97,7 +99,7 @@ func TestStatusTellsWhatIsSlow(t *testing.T) {
 		skew = -24 * time.Hour
 		r.done(converge.Report{Epoch: state, Run: &converge.Run{}})
 		r.done(converge.Report{Epoch: state, Run: &converge.Run{Outcomes: []converge.Outcome{{Resource: "x/y", Err: errors.New("no")}}}})
-		want := "changing package/all||the machine's clock is 24h0m0s behind the servers'|no (x/y)"
+		want := "changing file /slow|changing package/all||the machine's clock is 24h0m0s behind the servers'|no (x/y)"
 		if got := strings.Join(messages, "|"); got != want {
 			t.Errorf("messages %q, want %q", got, want)
 		}
