@@ -1,5 +1,5 @@
-// Package lint finds what is probably wrong in a valid pool. These are warnings, because such a pool may work: a mirror may never be
-// needed, and a machine may know a time zone that this program does not.
+// Package lint finds what is probably wrong in a valid pool or workflow. These are warnings, because the object may work: a mirror may
+// never be needed, and a machine may know a time zone that this program does not.
 package lint
 
 import (
@@ -72,11 +72,19 @@ var engines = []string{"docker.io", "docker-ce", "moby-engine", "containerd", "c
 
 // InContainer returns the warnings for a pool whose machines are containers themselves.
 func InContainer(spec *provisionrv1.PoolSpec) []string {
-	for _, p := range spec.GetPackages() {
-		if !p.GetAbsent() && slices.Contains(engines, p.GetName()) {
-			return []string{fmt.Sprintf("%s will be installed and proven, but cannot run containers: "+
-				"the machines of this provider are containers themselves, so use a qemu provider or a cloud", p.GetName())}
-		}
+	if engine := containerEngine(spec); engine != "" {
+		return []string{fmt.Sprintf("%s will be installed and proven, but cannot run containers: "+
+			"the machines of this provider are containers themselves, so use a qemu provider or a cloud", engine)}
 	}
 	return nil
+}
+
+// containerEngine returns the first of the pool's packages that runs containers, or "".
+func containerEngine(spec *provisionrv1.PoolSpec) string {
+	for _, p := range spec.GetPackages() {
+		if !p.GetAbsent() && slices.Contains(engines, p.GetName()) {
+			return p.GetName()
+		}
+	}
+	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/manifest/lint"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -61,12 +62,12 @@ func (d *document) indent(p string) int {
 	return 0
 }
 
-// warnOfMistakes reports the texts that look like templates but are not rendered. A text that several pools inherit is reported once.
+// warnOfMistakes reports the results of [lint.Mistakes] with their file and line. A mistake that several pools inherit is reported once.
 func warnOfMistakes(docs []*document, warn func(Problem)) {
 	seen := map[Problem]bool{}
 	for _, d := range docs {
 		var found Problems
-		for _, m := range sites.Mistakes(d.object.GetPool().GetSpec()) {
+		for _, m := range lint.Mistakes(d.object) {
 			at := d.find(m.Path)
 			if place, ok := d.places[m.Path]; ok && place.firstLine != at.line {
 				at = position{at.file, place.firstLine + m.Line - 1, d.indent(m.Path) + 1}

@@ -3,6 +3,7 @@ package gce
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -69,6 +70,10 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 		offer.Warnings = append(offer.Warnings, "Google has no maximum price for spot instances: max_price is ignored")
 		w = proto.CloneOf(w)
 		w.Spot.MaxPrice = ""
+	}
+	if proxy, err := url.Parse(w.GetNetwork().GetSpec().GetHttpProxy()); err == nil && proxy.User != nil {
+		offer.Warnings = append(offer.Warnings, "the Network's httpProxy has credentials, which anyone who may read an instance "+
+			"sees in its startup script: let the proxy admit the machines by address instead")
 	}
 	var bases []*provisionrv1.Choice
 	for _, subnet := range subnetsOf(network, w) {

@@ -96,6 +96,19 @@ func TestResolveImages(t *testing.T) {
 	}
 }
 
+func TestResolveWarnsOfProxyCredentials(t *testing.T) {
+	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
+	p := h.new(t, cluster, true)
+	for proxy, wantWarnings := range map[string]int{"http://proxy.test:3128": 0, "http://ann:hunter2@proxy.test:3128": 1} {
+		offer, err := p.Resolve(t.Context(), wish(func(w *provisionrv1.Wish) {
+			w.Network = &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{HttpProxy: proxy}}
+		}))
+		if err != nil || len(offer.Warnings) != wantWarnings {
+			t.Errorf("%s: warnings = %q, error = %v, want %d warnings", proxy, offer.GetWarnings(), err, wantWarnings)
+		}
+	}
+}
+
 func TestQuota(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
 	p := h.new(t, cluster, true)

@@ -133,7 +133,7 @@ func editFile(ctx context.Context, s render.Streams, path string, original []byt
 		if err != nil || bytes.Equal(source.Data, original) || len(bytes.TrimSpace(source.Data)) == 0 {
 			return nil, err
 		}
-		objects, err := spec.ParseAll([]spec.Source{source}, spec.Options{Done: ctx.Done()})
+		objects, err := spec.ParseAll([]spec.Source{source}, spec.Options{Done: ctx.Done(), Warn: warningPrinter(s)})
 		if err == nil || ctx.Err() != nil || !render.IsTerminal(s.In) {
 			return objects, err
 		}

@@ -62,7 +62,7 @@ func (f *manifestFlags) parse(s render.Streams) ([]*provisionrv1.Object, error) 
 	if len(f.files) == 0 {
 		return nil, errs.New(errs.Invalid, "cannot read a manifest: none is given").WithHint("pass a file with -f; `provisionr init` writes one to start from")
 	}
-	warn := func(p spec.Problem) { fmt.Fprintln(s.Err, "warning:", render.Clean(p.String())) }
+	warn := warningPrinter(s)
 	inputs, err := f.inputs(warn)
 	if err != nil {
 		return nil, err
@@ -94,6 +94,11 @@ func (f *manifestFlags) parse(s render.Streams) ([]*provisionrv1.Object, error) 
 		return objects, err
 	}
 	return ofKinds(objects, f.only)
+}
+
+// warningPrinter returns a callback that prints a manifest's warnings to standard error.
+func warningPrinter(s render.Streams) func(spec.Problem) {
+	return func(p spec.Problem) { fmt.Fprintln(s.Err, "warning:", render.Clean(p.String())) }
 }
 
 // ofKinds returns the objects of some kinds, each of which must have one.
