@@ -193,9 +193,9 @@ test-quick: ## Run the unit tests of `make test`
 
 .PHONY: test-main-job test-failover
 test-main-job:
-	$(call tests,$@) -short -count=1 -tags machine,noclouds -timeout 30m -run '^TestMainJob$$' ./e2e
+	$(call tests,$@) -short -count=1 -tags machine,noclouds -timeout 30m -run '^TestMainJob$$' ./e2e/servers
 test-failover:
-	$(call tests,$@) -short -count=1 -tags machine,noclouds -run '^TestCluster$$' ./e2e
+	$(call tests,$@) -short -count=1 -tags machine,noclouds -run '^TestCluster$$' ./e2e/servers
 
 .PHONY: test-rest
 test-rest: ## Run what `make test-all` adds to `make test` (root)
@@ -230,7 +230,7 @@ test-machine: build ## Run the tests that boot real machines (root)
 	$(call tests,faults) -short -count=1 -tags machine ./e2e/controlplane
 	$(call tests,providers) -short -count=1 -tags machine -timeout 40m -p 1 $(PROVIDERS)
 	@$(MAKE) --no-print-directory -j2 e2e-slow e2e-rest
-	$(call tests,e2e-heavy) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(HEAVY) ./e2e
+	$(call tests,e2e-heavy) -short -count=1 -tags machine -timeout 40m -p 2 -parallel 1 -run $(HEAVY) ./e2e/clients ./e2e/recipes
 
 # Java and Chromium keep two cores busy and would starve tests with deadlines, so these run last, together.
 HEAVY := '^Test(Console|Hadoop)$$'
@@ -241,14 +241,22 @@ SLOW := '^Test(Lockout|Qemu)$$'
 # `make test` and test-slow run these.
 ELSEWHERE := '^Test(MainJob|Cluster|AgentsAcceptWhatIsAdmitted)$$'
 
+# This test compares timings, so it finishes before the rest start.
+TIMED := '^TestDemo$$'
+
+# The packages that use e2e/harness. Four run at once, each with one test at a time, so the longest must start first.
+LONGEST := ./e2e/machines ./e2e/rollouts ./e2e/health ./e2e/clients
+BOOTED   = $(LONGEST) $(filter-out $(LONGEST),$(shell . tools/long/verbs.sh; booted_packages))
+
 .PHONY: e2e-slow e2e-rest
 e2e-slow:
-	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(SLOW) ./e2e
+	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(SLOW) ./e2e/machines
 e2e-rest:
-	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 4 -skip $(SLOW)'|'$(HEAVY)'|'$(ELSEWHERE) ./e2e
+	$(call tests,e2e-timed) -short -count=1 -tags machine -timeout 40m -run $(TIMED) ./e2e/rollouts
+	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -p 4 -parallel 1 -skip $(SLOW)'|'$(HEAVY)'|'$(TIMED)'|'$(ELSEWHERE) $(BOOTED)
 
 # The suites of e2e/console: $(call console,SUITE).
-console = CONSOLE_SUITE=$(1) go test -count=1 -v -tags machine -timeout 30m -run '^TestConsole$$' ./e2e
+console = CONSOLE_SUITE=$(1) go test -count=1 -v -tags machine -timeout 30m -run '^TestConsole$$' ./e2e/clients
 
 .PHONY: test-console
 test-console: test-prerequisites build ## Test only the web console, in Chromium (root)
@@ -276,7 +284,7 @@ test-releases: released test-prerequisites build ## Run the earlier versions' ow
 
 .PHONY: test-jobs
 test-jobs: test-prerequisites build ## Run the five jobs of examples/jobs from the console, on booted machines (root, long)
-	go test -count=1 -v -tags machine,long -timeout 120m -run TestJobs ./e2e
+	go test -count=1 -v -tags machine,long -timeout 120m -run TestJobs ./e2e/workflows
 
 .PHONY: test-faults
 test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 54) from SEED, in CLUSTERS clusters at once (root)
@@ -300,7 +308,7 @@ test-collector: ## Test traces with a real OpenTelemetry Collector (long)
 	go vet -C tools/collector .
 	go test -count=1 -tags long -timeout 20m -run TestCollector ./cmd/provisionr/internal/host
 
-# The plugin is checked here for the same reason. TestLibvirt in e2e boots a guest through it.
+# The plugin is checked here for the same reason. TestLibvirt in e2e/machines boots a guest through it.
 .PHONY: test-libvirt
 test-libvirt: ## Test the libvirt plugin with a real libvirtd, in namespaces (root, long)
 	@tools/prerequisites long
@@ -318,7 +326,7 @@ walk: ## Let a random operator try features together for FOR (default 10m), afte
 
 .PHONY: test-power
 test-power: build ## Take the power from a virtual machine while packages are installed (root, long)
-	go test -count=1 -tags machine,power -timeout 40m -run TestPowerCut ./e2e
+	go test -count=1 -tags machine,power -timeout 40m -run TestPowerCut ./e2e/machines
 
 .PHONY: test-openstack
 test-openstack: prerequisites ## Test the openstack provider on a real control plane, in namespaces (root)
@@ -380,11 +388,11 @@ bench-move: ## Time the stop of PostgreSQL in a move of MIB (default 10240) MiB,
 
 .PHONY: bench-backup
 bench-backup: test-prerequisites build ## Time a backup of 2 GB, beside restic by hand (root)
-	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkBackup$$' ./e2e
+	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkBackup$$' ./e2e/storage
 
 .PHONY: bench-hadoop
 bench-hadoop: test-prerequisites build ## Time from apply to the first finished Hadoop job, beside a shell script (root)
-	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkHadoop$$' ./e2e -args -hadoop-rounds $${ROUNDS:-3}
+	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkHadoop$$' ./e2e/recipes -args -hadoop-rounds $${ROUNDS:-3}
 
 .PHONY: bench-workflow
 bench-workflow: ## Measure starting a workflow run with a full history, and what output adds to the Raft log

@@ -31,7 +31,7 @@ const benchTables = 100
 // first on the new one. It compares that with a stop, a last rsync, a sync and a start by hand, which pays for no network or encryption.
 //
 // It leaves out the servers and the agents' convergence, because only virtual machines have kept disks, and emulation would be all that it
-// measured. TestPostgresMovesWithItsDisk in e2e prints what they add.
+// measured. TestPostgresMovesWithItsDisk in e2e/storage prints what they add.
 func BenchmarkMove(b *testing.B) {
 	m := newMoveBench(b)
 	rows := int(*benchMiB * mib / benchTables / pageSize)

@@ -20,11 +20,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestEverywhere plans and launches one pool on every cloud. Package e2e proves the same pool on the providers that boot a guest.
+// TestEverywhere plans and launches one pool on every cloud. e2e/machines proves the same pool on the providers that boot a guest.
 func TestEverywhere(t *testing.T) {
 	for _, cloud := range clouds(t) {
 		t.Run(cloud.name, func(t *testing.T) {
-			cloud.launches(t, "../testdata/everywhere.yaml", strings.NewReplacer("PROVIDER", "cloud", "NETWORK", "cloud"), 1, func(*life) {})
+			cloud.launches(t, "../machines/testdata/everywhere.yaml", strings.NewReplacer("PROVIDER", "cloud", "NETWORK", "cloud"), 1, func(*life) {})
 		})
 	}
 }

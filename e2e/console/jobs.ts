@@ -1,4 +1,4 @@
-// The jobs of examples/jobs: ann starts each in the console, and bob approves it. TestJobs in ../jobs_long_test.go makes the pools.
+// The jobs of examples/jobs: ann starts each in the console, and bob approves it. TestJobs in ../workflows/jobs_long_test.go makes the pools.
 import { expect, test as base, type Browser, type Page } from "@playwright/test";
 import { apply, cli, follow, newToken, press, shows, signIn } from "./harness";
 

@@ -1,4 +1,4 @@
-// TestConsole in ../console_test.go starts the cluster and runs one of these projects.
+// TestConsole in ../clients/console_test.go starts the cluster and runs one of these projects.
 import { defineConfig } from "@playwright/test";
 import { execSync } from "node:child_process";
 

@@ -14,11 +14,33 @@ machine() { tests -tags machine,long -p 1 -parallel 2 "$@"; }
 # pattern reads names such as Pool or Truth/kernel, and prints what selects exactly those tests.
 pattern() { sed 's,/,$/^,g; s/.*/^Test&$/' | paste -sd '|'; }
 
-# booted NAME... runs tests of e2e.
-booted() { machine ./e2e -run "$(printf '%s\n' "$@" | pattern)" -walk-seed "$SEED"; }
+# booted_packages prints the packages whose tests use e2e/harness.
+booted_packages() { grep -lF 'harness.Main(' ./e2e/*/main_test.go | xargs dirname; }
 
-# booted_rest runs the tests and subtests of e2e that no part names.
-booted_rest() { machine ./e2e -skip "$(named booted | pattern)"; }
+# packages_with NAME... prints those of booted_packages that contain one of the named tests.
+packages_with() {
+	local package names
+	names=$(printf '%s\n' "${@%%/*}" | paste -sd '|')
+	for package in $(booted_packages); do
+		if grep -qE "^func Test($names)\(" "$package"/*_test.go; then echo "$package"; fi
+	done
+}
+
+# booted NAME... runs the named tests of booted_packages, one package after another.
+booted() {
+	local packages flags=()
+	mapfile -t packages < <(packages_with "$@")
+	[ "$*" != WalkOnBootedMachines ] || flags=(-walk-seed "$SEED")
+	machine "${packages[@]}" -run "$(printf '%s\n' "$@" | pattern)" "${flags[@]}"
+}
+
+# booted_rest runs the tests and subtests of booted_packages that no part names: two packages at once, each with one test at a time.
+# A test that must run alone therefore needs a part.
+booted_rest() {
+	local packages
+	mapfile -t packages < <(booted_packages)
+	tests -tags machine,long -p 2 -parallel 1 "${packages[@]}" -skip "$(named booted | pattern)"
+}
 
 # guests NAME... runs tests of e2e/guests, one after another.
 guests() { machine ./e2e/guests -run "$(printf '%s\n' "$@" | pattern)"; }

@@ -48,7 +48,7 @@ func TestEveryCommandHasATest(t *testing.T) {
 		"reference/providers/gce.md", "reference/providers/openstack.md", "reference/providers/static.md",
 		"reference/providers/local.md", "reference/providers/qemu.md", "reference/providers/sim.md",
 	}
-	source := testSource(t, "e2e") + testSource(t, "cmd/provisionr/internal/host")
+	source := testSource(t, "e2e/harness/*.go") + testSource(t, "e2e/*/*_test.go") + testSource(t, "cmd/provisionr/internal/host/*_test.go")
 	var run []string
 	for _, m := range reference.FindAllStringSubmatch(source, -1) {
 		run = append(run, Line(t, m[1]))
@@ -59,7 +59,7 @@ func TestEveryCommandHasATest(t *testing.T) {
 				continue
 			}
 			if !strings.Contains(source, `"`+page+`"`) {
-				t.Errorf("%s has an sh block, but no test passes the page to followPage", page)
+				t.Errorf("%s has an sh block, but no test passes the page to FollowPage", page)
 			}
 			run = append(run, strings.Split(comment.ReplaceAllString(block[2], ""), "\n")...)
 		}
@@ -90,8 +90,8 @@ func TestSnippets(t *testing.T) {
 	}
 }
 
-func testSource(t *testing.T, dir string) (source string) {
-	paths, err := filepath.Glob(filepath.Join("../../..", dir, "*_test.go"))
+func testSource(t *testing.T, pattern string) (source string) {
+	paths, err := filepath.Glob(filepath.Join("../../..", pattern))
 	if err != nil {
 		t.Fatal(err)
 	}

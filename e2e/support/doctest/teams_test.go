@@ -18,7 +18,7 @@ var (
 // TestTeamsTryEveryCommand keeps the steps of TestTeamsFollowTheGuides in line with the guides.
 func TestTeamsTryEveryCommand(t *testing.T) {
 	steps := map[string]string{}
-	for _, file := range txtar.Parse([]byte(readFile(t, "../../testdata/teams.txtar"))).Files {
+	for _, file := range txtar.Parse([]byte(readFile(t, "../../clients/testdata/teams.txtar"))).Files {
 		steps[file.Name] = string(file.Data)
 	}
 	paths, err := filepath.Glob("../../../docs/how-to/pools/*.md")
@@ -34,7 +34,7 @@ func TestTeamsTryEveryCommand(t *testing.T) {
 				continue
 			}
 			if !regexp.MustCompile(placeholder.ReplaceAllString(regexp.QuoteMeta(line), `\S+`)).MatchString(steps[name]) {
-				t.Errorf("%s: no team tries %q; add it to e2e/testdata/teams.txtar", page, line)
+				t.Errorf("%s: no team tries %q; add it to e2e/clients/testdata/teams.txtar", page, line)
 			}
 		}
 		if strings.Contains(steps[name], "refused: ") && !strings.Contains(Page(t, page), "../servers/access.md") {

@@ -13,10 +13,11 @@ import (
 // A part whose tests are gone would pass without running any.
 func TestLongSuiteNamesTestsThatExist(t *testing.T) {
 	t.Chdir("../../..")
-	tests := shell(t, "grep -h '^func Test' e2e/*_test.go")
+	tests := shell(t, ". tools/long/verbs.sh; booted_packages | xargs grep -rh --include='*_test.go' '^func Test'")
 	for name := range strings.FieldsSeq(shell(t, ". tools/long/verbs.sh; named booted")) {
-		if name, _, _ = strings.Cut(name, "/"); !strings.Contains(tests, "func Test"+name+"(") {
-			t.Errorf("tools/long/parts names %s, but e2e has no Test%[1]s", name)
+		name, _, _ = strings.Cut(name, "/")
+		if count := strings.Count(tests, "func Test"+name+"("); count != 1 {
+			t.Errorf("tools/long/parts names Test%s, which is in %d of the packages that use e2e/harness, want 1", name, count)
 		}
 	}
 }

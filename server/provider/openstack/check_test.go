@@ -107,7 +107,7 @@ func TestCommunityImageNeedsItsOwner(t *testing.T) {
 
 // TestEverywhere launches the pool that e2e/clouds launches on the other clouds.
 func TestEverywhere(t *testing.T) {
-	pool, err := os.ReadFile("../../../e2e/testdata/everywhere.yaml")
+	pool, err := os.ReadFile("../../../e2e/machines/testdata/everywhere.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -163,7 +163,7 @@ spec: {size: 2, provider: cloud, network: cloud, os: {distribution: debian, rele
 
 // TestEverywhere proves on simulated machines the pool that e2e launches on every other provider.
 func TestEverywhere(t *testing.T) {
-	pool, err := os.ReadFile("../../../../e2e/testdata/everywhere.yaml")
+	pool, err := os.ReadFile("../../../../e2e/machines/testdata/everywhere.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,65 @@
+//go:build machine && long
+
+package adoption
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
+	"github.com/provisionr/provisionr/e2e/support/labtest"
+)
+
+// servingDatabase has cloud-init set up the server that the page on adoption starts from: PostgreSQL, open to its network.
+const servingDatabase = `runcmd:
+  - apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq install postgresql
+  - pg_conftool set listen_addresses '*' && systemctl restart postgresql
+`
+
+// TestStaticManifests proves the manifests that a user starts from on adopted machines, with only their addresses filled in.
+func TestStaticManifests(t *testing.T) {
+	t.Parallel()
+	fromInit := func(recipe string) func(*harness.Cluster) string {
+		return func(d *harness.Cluster) string { return d.CLI("init", recipe, "--provider", "static", "--out", "-") }
+	}
+	fromPage := func(page string) func(*harness.Cluster) string {
+		return func(d *harness.Cluster) string { return doctest.Manifest(d.T, page) }
+	}
+	for _, c := range []struct {
+		name, pool  string
+		size        int
+		manifest    func(*harness.Cluster) string
+		cloudConfig string
+	}{
+		{"zookeeper", "zk", 3, fromInit("zookeeper"), ""},
+		{"starter", "app", 2, fromInit("starter"), ""},
+		{"tutorial", "app", 1, fromPage("tutorial/three-servers.md"), ""},
+		{"adoption", "db", 1, fromPage("how-to/pools/adopt.md"), servingDatabase},
+		{"example", "db", 3, func(*harness.Cluster) string { return harness.ExampleManifest(t, "static") }, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			network := harness.PrepareUnmanagedMachine(t, "t-"+c.name, "")
+			// The pages call their Network rack, and init calls it static.
+			d := harness.StartCluster(t, "--no-local", "--network-host", network.Subnet.Fill("rack=SUBNET.1,static=SUBNET.1"))
+			d.CLI("apply", "-f", d.WriteManifest(network.FillAddresses(t, c.manifest(d))), "--yes", "--no-wait")
+			network.AdoptNewMachines(t, d, c.pool, c.size, c.cloudConfig)
+			d.WaitProven(c.pool)
+		})
+	}
+}
+
+// TestTimePool proves a pool whose only time setting is the name of an NTP pool.
+func TestTimePool(t *testing.T) {
+	t.Parallel()
+	const name = "time.example.com"
+	network := harness.PrepareUnmanagedMachine(t, "t-timepool", "")
+	network.Lab.AddRecord(name + ". A " + labtest.Address(network.Subnet))
+	d := harness.StartCluster(t, "--no-local", "--network-host", "rack="+network.Subnet.Gateway())
+	d.CLI("apply", "-f", d.WriteManifest(harness.MinimalStaticPoolManifest(network)+"  ntp: {pools: ["+name+"]}\n"), "--yes", "--no-wait")
+	network.AdoptNewMachines(t, d, "db", 1, "")
+	d.WaitProven("db")
+	if sources := d.CLI("exec", "db-1", "--", "chronyc", "-N", "sources"); !strings.Contains(sources, name) {
+		t.Errorf("chrony does not use %s:\n%s", name, sources)
+	}
+}

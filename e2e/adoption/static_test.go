@@ -1,0 +1,110 @@
+//go:build machine
+
+package adoption
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
+)
+
+func newBare(t *testing.T, id string) *harness.UnmanagedMachine {
+	t.Helper()
+	b := harness.PrepareUnmanagedMachine(t, "t-bare", id)
+	b.Boot(t, "#cloud-config\nlocale: false\n")
+	return b
+}
+
+const (
+	installedAgent = "/usr/local/lib/provisionr/provisionr-agent"
+	findAgentFiles = "find /etc/ssh /etc/chrony /etc/systemd/resolved.conf.d /usr/local/lib /var/lib/provisionr* /etc/provisionr -name '*provisionr*' 2>/dev/null || true"
+)
+
+// TestStatic: a machine that exists joins by the line that is printed, is proven as any other, and is let go.
+func TestStatic(t *testing.T) {
+	t.Parallel()
+	b := newBare(t, "m-bareaaaaaaaaaaaa")
+	d := harness.StartCluster(t, "--no-local", "--network-host", "rack="+b.Subnet.Gateway())
+	b.WaitForBoot(t, d)
+	name := b.Shell(t, "hostname")
+	b.Shell(t, "echo Port 2222 >/etc/ssh/sshd_config.d/own.conf && systemctl restart ssh")
+	d.CLI("apply", "-f", d.WriteManifest(b.Subnet.Fill(harness.StaticPoolManifest)+"  users: [{name: ops, admin: true}]\n"), "--yes", "--no-wait")
+	var line string
+	d.Eventually("the slot waits for its machine", time.Minute, func() (err error) {
+		line, err = d.TryCLI(doctest.Args(t, "reference/providers/static.md: machine adopt", "192.0.2.11", b.Address)...)
+		return err
+	})
+	if strings.Count(line, "\n") != 1 || len(line) > 300 ||
+		!strings.Contains(line, fmt.Sprintf("https://%s:%d/boot/v1/adopt/", b.Subnet.Gateway(), d.Port)) {
+		t.Errorf("the line is %q", line)
+	}
+	if out, err := b.TryShell(t, strings.Replace(line, "sha256//", "sha256//AAAA", 1)); err == nil || !strings.Contains(out, "curl") {
+		t.Errorf("a server with another key was trusted: %s", out)
+	}
+	const withoutSudo = "sudo() { return 127; }; "
+	out, err := b.TryShell(t, withoutSudo+line)
+	if err != nil || !strings.Contains(out, "this machine joins as db-1.") || strings.Contains(out, "does not have address") {
+		t.Fatalf("%v\n%s\n%s", err, line, out)
+	}
+	d.WaitReady("db", 1)
+	d.WaitProven("db")
+	if got := d.CLI("exec", "db-1", "--", "cat", "/etc/motd"); !strings.Contains(got, "db-1.provisionr.internal") {
+		t.Errorf("its motd is %q", got)
+	}
+	if out := d.CLI("audit", "cloud", "metal"); !strings.Contains(out, "1 matched, 0 expected, 0 missing, 0 orphans") {
+		t.Errorf("the ledger is\n%s", out)
+	}
+	t.Run("the lab routes nothing from the machine", func(t *testing.T) {
+		if harness.RunOnHost(t, "cat", "/proc/sys/net/ipv4/conf/"+b.Provider.Networks.Bridge("rack")+"/forwarding") != "0" {
+			t.Error("the host forwards packets from the machine's bridge")
+		}
+	})
+	t.Run("sshd stays reachable on its own port", func(t *testing.T) {
+		d.ForTest(t).ExpectOutput(" 2222", "ssh", "ops@db-1", "--", "echo $SSH_CONNECTION")
+	})
+	t.Run("the line works once", func(t *testing.T) {
+		if out, err := b.TryShell(t, line); err == nil || !strings.Contains(out, "has joined already") {
+			t.Errorf("run again: %s", out)
+		}
+		if _, err := d.TryCLI("machine", "adopt", "db-1"); err == nil || !strings.Contains(err.Error(), "has joined already") {
+			t.Errorf("adopted twice: %v", err)
+		}
+	})
+	t.Run("a machine that is let go runs on", func(t *testing.T) {
+		for _, command := range []string{"delete pool db", "delete machine db-1", "machine remove db-1", "machine replace db-1"} {
+			out, err := d.TryCLI(strings.Fields(command)...)
+			if out = fmt.Sprint(out, err); !strings.Contains(out, "keeps running") || strings.Contains(out, "kept disks") {
+				t.Errorf("%s: %s", command, out)
+			}
+		}
+		d.CLI("delete", "pool", "db", "--yes", "--wait")
+		if out, err := b.TryShell(t, "systemctl is-active systemd-logind"); err != nil {
+			t.Errorf("it is %s: %v", out, err)
+		}
+		d.Eventually("its agent is refused", time.Minute, func() error {
+			out, err := b.TryShell(t, "journalctl -u provisionr-agent --no-pager -n 50")
+			if err == nil && !strings.Contains(out, "is being deleted") {
+				err = fmt.Errorf("its journal says %s", out)
+			}
+			return err
+		})
+	})
+	t.Run("it leaves without a server", func(t *testing.T) {
+		b.Shell(t, installedAgent+" leave --yes")
+		if got := b.Shell(t, "hostname; nft list tables; "+findAgentFiles); got != name {
+			t.Errorf("want only its name %s, got\n%s", name, got)
+		}
+	})
+	t.Run("the example", func(t *testing.T) {
+		network, own := "192.0.2.", string(b.Subnet)+"."
+		example := d.WriteManifest(b.FillAddresses(t, string(harness.ReadFile(t, filepath.Join(harness.RepoRoot, "examples/static.yaml")))))
+		d.RunScript(t, doctest.Line(t, "reference/providers/static.md: apply", "examples/static.yaml", example))
+		d.WaitForOutput("curl", doctest.Args(t, "reference/providers/static.md: machine adopt", network, own)...)
+		d.RunScript(t, doctest.Line(t, "how-to/tools/ssh-and-ansible.md: machine userdata", network, own)+" && grep -q '#cloud-config' user-data")
+	})
+}

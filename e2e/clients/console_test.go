@@ -1,0 +1,32 @@
+//go:build machine
+
+package clients
+
+import (
+	"cmp"
+	"os"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/e2e/support/issuertest"
+)
+
+// TestConsole runs the browser tests in e2e/console/ against a real server, a real issuer and local machines. CONSOLE_SUITE selects
+// another project of e2e/console/playwright.config.ts.
+func TestConsole(t *testing.T) {
+	t.Parallel()
+	suite := "tests"
+	if testing.Short() {
+		suite = "short"
+	}
+	consoleSuite(t, cmp.Or(os.Getenv("CONSOLE_SUITE"), suite))
+}
+
+func consoleSuite(t *testing.T, suite string) {
+	issuer := issuertest.Start(t)
+	flags := []string{"--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID}
+	if suite == "pictures" { // Every picture shows the cluster's name.
+		flags = append(flags, "--name", "staging")
+	}
+	harness.StartCluster(t, flags...).RunPlaywright(t, issuer.URL, "--project", suite)
+}

@@ -1,0 +1,211 @@
+//go:build machine && long
+
+package clients
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/client"
+	"github.com/provisionr/provisionr/e2e/harness"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// waitSituation is a change to a pool, and how the wait for it must end.
+type waitSituation struct {
+	name string
+	// before overrides fields of waitedPool, and change overrides those of before. Both are YAML.
+	before, change string
+	// prepare runs before the change. meanwhile runs once the rollout asks for approval.
+	prepare, meanwhile func(*waitTrial)
+	// timeout is how long the client waits. Default: five minutes.
+	timeout time.Duration
+	want    string
+	// upToDate and machines are the pool's counts at the moment when the wait ends. They are not checked if they are 0.
+	upToDate, machines uint32
+}
+
+const (
+	waitedPool = `size: 2, os: {distribution: debian, release: "12"}, rollout: {healthyFor: 0s}, provider: east, safety: {maxUnavailable: 3},
+  files: [{path: /etc/app.conf, content: old}], services: [{name: app, restartOn: [/etc/app.conf]}]`
+	editedFile   = `files: [{path: /etc/app.conf, content: new}]`
+	addedFile    = `files: [{path: /etc/app.conf, content: old}, {path: /etc/added.conf, content: new}]`
+	awaitsPerson = `minSize: 1, rollout: {healthyFor: 0s, pause: true}`
+)
+
+var waitSituations = []waitSituation{
+	{name: "all up to date", change: editedFile, want: "reached", upToDate: 2},
+	{name: "1 of 10 with minSize 1", before: "size: 10", change: "minSize: 1, " + editedFile, want: "reached", upToDate: 10},
+	{name: "some cannot be launched", before: "provider: full", change: "size: 3, minSize: 2, " + editedFile, want: "reached", upToDate: 2},
+	{name: "halt in the last wave", change: "minSize: 1, " + addedFile, prepare: (*waitTrial).obstructLastMachine, want: "halted", upToDate: 1},
+	{
+		name: "rolled back", change: "minSize: 1, rollout: {healthyFor: 0s, onFailure: undo}, " + addedFile,
+		prepare: (*waitTrial).obstructLastMachine, want: "rolled back",
+	},
+	{
+		name: "superseded", change: awaitsPerson + ", " + editedFile, want: "superseded",
+		meanwhile: func(w *waitTrial) { w.applySpec(w.specWith(awaitsPerson, addedFile)) },
+	},
+	{name: "deleted", change: awaitsPerson + ", " + editedFile, meanwhile: (*waitTrial).deletePool, want: "deleted"},
+	{name: "shrink", change: "size: 1", want: "reached", upToDate: 1, machines: 1},
+	{name: "move", before: "size: 1", change: "provider: west", want: "reached", upToDate: 1, machines: 1},
+	{name: "timed out", change: awaitsPerson + ", " + editedFile, timeout: 2 * time.Second, want: "timed out"},
+}
+
+const waitPlace = `
+apiVersion: provisionr/v1
+kind: Provider
+metadata: {name: %[1]s}
+spec: {sim: {owner: s1, latency: 1ms, boot: 1ms, consistency: 1ms, launchesPerSecond: 1000, capacity: %[3]d}}
+---
+apiVersion: provisionr/v1
+kind: Network
+metadata: {name: %[1]s}
+spec: {provider: %[1]s, cidr: 127.94.%[2]d.0/24, managed: true, routedTo: [%[4]s]}
+`
+
+// TestClientsAgree has every client make the same change to a pool of its own, and wait for it. The server, the agents and the clients
+// are real, and the machines are simulated.
+func TestClientsAgree(t *testing.T) {
+	memory, err := os.MkdirTemp("/dev/shm", "provisionr-") // The agents of 160 machines would wait for the disk.
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(memory) })
+	d := harness.StartServers(t, memory, 1)
+	d.DrainQuickly()
+	places := fmt.Sprintf(waitPlace, "east", 44, 0, "") + "---" + fmt.Sprintf(waitPlace, "west", 45, 0, "east") + "---" +
+		fmt.Sprintf(waitPlace, "full", 46, 2*len(waitingClients), "")
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(places))
+	tools := newWaitTools(t, d)
+	inParallel := func(t *testing.T, group *sync.WaitGroup, name string, f func(*testing.T)) {
+		group.Go(func() { t.Run(name, f) }) // These tests mostly wait, so they need not be limited to one for each processor.
+	}
+	var situations sync.WaitGroup
+	for i, s := range waitSituations {
+		inParallel(t, &situations, s.name, func(t *testing.T) {
+			trial := func(t *testing.T, client string) *waitTrial {
+				own := *d
+				own.T = t
+				return &waitTrial{Cluster: &own, waitTools: tools, pool: fmt.Sprint(client, i), timeout: cmp.Or(s.timeout, 5*time.Minute)}
+			}
+			for name := range waitingClients {
+				w := trial(t, name)
+				w.applySpec(w.specWith(s.before))
+			}
+			for name := range waitingClients {
+				trial(t, name).awaitRollout("proven", func(r *provisionrv1.RolloutStatus) bool { return r.GetProven() == 1 })
+			}
+			var clients sync.WaitGroup
+			for name, applyAndWait := range waitingClients {
+				inParallel(t, &clients, name, func(t *testing.T) { trial(t, name).check(s, applyAndWait) })
+			}
+			clients.Wait()
+		})
+	}
+	situations.Wait()
+}
+
+// waitTrial is one client in one situation.
+type waitTrial struct {
+	*harness.Cluster
+	*waitTools
+	pool    string
+	timeout time.Duration
+}
+
+func (w *waitTrial) check(s waitSituation, applyAndWait func(*waitTrial, string) string) {
+	if s.prepare != nil {
+		s.prepare(w)
+	}
+	var other sync.WaitGroup
+	defer other.Wait()
+	if s.meanwhile != nil {
+		other.Go(func() {
+			w.awaitRollout("waiting for approval", (*provisionrv1.RolloutStatus).GetAsks)
+			s.meanwhile(w)
+		})
+	}
+	if got := applyAndWait(w, w.specWith(s.before, s.change)); got != s.want {
+		w.T.Fatalf("want %s, got: %s", s.want, got)
+	}
+	if s.upToDate == 0 {
+		return
+	}
+	pool, err := w.grpc.Pools.GetPool(w.T.Context(), &provisionrv1.GetPoolRequest{Name: w.pool})
+	w.ok(err)
+	if got := pool.GetStatus(); got.GetUpToDate() != s.upToDate || s.machines != 0 && got.GetMachines() != s.machines {
+		w.T.Errorf("the wait ended with %d of %d machines up to date: %s", got.GetUpToDate(), got.GetMachines(), got.GetMessage())
+	}
+}
+
+func (w *waitTrial) ok(err error) {
+	w.T.Helper()
+	if err != nil {
+		w.T.Fatal(err)
+	}
+}
+
+// specWith returns waitedPool with other values for some fields, as JSON.
+func (w *waitTrial) specWith(overrides ...string) string {
+	spec := map[string]any{}
+	for _, text := range append([]string{waitedPool}, overrides...) {
+		var fields map[string]any
+		w.ok(yaml.Unmarshal([]byte("{"+text+"}"), &fields))
+		maps.Copy(spec, fields)
+	}
+	text, err := json.Marshal(spec)
+	w.ok(err)
+	return string(text)
+}
+
+func (w *waitTrial) manifestOf(spec string) string {
+	return fmt.Sprintf("apiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: %s}\nspec: %s\n", w.pool, spec)
+}
+
+// applySpec returns the pool's new generation without waiting for it.
+func (w *waitTrial) applySpec(spec string) uint64 {
+	objects, err := client.ParseManifest(w.pool, []byte(w.manifestOf(spec)))
+	w.ok(err)
+	applied, err := w.grpc.Manifests.Apply(w.T.Context(), &provisionrv1.ApplyRequest{Objects: objects})
+	w.ok(err)
+	return applied.GetChanges()[0].GetGeneration()
+}
+
+func (w *waitTrial) deletePool() {
+	_, err := w.grpc.Pools.DeletePool(w.T.Context(), &provisionrv1.DeletePoolRequest{Name: w.pool})
+	w.ok(err)
+}
+
+func (w *waitTrial) awaitRollout(what string, is func(*provisionrv1.RolloutStatus) bool) {
+	w.Eventually("the rollout is "+what, 5*time.Minute, func() error {
+		r, err := w.grpc.Rollouts.GetRollout(w.T.Context(), &provisionrv1.GetRolloutRequest{Pool: w.pool})
+		if err == nil && !is(r) {
+			return fmt.Errorf("it is %s: %s", r.GetState(), r.GetReason())
+		}
+		return err
+	})
+}
+
+// obstructLastMachine puts a directory where the second machine is to write addedFile.
+func (w *waitTrial) obstructLastMachine() {
+	files, err := filepath.Glob(filepath.Join(w.DataDir(), "s1", "*", "provisionr-simulated-*", "etc", "hostname"))
+	w.ok(err)
+	for _, file := range files {
+		if name, _ := os.ReadFile(file); strings.HasPrefix(string(name), w.pool+"-2") { // Other pools' machines may vanish meanwhile.
+			w.ok(os.MkdirAll(filepath.Join(filepath.Dir(file), "added.conf", "occupied"), 0o700))
+			return
+		}
+	}
+	w.T.Fatalf("cannot find the directory of %s-2 among %d", w.pool, len(files))
+}

@@ -1,0 +1,158 @@
+//go:build machine && long
+
+package clients
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+const openTofuPackage = "opentofu=1.11.5"
+
+// tofu is a real OpenTofu or Terraform in a copy of the provider's example.
+type tofu struct {
+	*harness.Cluster
+	program, config string
+}
+
+// Safeguard: OpenTofu takes over no existing object, warns of lost machines, and keeps an omitted size and a zone's records.
+func TestOpenTofu(t *testing.T)  { liveWith(t, "tofu", openTofuPackage) }
+func TestTerraform(t *testing.T) { liveWith(t, "terraform", "terraform=1.15.5") }
+
+// buildTofuProvider returns a directory of plugins that holds the provider.
+func buildTofuProvider(t *testing.T) string {
+	plugins := t.TempDir()
+	harness.RunOnHost(t, "make", "-C", harness.RepoRoot, "tofu-provider", "PLUGINS="+plugins)
+	return plugins
+}
+
+// liveWith takes the example through its life with a program from a package of conda-forge, against a server with simulated machines.
+func liveWith(t *testing.T, name, pkg string) {
+	program := harness.FindOrInstall(t, name, pkg)
+	plugins := buildTofuProvider(t)
+	f := &tofu{harness.StartServers(t, "", 1), program,
+		string(harness.ReadFile(t, filepath.Join(harness.RepoRoot, "client/terraform/example/main.tf")))}
+	f.CLI("apply", "--yes", "-f", f.WriteManifest(strings.ReplaceAll(harness.SimulatedLocalManifest, "127.94.1.", "127.94.43.")))
+	f.run(0, "init -plugin-dir "+plugins)
+
+	f.run(2, planChanges, "5 to add")
+	lacking := *f
+	lacking.config = strings.NewReplacer(`content = "Managed by OpenTofu\n"`, `secret = "motd"`,
+		"zone = provisionr_zone.shop.name", "").Replace(f.config)
+	lacking.run(2, planChanges, "5 to add", "secret motd does not exist yet")
+	f.run(0, applyChanges, "web-2.shop.internal")
+	f.run(0, planChanges)
+	if pool := f.CLI("get", "pool", "web", "-o", "yaml"); !strings.Contains(pool, "tool: OpenTofu") {
+		t.Errorf("the pool does not say where it comes from:\n%s", pool)
+	}
+	f.importsEverything()
+	f.repairsDrift()
+	f.outdatedPlanLosesNothing()
+	f.leavesUnmanagedPartsAlone()
+	f.outdatedPlanSparesNewMachines()
+	f.reportsFailures()
+	f.run(0, "destroy -auto-approve", "Effects on pool web", "5 destroyed")
+	if zones := f.CLI("get", "zones"); strings.Contains(zones, "shop") {
+		t.Errorf("left after destroy:\n%s", zones)
+	}
+}
+
+const (
+	planChanges  = "plan -detailed-exitcode"
+	applyChanges = "apply -auto-approve"
+)
+
+func (f *tofu) importsEverything() {
+	f.run(0, "state rm provisionr_dns_record.www provisionr_pool.web provisionr_zone.shop provisionr_network.office provisionr_workflow.reload")
+	f.run(1, applyChanges, "zone shop already exists", "import it with the ID shop")
+	for _, resource := range []string{"network.office office", "zone.shop shop", "pool.web web", "dns_record.www shop/www", "workflow.reload reload"} {
+		f.run(0, "import provisionr_"+resource)
+	}
+	f.run(0, planChanges)
+}
+
+func (f *tofu) repairsDrift() {
+	f.CLI("scale", "web", "3")
+	f.WaitReady("web", 3)
+	f.CLI("workflow", "delete", "reload")
+	f.run(2, planChanges, "size = 3 -> 2", "1 to add, 1 to change", "machine web-3 is deleted")
+	f.run(0, applyChanges)
+	f.WaitReady("web", 2)
+	f.run(0, planChanges)
+}
+
+func (f *tofu) outdatedPlanLosesNothing() {
+	f.config = strings.Replace(f.config, `"prod"`, `"test"`, 1)
+	f.run(0, "plan -out saved")
+	f.CLI("scale", "web", "3")
+	f.WaitReady("web", 3)
+	f.run(1, "apply saved", "has changed since the plan", "machine web-3 is deleted")
+	f.run(0, applyChanges, "size = 3 -> 2")
+	f.WaitReady("web", 2)
+}
+
+func (f *tofu) leavesUnmanagedPartsAlone() {
+	f.config = strings.NewReplacer("size = var.size", `safety { silent_after = "120s" }`, "= 60", "= 90",
+		`provider "provisionr" {}`, fmt.Sprintf("provider \"provisionr\" {\nservers = [%q]\nca = file(%q)\ntoken = %q\n}",
+			f.APIAddress(1), f.AdminContext().CAFile, strings.TrimSpace(f.CLI("token", "create", "tofu", "--role", "admin")))).Replace(f.config)
+	f.run(0, applyChanges, "2 changed", "web-2.shop.internal")
+	f.run(0, planChanges)
+}
+
+// Safeguard: OpenTofu neither replaces nor destroys a machine that its plan did not show.
+func (f *tofu) outdatedPlanSparesNewMachines() {
+	upgraded := *f
+	upgraded.config = strings.Replace(f.config, `"12"`, `"13"`, 1)
+	upgraded.run(0, "plan -out saved", `machine_losses = "replace web-`)
+	f.CLI("scale", "web", "3", "--wait")
+	upgraded.run(1, "apply saved", "inconsistent final plan", "machine_losses")
+
+	f.run(0, "plan -destroy -out saved")
+	f.CLI("scale", "web", "4", "--wait")
+	f.run(1, "apply saved", "has changed since the plan", "delete web-4")
+	f.run(0, applyChanges, "web-4.shop.internal")
+}
+
+func (f *tofu) reportsFailures() {
+	good := f.config
+	f.config = strings.Replace(good, "silent_after", "silentAfter", 1)
+	f.run(1, planChanges, "Unsupported argument")
+	f.config = strings.Replace(good, `"120s"`, `"soon"`, 1)
+	f.run(1, planChanges, "spec.safety.silent_after")
+	f.config = strings.Replace(good, `name   = "web"`, `name = "other"`, 1)
+	f.run(2, planChanges, "Effects on pool web")
+	f.config = strings.Replace(good, "/etc/motd", "/etc/passwd/below", 1)
+	f.run(1, applyChanges, "is not ready", "provisionr rollout status web")
+	f.run(0, planChanges, "The rollout of pool web is halted")
+}
+
+func (f *tofu) commandIn(dir, command string) *exec.Cmd {
+	cmd := exec.CommandContext(f.T.Context(), f.program, strings.Fields(command)...)
+	cmd.Dir, cmd.Env = dir, append(f.Env(), "TF_CLI_ARGS=-no-color", "TF_INPUT=0", "TF_CLI_CONFIG_FILE="+os.DevNull)
+	cmd.Env = append(cmd.Env, "CHECKPOINT_DISABLE=1") // Terraform would ask its makers for a newer version.
+	return cmd
+}
+
+// run checks the exit code of a command, and that it prints the texts, however it wraps and aligns them.
+func (f *tofu) run(code int, command string, texts ...string) {
+	f.T.Helper()
+	if err := os.WriteFile(filepath.Join(f.Dir, "main.tf"), []byte(f.config), 0o600); err != nil {
+		f.T.Fatal(err)
+	}
+	cmd := f.commandIn(f.Dir, command)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != code {
+		f.T.Fatalf("%s: %v, want exit code %d\n%s", command, err, code, out)
+	}
+	for _, text := range texts {
+		if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), text) {
+			f.T.Errorf("%s does not print %q:\n%s", command, text, out)
+		}
+	}
+}

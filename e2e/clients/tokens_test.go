@@ -1,0 +1,33 @@
+//go:build machine
+
+package clients
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// bearer is a token as gRPC sends it.
+type bearer string
+
+func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"authorization": "Bearer " + string(b)}, nil
+}
+
+func (bearer) RequireTransportSecurity() bool { return true }
+
+// createToken makes a token of a user.
+func createToken(d *harness.Cluster, name, user string, role provisionrv1.Role, ttl time.Duration) string {
+	d.T.Helper()
+	resp, err := provisionrv1.NewAccessServiceClient(d.Dial(d.APIAddress(1), d.AdminCertificate())).CreateToken(d.T.Context(),
+		&provisionrv1.CreateTokenRequest{Name: name, User: user, Role: role, Ttl: durationpb.New(ttl)})
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	return resp.Secret
+}

@@ -1,8 +1,0 @@
-//go:build machine && long
-
-package e2e
-
-import "testing"
-
-// TestFirefox runs the tests of TestConsole in Debian's firefox-esr. It is not parallel, because both install into console/.
-func TestFirefox(t *testing.T) { consoleSuite(t, "firefox") }

@@ -1,0 +1,54 @@
+//go:build machine
+
+package harness
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/server/provider/host/archive"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
+	"github.com/provisionr/provisionr/server/provider/qemu/image"
+)
+
+// HostCache is the directory in which this host caches packages, root file systems and images.
+const HostCache = "/var/cache/provisionr"
+
+var imageScripts = filepath.Join(RepoRoot, "e2e", "harness", "testdata", "lookalikes")
+
+// DebianImage returns the default image of the provider qemu.
+func DebianImage(t testing.TB) image.Image {
+	builder := image.Builder{Dir: filepath.Join(HostCache, "qemu"), Archive: archive.Open(archive.Config{})}
+	disk, err := builder.Ensure(t.Context(), rootfs.Default())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return disk
+}
+
+// PoolImage is the value of a pool's field image.
+type PoolImage struct{ URL, Sha256 string }
+
+// BuildImage builds an image for the qemu provider by running scripts of testdata/lookalikes on Debian's image. The image boots its own
+// kernel, with the given kernel arguments.
+func BuildImage(t testing.TB, arguments string, scripts ...string) PoolImage {
+	const quickToEmulate = " mitigations=off norandmaps no5lvl noxsave clearcpuid=smap,smep,erms"
+	disk, path := lookalikeDisk(t, append([]string{"partitioned"}, scripts...)...), filepath.Join(t.TempDir(), "image.qcow2")
+	RunOnHost(t, filepath.Join(imageScripts, "bootable"), disk.Path, path, arguments+quickToEmulate)
+	sum := strings.Fields(RunOnHost(t, "sha256sum", path))[0]
+	t.Cleanup(func() { _ = os.Remove(filepath.Join(HostCache, "images", sum)) }) // The provider's copy, if it got that far.
+	return PoolImage{path, sum}
+}
+
+// lookalikeDisk returns the image that scripts of testdata/lookalikes make, each on top of the one before.
+func lookalikeDisk(t testing.TB, names ...string) image.Image {
+	disk := DebianImage(t)
+	for _, script := range slices.Compact(names) {
+		out := RunOnHost(t, filepath.Join(imageScripts, "derive"), disk.Path, filepath.Join(imageScripts, script), filepath.Join(HostCache, "lookalikes"))
+		disk.Path, disk.Format = out[strings.LastIndexByte(out, '\n')+1:], "raw"
+	}
+	return disk
+}

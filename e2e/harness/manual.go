@@ -1,0 +1,102 @@
+//go:build machine
+
+package harness
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// CodeBlock matches a page's sh blocks, and its yaml blocks that begin with a file name. The groups are that name and the body.
+var CodeBlock = regexp.MustCompile("(?ms)^```(?:sh|yaml\n# (\\S+\\.yaml))\n(.*?)^```$")
+
+var statedExit = regexp.MustCompile(` # .*exits with (\d+)`)
+
+var statedOutput = regexp.MustCompile(` # .*prints "([^"]+)"`)
+
+var needsConfirmation = regexp.MustCompile(`^provisionr (apply|unprotect|delete \w+|rollout undo|machine (remove|replace)|backup restore)`)
+
+// FollowPage saves a page's manifests and runs its commands, in a directory that holds a copy of the examples. Both the page and the
+// examples are passed through edit. docs/contributing/manual.md describes the conventions.
+func (c *Cluster) FollowPage(t *testing.T, page string, edit *strings.Replacer) {
+	dir := t.TempDir()
+	read := func(path string) string {
+		text, err := os.ReadFile(filepath.Join(RepoRoot, path))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return edit.Replace(string(text))
+	}
+	save := func(path, text string) {
+		if err := os.WriteFile(filepath.Join(dir, path), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.Mkdir(filepath.Join(dir, "examples"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	text := read("docs/" + page)
+	for _, example := range regexp.MustCompile(`examples/\w+\.yaml`).FindAllString(text, -1) {
+		save(example, read(example))
+	}
+	blocks := CodeBlock.FindAllStringSubmatch(text, -1)
+	if len(blocks) == 0 {
+		t.Fatalf("%s has no commands", page)
+	}
+	for _, block := range blocks {
+		file, body := block[1], block[2]
+		if file != "" {
+			save(file, body)
+			continue
+		}
+		for line := range strings.Lines(body) {
+			if strings.HasPrefix(line, "provisionr dns ds ") {
+				// The first key is created in the background, faster than a reader types.
+				c.Eventually("the zone has a key", time.Minute, func() error {
+					_, err := c.TryCLI(strings.Fields(line)[1:4]...)
+					return err
+				})
+			}
+			c.RunLine(t, dir, line)
+		}
+	}
+}
+
+// RunScript runs shell lines in a new directory, with the conventions of the manual. $REPO is the checkout, $DATA the data directory
+// and $API the server.
+func (c *Cluster) RunScript(t *testing.T, lines string) {
+	dir, paths := t.TempDir(), strings.NewReplacer("$REPO", RepoRoot, "$DATA", c.DataDir(), "$API", c.APIAddress(1))
+	for line := range strings.Lines(strings.TrimSpace(lines)) {
+		c.RunLine(t, dir, paths.Replace(strings.TrimSpace(line))+"\n")
+	}
+}
+
+// RunLine runs one shell line and checks the exit code and output that its comment states.
+func (c *Cluster) RunLine(t *testing.T, dir, line string) {
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", needsConfirmation.ReplaceAllString(line, "$0 --yes"))
+	cmd.Dir, cmd.WaitDelay = dir, 10*time.Second
+	cmd.Env = append(c.Env(), "PATH="+Binary("")+":"+os.Getenv("PATH"))
+	out, err := cmd.CombinedOutput()
+	if !strings.Contains(line, " token ") { // Keep credentials out of the log.
+		t.Logf("$ %s%s", line, out)
+	}
+	want := "0"
+	if m := statedExit.FindStringSubmatch(line); m != nil {
+		want = m[1]
+	}
+	if got := strconv.Itoa(cmd.ProcessState.ExitCode()); got != want {
+		t.Fatalf("%sexit code is %s (%v), want %s", line, got, err, want)
+	}
+	if m := statedOutput.FindStringSubmatch(line); m != nil && !strings.Contains(string(out), m[1]) {
+		t.Errorf("%sthe output lacks %q", line, m[1])
+	}
+}

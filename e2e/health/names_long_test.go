@@ -1,0 +1,52 @@
+//go:build machine && long
+
+package health
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/internal/machine/roster"
+)
+
+// The pool is the smallest in which a new member does not go to every machine at once. Its manifest reads no members, and neither
+// plain-10 nor plain-11 is a neighbour of the new machine.
+func TestNewNameResolvesOnAPeer(t *testing.T) {
+	const size = roster.AllPeers + 1
+	d := harness.StartCluster(t)
+	d.CLI("apply", "--yes", "--timeout", "25m", "-f", d.WriteManifest(fmt.Sprintf(harness.PlainPoolManifest, size, "safety: {bootDeadline: 25m}")))
+	peers := d.MachinesBySlot("plain")
+
+	d.CLI("scale", "plain", fmt.Sprint(size+1), "--yes")
+	var added harness.Machine
+	d.Eventually("the new machine has an address", time.Minute, func() error {
+		if added = d.MachinesBySlot("plain")[fmt.Sprint("plain-", size+1)]; added.Status.Address == "" {
+			return errors.New("it has none")
+		}
+		return nil
+	})
+	name, address := added.Spec.Fqdn, added.Status.Address
+	for _, key := range []string{name, address} {
+		got := strings.Fields(d.CLI("exec", "plain-10", "--", "getent", "hosts", key))
+		if !slices.Contains(got, name) || !slices.Contains(got, address) {
+			t.Errorf("the first lookup of %s gave %q, want %s and %s", key, got, address, name)
+		}
+	}
+
+	d.WaitReady("plain", size+1)
+	d.Kill()
+	// Nothing on plain-11 has looked the name up, so no cache of answers can have it.
+	for _, peer := range []string{"plain-10", "plain-11"} {
+		network := fmt.Sprintf("--net=/proc/%d/ns/net", harness.InitPID(t, peers[peer].Metadata.Name))
+		got := harness.RunOnHost(t, "nsenter", network, "dig", "+short", "@127.0.0.62", name, "A", "-x", address)
+		if want := address + "\n" + name + "."; got != want {
+			t.Errorf("without servers, %s answers %q, want %q", peer, got, want)
+		}
+	}
+	d.Start()
+}

@@ -1,0 +1,75 @@
+//go:build machine && long
+
+package health
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
+)
+
+const quiet = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: quiet}
+spec:
+  size: 1
+  os: {distribution: debian, release: "12"}
+  users: [{name: ops, admin: true}]
+  # The tests are about this setting. With the default, a silent machine is restarted only after 20 minutes.
+  safety: {silentAfter: 6s}
+`
+
+// TestStoppedAgentCostsNoDisk stops an agent: every screen says what follows, and the restart brings the same machine back.
+func TestStoppedAgentCostsNoDisk(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	d.CLI("apply", "-f", d.WriteManifest(quiet), "--yes", "--timeout", "8m")
+	d.DrainQuickly()
+	id := d.MachinesBySlot("quiet")["quiet-1"].Metadata.Name
+	d.CLI("exec", "quiet-1", "--", "sh", "-c", "echo kept >/root/data; systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent")
+	d.WaitForOutput("it is restarted at", "get", "machines")
+	d.WaitForOutput("it is restarted at", "rollout", "status")
+	for _, screen := range []string{
+		"get machines", "get pools", "describe machine quiet-1", "describe pool quiet", "why quiet-1", "rollout status quiet", "verify quiet",
+		"wait pool quiet --for ready --timeout 1s",
+	} {
+		_, out := d.CLIExitCode(strings.Fields(screen)...)
+		for _, want := range []string{"it is restarted at", "it is replaced at", "disks is lost", "provisionr rollout pause quiet"} {
+			if !strings.Contains(out, want) {
+				t.Errorf("%s does not say %q:\n%s", screen, want, out)
+			}
+		}
+	}
+	d.CLI("ssh", "quiet-1", "--", "sudo", "true")
+	d.Eventually("the machine is restarted", 3*time.Minute, func() error {
+		if events := d.CLI("events"); !strings.Contains(events, "RestartBegun") {
+			return fmt.Errorf("the events are\n%s", events)
+		}
+		return nil
+	})
+	d.WaitReady("quiet", 1)
+	if got := d.CLI("exec", id, "--", "cat", "/root/data"); !strings.Contains(got, "kept") {
+		t.Errorf("got %q on its disk, want kept", got)
+	}
+}
+
+// TestSilentMachineIsMendedByHand follows the manual: the pause holds the restart while an operator starts the agent.
+func TestSilentMachineIsMendedByHand(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	d.CLI("apply", "-f", d.WriteManifest(quiet), "--yes", "--timeout", "8m")
+	d.CLI("exec", "quiet-1", "--", "systemd-run", "--on-active=1", "--timer-property=AccuracySec=1", "systemctl", "stop", "provisionr-agent")
+	d.RunScript(t, doctest.Line(t, "explanation/repair.md: rollout pause web", "web", "quiet"))
+	d.WaitForOutput("neither restarted nor replaced", "get", "machines")
+	d.RunScript(t, doctest.Line(t, "explanation/repair.md: ssh web-2", "web-2", "quiet-1"))
+	d.RunScript(t, doctest.Line(t, "explanation/repair.md: rollout resume web", "web", "quiet"))
+	d.WaitReady("quiet", 1)
+	if events := d.CLI("events"); strings.Contains(events, "RestartBegun") {
+		t.Errorf("the machine was restarted:\n%s", events)
+	}
+}

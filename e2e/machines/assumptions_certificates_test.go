@@ -1,0 +1,35 @@
+//go:build machine
+
+package machines
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
+)
+
+// checkCertificates checks a machine's certificate with OpenSSL, against the bundle that users outside get.
+func checkCertificates(t *testing.T, d *harness.Cluster) {
+	const dir = "/etc/full-tls/"
+	if got, want := d.CLI("exec", "full-1", "--", "cat",
+		dir+"ca.pem"), d.CLI(doctest.Args(t, "how-to/servers/keys.md: cluster services-ca")...); got != want {
+		t.Errorf("ca.pem is %q, want %q", got, want)
+	}
+	const script = "cd " + dir + `; stat -c '%a %U' key.pem
+		for name in full-1 full worker.role $(hostname -f) localhost; do
+			openssl verify -x509_strict -purpose sslserver -CAfile ca.pem -verify_hostname $name cert.pem
+		done`
+	if got, want := d.CLI("exec", "full-1", "--", "sh", "-ec", script), "600 www-data\n"+strings.Repeat("cert.pem: OK\n", 5); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// checkAuthorityRotation checks that a rotation begins by adding an authority to the bundle.
+func checkAuthorityRotation(t *testing.T, d *harness.Cluster) {
+	d.CLI(append(doctest.Args(t, "how-to/servers/keys.md: cluster rotate-authority services"), "--yes")...)
+	if n := strings.Count(d.CLI("cluster", "services-ca"), "BEGIN CERTIFICATE"); n != 2 {
+		t.Errorf("the bundle has %d authorities, want 2", n)
+	}
+}

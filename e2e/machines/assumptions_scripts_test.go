@@ -1,0 +1,29 @@
+//go:build machine
+
+package machines
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+// checkCommandsAndTimer looks at what the pool's commands have done, and runs its timer's job.
+func checkCommandsAndTimer(t *testing.T, d *harness.Cluster) {
+	for _, c := range []struct{ command, want string }{
+		{"cat /home/ada/made", "ada crew /home/ada 28\n"},
+		{"cat /var/log/seeded", "active\n"},
+		{"systemctl is-active timer-tidy.timer; ls /var/tmp/tidied", "active\n"},
+		{"systemctl start timer-tidy; cat /var/tmp/tidied", "ada 28 100% \"$a\"\n"},
+		{"grep -rl horse /etc/systemd/system", ""},
+	} {
+		if got := d.CLI("exec", "full-1", "--", "sh", "-c", "{ "+c.command+"; } 2>/dev/null; true"); got != c.want {
+			t.Errorf("%s: %q, want %q", c.command, got, c.want)
+		}
+	}
+	d.CLI("exec", "full-1", "--", "sh", "-c", "cat /var/lib/provisionr-agent/secrets/s-token.* | systemd-cat; journalctl --sync")
+	if got := d.CLI("exec", "full-1", "--", "journalctl", "--grep=horse"); !strings.Contains(got, "[secret token]") {
+		t.Errorf("the journal is not masked:\n%s", got)
+	}
+}

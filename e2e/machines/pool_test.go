@@ -1,0 +1,211 @@
+//go:build machine
+
+package machines
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+// web is a small pool whose packages are light, so that most of the time is ours.
+const web = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata:
+  name: web
+spec:
+  size: %d
+  os: {distribution: debian, release: "12"}
+  packages:
+    - name: nginx-light
+  files:
+    - path: /var/www/html/index.html
+      template: "This is {{ .Machine.FQDN }} of {{ len .Pool.Members }}.\n"
+  users:
+    - name: ops
+      admin: true
+      sshKeys: ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ0pZYmTbCSgtq6VGvFgYX5Ovv1dH4NfmtmxvHCaW6nX ops@example"]
+  services:
+    - name: nginx
+  safety:
+    # The test kills a machine, which by default would be started again after half a minute.
+    whenStopped: replace
+    silentAfter: 8s
+  firewall:
+    rules:
+      - {name: http, ports: ["80"], from: [self]}
+`
+
+// TestPool is the life of a pool that was made as the README says.
+func TestPool(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	followReadme(t, d)
+	d.WaitReady("web", 3)
+	testPoolLifecycle(t, d)
+}
+
+// testPoolLifecycle is that of a pool: apply, prove, drift, shrink, lose a machine, lose the server, delete.
+func testPoolLifecycle(t *testing.T, d *harness.Cluster) {
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(web, 3)), "--yes", "--timeout", "8m")
+	d.WaitReady("web", 3)
+
+	t.Run("plan is empty after apply", func(t *testing.T) { d.CLI("plan", "-f", d.WriteManifest(fmt.Sprintf(web, 3))) })
+	t.Run("a change that fails is never ready", func(t *testing.T) { checkFailingService(t, d) })
+	t.Run("every assumption is proven", func(t *testing.T) { d.WaitProven("web") })
+	t.Run("names resolve both ways from outside", func(t *testing.T) { d.ExpectDNSRecords(t, "web") })
+	t.Run("names resolve both ways from inside", func(t *testing.T) {
+		for slot, m := range d.MachinesBySlot("web") {
+			if got := d.CLI("exec", "web-1", "--", "getent", "hosts", m.Spec.Fqdn); !strings.Contains(got, m.Status.Address) {
+				t.Errorf("web-1 resolves %s to %q", m.Spec.Fqdn, got)
+			}
+			if got := d.CLI("exec", "web-2", "--", "getent", "hosts", m.Status.Address); !strings.Contains(got, m.Spec.Fqdn) {
+				t.Errorf("web-2 resolves %s of %s to %q", m.Status.Address, slot, got)
+			}
+		}
+	})
+	t.Run("files are templated", func(t *testing.T) {
+		got := d.CLI("exec", "web-1", "--", "curl", "-s", "-m", "5", "http://web-2."+d.Settings()["DOMAIN"]+"/")
+		if want := "This is web-2." + d.Settings()["DOMAIN"] + " of 3."; !strings.Contains(got, want) {
+			t.Errorf("web-2 serves %q, want %q", got, want)
+		}
+	})
+	t.Run("the firewall drops what no rule allows", func(t *testing.T) {
+		address := d.MachinesBySlot("web")["web-1"].Status.Address
+		if out, err := d.TryCLI("exec", "web-2", "--", "curl", "-s", "-m", "2", "http://"+address+":7447/"); err == nil {
+			t.Errorf("web-2 reached the denied port of web-1: %q", out)
+		}
+	})
+	t.Run("drift is repaired and told", func(t *testing.T) { checkDriftRepair(t, d) })
+	t.Run("a machine cannot set the clock", func(t *testing.T) {
+		if out, err := d.TryCLI("exec", "web-1", "--", "date", "-s", "2001-01-01"); err == nil {
+			t.Errorf("root in a machine set the clock: %q", out)
+		}
+		if time.Now().Year() < 2020 {
+			t.Fatal("the host's clock was changed")
+		}
+	})
+	t.Run("a machine reboots with its disk", func(t *testing.T) { d.RebootAndCheck(t, "web", "web-1", 3) })
+	awaitImage(d, "web", 5*time.Minute) // Otherwise timing would decide which image the replacement boots from.
+	t.Run("a killed machine is replaced under its name", func(t *testing.T) { checkDeadMachineIsReplaced(t, d, "web", "web-2", 3) })
+	t.Run("a killed server finds its machines again", func(t *testing.T) { checkMachinesSurviveServerCrash(t, d, "web", 3) })
+	t.Run("shrink", func(t *testing.T) {
+		d.DrainQuickly()
+		d.CLI("scale", "web", "1")
+		d.WaitReady("web", 1)
+		if _, ok := d.MachinesBySlot("web")["web-1"]; !ok {
+			t.Errorf("web-1 should have stayed: %v", d.Machines("web"))
+		}
+	})
+	t.Run("delete", func(t *testing.T) {
+		d.CLI("delete", "pool", "web", "--yes", "--wait")
+		if left, err := filepath.Glob("/sys/fs/cgroup/*/provisionr-*" + fmt.Sprint(d.Port) + "*/m-*"); err != nil || len(left) != 0 {
+			t.Errorf("cgroups are left: %v %v", left, err)
+		}
+		if records := d.CLI("dns", "records"); strings.Contains(records, "web-1") {
+			t.Errorf("names are left:\n%s", records)
+		}
+	})
+}
+
+// followReadme runs the commands with which the README makes a first pool, all but the last, which deletes it.
+func followReadme(t *testing.T, d *harness.Cluster) {
+	text, err := os.ReadFile(filepath.Join(harness.RepoRoot, "README.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(text), "\n## A pool of your own\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	ran := 0
+	for line := range strings.Lines(section) {
+		command, _, _ := strings.Cut(line, " #")
+		args, ok := strings.CutPrefix(strings.TrimRight(command, " \n"), "    provisionr ")
+		if !ok || args == "dev" || strings.HasPrefix(args, "delete") {
+			continue
+		}
+		ran++
+		args = strings.ReplaceAll(args, "examples/", filepath.Join(harness.RepoRoot, "examples")+"/")
+		wanted := 0
+		switch verb, _, _ := strings.Cut(args, " "); verb {
+		case "plan":
+			wanted = 2
+		case "apply":
+			args += " --yes --timeout 8m"
+		}
+		if code, out := d.CLIExitCode(strings.Fields(args)...); code != wanted {
+			t.Fatalf("provisionr %s ends with %d:\n%s", args, code, out)
+		}
+	}
+	if ran < 7 {
+		t.Fatalf("the README has %d commands", ran)
+	}
+}
+
+// checkFailingService adds a service to the ready pool that ends as soon as it has started, looks into that as the manual says, and
+// takes it away again.
+func checkFailingService(t *testing.T, d *harness.Cluster) {
+	bad := strings.Replace(fmt.Sprintf(web, 3), "    - name: nginx\n",
+		"    - name: nginx\n    - {name: app, content: \"[Service]\\nExecStart=/bin/false\\n\"}\n", 1)
+	out, err := d.TryCLI("apply", "-f", d.WriteManifest(bad), "--yes", "--timeout", "2m")
+	if err == nil || strings.Contains(out, "pool web is ready") || !strings.Contains(out, "app.service") {
+		t.Errorf("%v, without the reason or ready all the same:\n%s", err, out)
+	}
+	d.FollowPage(t, "how-to/troubleshooting.md", strings.NewReplacer())
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(web, 3)), "--yes", "--timeout", "2m")
+}
+
+func checkDriftRepair(t *testing.T, d *harness.Cluster) {
+	page := "/var/www/html/index.html"
+	d.CLI("exec", "web-1", "--", "sh", "-c", "echo spoiled >"+page+"; nft flush ruleset; systemctl stop nginx")
+	d.Eventually("the page, the firewall and the service are as desired", 2*time.Minute, func() error {
+		got, err := d.TryCLI("exec", "web-1", "--", "sh", "-c", "cat "+page+"; nft list table inet provisionr; systemctl is-active nginx")
+		if err != nil || strings.Contains(got, "spoiled") {
+			return fmt.Errorf("%q %w", got, err)
+		}
+		return nil
+	})
+	d.Eventually("an event tells of the drift", time.Minute, func() error {
+		if events := d.CLI("events"); !strings.Contains(events, page) {
+			return errors.New(events)
+		}
+		return nil
+	})
+}
+
+func checkDeadMachineIsReplaced(t *testing.T, d *harness.Cluster, pool, slot string, size int) {
+	before := d.MachinesBySlot(pool)[slot]
+	if err := syscall.Kill(harness.InitPID(t, before.Metadata.Name), syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	d.WaitForReplacement(before, 3*time.Minute)
+	d.WaitReady(pool, size)
+	d.ExpectDNSRecords(t, pool)
+}
+
+func checkMachinesSurviveServerCrash(t *testing.T, d *harness.Cluster, pool string, size int) {
+	ids := func() []string {
+		var all []string
+		for _, m := range d.Machines(pool) {
+			all = append(all, m.Metadata.Name)
+		}
+		slices.Sort(all)
+		return all
+	}
+	before := ids()
+	d.Kill()
+	d.Start()
+	d.WaitReady(pool, size)
+	if after := ids(); !slices.Equal(before, after) {
+		t.Errorf("the machines were %v and are %v", before, after)
+	}
+	d.WaitProven(pool)
+}

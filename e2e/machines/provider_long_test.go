@@ -1,0 +1,45 @@
+//go:build machine && long
+
+package machines
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+// TestProviderCheckWithKeptDisk boots three times.
+func TestProviderCheckWithKeptDisk(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	applyQemu(d)
+	runProviderCheck(d, "vms", "kept disk", "reboot", "nothing left")
+}
+
+// applyQemu applies the provider and the network vms.
+func applyQemu(d *harness.Cluster) {
+	infra, _, _ := strings.Cut(harness.QemuPoolManifest, "---\napiVersion: provisionr/v1\nkind: Pool")
+	d.CLI("apply", "-f", d.WriteManifest(d.SecondSubnet.Fill(infra)), "--yes")
+}
+
+// TestEverywhere proves, on the built-in providers that boot a guest, the pool that e2e/clouds launches on the clouds.
+func TestEverywhere(t *testing.T) {
+	t.Parallel()
+	pool, err := os.ReadFile("testdata/everywhere.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, provider := range []string{"local", "vms"} {
+		t.Run(provider, func(t *testing.T) {
+			d := harness.StartCluster(t)
+			if provider == "vms" {
+				applyQemu(d)
+			}
+			d.CLI("apply", "-f", d.WriteManifest(strings.NewReplacer("PROVIDER", provider, "NETWORK", provider).Replace(string(pool))),
+				"--yes", "--timeout", "20m")
+			d.CLI("verify", "everywhere")
+		})
+	}
+}

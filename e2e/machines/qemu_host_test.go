@@ -1,0 +1,78 @@
+//go:build machine
+
+package machines
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+// checkKernelSettings shows that the machine has what kernelSettings says, and gets it back when it drifts.
+func checkKernelSettings(t *testing.T, d *harness.Cluster) {
+	if modes := d.CLI("exec", "vm-1", "--", "cat", "/sys/kernel/mm/transparent_hugepage/enabled"); !strings.Contains(modes, "[madvise]") {
+		t.Errorf("transparent huge pages: %s", modes)
+	}
+	for _, c := range []struct{ name, command, want, drift string }{
+		{"sysctl", "cat /proc/sys/vm/swappiness", "11", "echo 60 > /proc/sys/vm/swappiness"},
+		{"module", "grep -c ^dummy /proc/modules", "1", "modprobe -r dummy"},
+		{"timezone", "date +%Z | grep -c CES*T", "1", "ln -sf /usr/share/zoneinfo/UTC /etc/localtime"},
+		{"swap", "grep -c swapfile /proc/swaps", "1", "swapoff -a"},
+		{"filesystem", "findmnt -no FSTYPE /data", "ext4", "umount /data"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if got := strings.TrimSpace(d.CLI("exec", "vm-1", "--", "sh", "-c", c.command)); got != c.want {
+				t.Fatalf("%s says %q, want %q", c.command, got, c.want)
+			}
+			if testing.Short() && c.name != "sysctl" {
+				return
+			}
+			d.CLI("exec", "vm-1", "--", "sh", "-c", c.drift)
+			d.Eventually("it is repaired", 3*time.Minute, func() error {
+				out, err := d.TryCLI("exec", "vm-1", "--", "sh", "-c", c.command)
+				if got := strings.TrimSpace(out); got != c.want {
+					return fmt.Errorf("%q: %w", got, err)
+				}
+				return nil
+			})
+		})
+	}
+}
+
+// checkCoordinatedReboot has the servers boot a machine again that says it must be.
+func checkCoordinatedReboot(t *testing.T, d *harness.Cluster) {
+	d.Eventually("the agent is connected again", 2*time.Minute, func() error {
+		_, err := d.TryCLI("exec", "vm-1", "--", "true")
+		return err
+	})
+	boot := func() string {
+		out, _ := d.TryCLI("exec", "vm-1", "--", "cat", "/proc/sys/kernel/random/boot_id")
+		return strings.TrimSpace(out)
+	}
+	before := boot()
+	d.CLI("exec", "vm-1", "--", "sh", "-c", "echo linux-image > /run/reboot-required.pkgs; touch /run/reboot-required")
+	d.Eventually("it has booted again", 20*time.Minute, func() error {
+		if now := boot(); now == "" || now == before {
+			return fmt.Errorf("boot id %q, was %q", now, before)
+		}
+		return nil
+	})
+	d.WaitReady("vm", 1)
+}
+
+// checkDiskGrowsInPlace enlarges the kept disk under the running machine. The space must be usable when apply returns.
+func checkDiskGrowsInPlace(t *testing.T, d *harness.Cluster, manifest string) {
+	larger := d.WriteManifest(strings.Replace(manifest, "sizeGib: 1, keep", "sizeGib: 3, keep", 1))
+	if plan, err := d.TryCLI("plan", "-f", larger); !strings.Contains(plan, "Disk 1 grows in place to 3 GiB") {
+		t.Errorf("the plan does not say that the disk grows: %v\n%s", err, plan)
+	}
+	boot := d.CLI("exec", "vm-1", "--", "cat", "/proc/sys/kernel/random/boot_id")
+	d.CLI("apply", "-f", larger, "--yes", "--timeout", "5m")
+	got := d.CLI("exec", "vm-1", "--", "sh", "-c", "cat /proc/sys/kernel/random/boot_id; df -BG --output=size /data")
+	if !strings.HasPrefix(got, boot) || !strings.Contains(got, " 3G") {
+		t.Errorf("the machine says %q, want the boot %q and 3G", got, boot)
+	}
+}

@@ -1,0 +1,63 @@
+//go:build machine && long
+
+package packages
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+const pinnedApp = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: web}
+spec:
+  size: 1
+  os: {distribution: debian, release: "12"}
+  bake: false
+  repositories: [%s]
+  packages: [{name: app, version: %q}]
+  services: [app]
+`
+
+// TestPinnedVersion follows a pin that is not the newest version through an installation, an undo and its withdrawal from the repository.
+func TestPinnedVersion(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	r := serveAptRepo(t, d.Subnet.Gateway()+":80")
+	newApp, newLibrary := r.app("2.0", "libapp (= 2.0)"), r.libapp("2.0")
+	r.publish(r.app("1.0", "libapp (= 1.0)"), r.libapp("1.0"), newApp, newLibrary)
+	pin := func(version string) {
+		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(pinnedApp, r.entry(), version)), "--yes", "--timeout", "5m")
+	}
+	serves := func(want string) {
+		t.Helper()
+		if got := appAnswer(d, "web-1"); got != want {
+			t.Fatalf("web-1 answers %q, want %q", got, want)
+		}
+	}
+	pin("1.0")
+	serves("app 1.0 lib 1.0")
+	pin("2.0")
+	d.CLI("rollout", "undo", "web", "--yes", "--timeout", "5m")
+	serves("app 1.0 lib 1.0")
+
+	r.publish(newApp, newLibrary)
+	old := d.MachinesBySlot("web")["web-1"].Metadata.Name
+	d.CLI("machine", "replace", "web-1", "--yes")
+	d.WaitForOutput("its replacement could not install", "get", "machine", old, "-o", "json")
+	serves("app 1.0 lib 1.0")
+
+	pin("2.0")
+	d.Eventually("web-1 is replaced", 5*time.Minute, func() error {
+		if now := d.MachinesBySlot("web")["web-1"].Metadata.Name; now == "" || now == old {
+			return fmt.Errorf("its machine is %q", now)
+		}
+		return nil
+	})
+	d.WaitReady("web", 1)
+	serves("app 2.0 lib 2.0")
+}

@@ -1,0 +1,37 @@
+//go:build machine && long
+
+package recipes
+
+import (
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
+)
+
+func TestBackupsOfZooKeeper(t *testing.T) {
+	d := harness.StartCluster(t)
+	d.ApplyAndWait(harness.ExampleManifest(t, "zookeeper"))
+	const cli = "/usr/share/zookeeper/bin/zkCli.sh "
+	d.CLI(harness.ShellArgs("zk-1", cli+"create /word saved")...)
+	d.CLI("backup", "run", "zk")
+	d.CLI(harness.ShellArgs("zk-1", cli+"delete /word")...)
+	d.ExpectOutput("Node count: 6", "backup", "drill", "zk")
+	d.CLI(doctest.Args(t, "how-to/pools/back-up.md: machine hold")...)
+	d.CLI(doctest.Args(t, "how-to/pools/back-up.md: exec", "SNAPSHOT", "latest")...)
+	d.CLI(doctest.Args(t, "how-to/pools/back-up.md: machine release")...)
+	d.WaitForOutput("saved", harness.ShellArgs("zk-3", cli+"get /word")...)
+	d.WaitReady("zk", 3)
+}
+
+func TestBackupsOfNameNode(t *testing.T) {
+	h := startHadoop(t)
+	h.oneWorker()
+	h.ApplyAndWait(h.text)
+	h.prints(hadoopMaster, "echo saved | "+hdfs+"-put - /word", "")
+	h.CLI("backup", "run", "hadoop-master")
+	h.ExpectOutput(`"FilesTotal" : 2`, "backup", "drill", "hadoop-master")
+	h.prints(hadoopMaster, hdfs+"-mv /word /lost", "")
+	h.CLI("backup", "restore", hadoopMaster, "--yes")
+	h.prints(hadoopMaster, hdfs+"-cat /word", "saved")
+}

@@ -1,0 +1,100 @@
+//go:build machine && long
+
+package recipes
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+func TestRecipePostgreSQL(t *testing.T) {
+	d := harness.StartCluster(t)
+	d.SetSecret("postgres-replication", "0123456789abcdef\n")
+	d.ApplyAndWait(harness.ExampleManifest(t, "postgresql"))
+	d.CLI(harness.PsqlArgs("postgres-1", "CREATE TABLE t AS SELECT 'replicated' AS word")...)
+	d.WaitForOutput("replicated", harness.PsqlArgs("postgres-standby-1", "TABLE t")...)
+	if _, err := d.TryCLI(harness.PsqlArgs("postgres-standby-1", "DELETE FROM t")...); err == nil {
+		t.Fatal("the standby accepted a write")
+	}
+
+	// The failover of docs/how-to/recipes/postgresql.md.
+	d.CLI("unprotect", "postgres", "--yes")
+	d.CLI("scale", "postgres", "0", "--wait")
+	d.WaitReady("postgres", 0)
+	d.CLI(harness.PsqlArgs("postgres-standby-1", "SELECT pg_promote()")...)
+	d.ApplyAndWait(strings.NewReplacer(
+		"size: 1\n  aliases: [postgres-primary]", "size: 0", "extends: postgres", "extends: postgres\n  aliases: [postgres-primary]",
+		"primary: postgres-1", "primary: postgres-standby-1", "pool: postgres,", "pool: postgres-standby,",
+	).Replace(harness.ExampleManifest(t, "postgresql")))
+	d.WaitForOutput("replicated", harness.PsqlArgs("postgres-standby-1", "DELETE FROM t RETURNING word")...)
+}
+
+func TestRecipeKafka(t *testing.T) {
+	d := harness.StartCluster(t)
+	text := javaRecipe(t, "kafka", d.Subnet.Gateway())
+	d.ApplyAndWait(text)
+	d.CLI("exec", "--timeout", "5m", "kafka-1", "--", "sh", "-c",
+		"seq 1000 | kcat -b kafka.provisionr.internal -P -t numbers -X enable.idempotence=true")
+	d.ApplyAndWait(strings.Replace(text, `retentionHours: "168"`, `retentionHours: "24"`, 1))
+	if n := strings.Count(d.CLI("events", "--limit", "1000"), "TurnBegun"); n != 3 {
+		t.Errorf("%d brokers restarted, want 3", n)
+	}
+	d.WaitForOutput("500500", "exec", "kafka-3", "--", "sh", "-c", "kcat -b kafka.provisionr.internal -C -t numbers -e -q | jq -s add")
+}
+
+func TestRecipeCassandra(t *testing.T) {
+	d := harness.StartCluster(t)
+	d.ApplyAndWait(javaRecipe(t, "cassandra", d.Subnet.Gateway()))
+	if out := d.CLI("exec", "--timeout", "5m", "cassandra-1", "--", "nodetool", "status"); strings.Count(out, "UN ") != 3 {
+		t.Fatalf("the ring does not have three nodes that are up:\n%s", out)
+	}
+	d.WaitForOutput("", "exec", "cassandra-1", "--", "cassandra-java", "Cql",
+		"CREATE KEYSPACE IF NOT EXISTS k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+		"CREATE TABLE IF NOT EXISTS k.t (word text PRIMARY KEY)", "INSERT INTO k.t (word) VALUES ('replicated')")
+	d.WaitForOutput("replicated", "exec", "cassandra-3", "--", "cassandra-java", "Cql", "SELECT word FROM k.t")
+}
+
+func TestRecipeSpark(t *testing.T) {
+	h := startHadoop(t)
+	h.oneWorker()
+	h.ApplyAndWait(h.text + "---\n" + smallSpark(t, h.Subnet.Gateway()))
+	h.sparkSums("spark-master-1")
+}
+
+func smallSpark(t *testing.T, gateway string) string {
+	return strings.NewReplacer("size: 2", "size: 1", `replication: "2"`, `replication: "1"`).Replace(javaRecipe(t, "spark", gateway))
+}
+
+// sparkSums runs a job that writes to HDFS and reads the result.
+func (h *hadoop) sparkSums(driver string) {
+	h.prints(hadoopMaster, hdfs+"-mkdir -p /user/spark; "+hdfs+"-chown spark /user/spark", "")
+	h.prints(driver, "runuser -u spark -- spark-java org.apache.spark.deploy.SparkSubmit --class Sum "+
+		"--conf spark.executor.extraJavaOptions=-XX:TieredStopAtLevel=1 /opt/spark/jars/test-client.jar numbers", "sum 5050 on spark://")
+	h.prints(hadoopMaster, hdfs+"-cat '/user/spark/numbers/part-*' | jq -s add", "5050")
+}
+
+// javaRecipe returns a recipe that downloads its tarball from the host, and whose JVMs are small and start fast.
+func javaRecipe(t *testing.T, name, gateway string) string {
+	out := harness.RunOnHost(t, filepath.Join(harness.RepoRoot, "tools", "recipe-tarball"), name)
+	tarball := out[strings.LastIndex(out, "/var/cache/"):]
+	listener, err := net.Listen("tcp", gateway+":0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	serve := func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, tarball) }
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: http.HandlerFunc(serve)}}
+	server.Start()
+	t.Cleanup(server.Close)
+	text := regexp.MustCompile(`- https://[^/]+`).ReplaceAllString(harness.ExampleManifest(t, name), "- "+server.URL)
+	text = regexp.MustCompile(`sha(256|512): \w+`).ReplaceAllString(text, fmt.Sprintf("sha256: %x", sha256.Sum256(harness.ReadFile(t, tarball))))
+	return regexp.MustCompile(`javaOptions: .*`).ReplaceAllString(text, "javaOptions: -Xms64m -Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
+}

@@ -1,0 +1,78 @@
+//go:build machine && long
+
+package recipes
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/txtar"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+// setupShell has the functions that the scripts of a setup may call, and those with which the test replaces and reboots a machine.
+const setupShell = `
+await() { local end=$((SECONDS + 180)); until "$@"; do [ $SECONDS -lt $end ] || return; sleep 1; done; }
+exits() { local code=0; "${@:2}" || code=$?; [ $code = "$1" ]; }
+boot() { provisionr exec "$1" -- systemctl show -P InvocationID systemd-journald 2>/dev/null; }
+differs() { local now; now=$(boot "$2") && [ "$now" != "$1" ]; }
+disturb() {
+	local before
+	before=$(boot "$2")
+	await provisionr machine "$@"
+	await differs "$before" "$2"
+	provisionr wait "pool/${2%-*}" --timeout 8m
+}
+`
+
+// TestSetups runs ordinary servers, each through a change, replacements and reboots, and has it do its real job after every step.
+//
+// A file in testdata/setups has the bash scripts start, job and change, which share one shell, and the lists of machines replace and
+// reboot. Its other files are saved in the scripts' directory. $REPO is the checkout, and $SUBNET the first three numbers of the network.
+func TestSetups(t *testing.T) {
+	paths, _ := filepath.Glob("testdata/setups/*.txtar")
+	for _, path := range paths {
+		t.Run(strings.TrimSuffix(filepath.Base(path), ".txtar"), func(t *testing.T) {
+			t.Parallel()
+			archive, err := txtar.ParseFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			files, err := txtar.FS(archive)
+			if err != nil {
+				t.Fatal(err)
+			}
+			dir := t.TempDir()
+			if err := os.CopyFS(dir, files); err != nil {
+				t.Fatal(err)
+			}
+			d := harness.StartCluster(t)
+			d.DrainQuickly()
+			cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", setupScript(t, dir))
+			cmd.Dir, cmd.Stdout, cmd.Stderr = dir, t.Output(), t.Output()
+			cmd.Env = append(d.Env(), "PATH="+harness.Binary("")+":"+os.Getenv("PATH"), "REPO="+harness.RepoRoot, "SUBNET="+string(d.Subnet))
+			if err := cmd.Run(); err != nil {
+				t.Fatalf("%v\n%s\n%s", err, d.CLI("rollout", "status"), d.CLI("events"))
+			}
+		})
+	}
+}
+
+func setupScript(t *testing.T, dir string) string {
+	steps := []string{". ./start", ". ./change"}
+	for _, verb := range []struct{ name, flags string }{{"replace", "--yes"}, {"reboot", ""}} {
+		for _, slot := range strings.Fields(string(harness.ReadFile(t, filepath.Join(dir, verb.name)))) {
+			steps = append(steps, fmt.Sprintf("disturb %s %s %s", verb.name, slot, verb.flags))
+		}
+	}
+	script := setupShell + "trap 'echo \"failed: $BASH_COMMAND\"' ERR\n"
+	for _, step := range steps {
+		script += fmt.Sprintf("echo '== %s'\n%[1]s\n. ./job\nprovisionr verify >verified || { cat verified; false; }\n", step)
+	}
+	return script
+}

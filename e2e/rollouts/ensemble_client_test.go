@@ -1,0 +1,187 @@
+//go:build machine
+
+package rollouts
+
+import (
+	"context"
+	octets "encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"time"
+)
+
+// Operations and errors of ZooKeeper's protocol: org.apache.zookeeper.ZooDefs.OpCode and KeeperException.Code.
+const (
+	zkCreate      = 1
+	zkExists      = 3
+	zkSync        = 9
+	zkGetChildren = 12
+
+	zkNoNode     = -101
+	zkNodeExists = -110
+)
+
+const (
+	zkPort = "2181"
+	// zkPatience bounds every answer: a write that takes longer has no known outcome.
+	zkPatience = 5 * time.Second
+	// zkMaxReply bounds what is read of a server.
+	zkMaxReply = 64 << 20
+)
+
+// zkError is a server's refusal.
+type zkError int32
+
+func (e zkError) Error() string { return fmt.Sprintf("ZooKeeper answers with error %d", int32(e)) }
+
+// zkSession is a session with one server of an ensemble, for one goroutine.
+type zkSession struct {
+	conn net.Conn
+	xid  int32
+}
+
+// record is a message in jute, ZooKeeper's encoding.
+type record []byte
+
+func (r record) int(v int32) record { return octets.BigEndian.AppendUint32(r, uint32(v)) }
+func (r record) long(v int64) record {
+	return octets.BigEndian.AppendUint64(r, uint64(v))
+}
+func (r record) text(s string) record { return append(r.int(int32(len(s))), s...) }
+
+// connectZK opens a session.
+func connectZK(ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), host string) (*zkSession, error) {
+	ctx, cancel := context.WithTimeout(ctx, zkPatience)
+	defer cancel()
+	conn, err := dial(ctx, "tcp", net.JoinHostPort(host, zkPort))
+	if err != nil {
+		return nil, err
+	}
+	s := &zkSession{conn: conn}
+	// Version, last transaction seen, timeout in milliseconds, session, password, read-only.
+	hello := record(nil).int(0).long(0).int(10000).long(0).text(string(make([]byte, 16)))
+	answer, err := s.exchange(append(hello, 0))
+	if err == nil && (len(answer) < 8 || octets.BigEndian.Uint32(answer[4:]) == 0) {
+		err = errors.New("the server gives no session")
+	}
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// exchange sends a message and reads the next one.
+func (s *zkSession) exchange(message record) (record, error) {
+	if err := s.conn.SetDeadline(time.Now().Add(zkPatience)); err != nil {
+		return nil, err
+	}
+	if _, err := s.conn.Write(record(nil).text(string(message))); err != nil {
+		return nil, err
+	}
+	var size [4]byte
+	if _, err := io.ReadFull(s.conn, size[:]); err != nil {
+		return nil, err
+	}
+	n := octets.BigEndian.Uint32(size[:])
+	if n > zkMaxReply {
+		return nil, fmt.Errorf("an answer of %d octets", n)
+	}
+	answer := make(record, n)
+	_, err := io.ReadFull(s.conn, answer)
+	return answer, err
+}
+
+// call makes a request; a refusal is a zkError, after which the session goes on.
+func (s *zkSession) call(operation int32, body record) (record, error) {
+	s.xid++
+	answer, err := s.exchange(append(record(nil).int(s.xid).int(operation), body...))
+	if err != nil {
+		return nil, err
+	}
+	// The request's number, the transaction, the error.
+	if len(answer) < 16 || int32(octets.BigEndian.Uint32(answer)) != s.xid {
+		return nil, errors.New("an answer to another question")
+	}
+	if code := int32(octets.BigEndian.Uint32(answer[12:])); code != 0 {
+		return nil, zkError(code)
+	}
+	return answer[16:], nil
+}
+
+// create makes a node that stays, open to everybody.
+func (s *zkSession) create(path string) error {
+	_, err := s.call(zkCreate, record(nil).text(path).text("").int(1).int(31).text("world").text("anyone").int(0))
+	return err
+}
+
+// has says whether there is a node, as of now and not as of what the server heard last.
+func (s *zkSession) has(path string) (bool, error) {
+	if _, err := s.call(zkSync, record(nil).text(path)); err != nil {
+		return false, err
+	}
+	_, err := s.call(zkExists, append(record(nil).text(path), 0))
+	if errors.Is(err, zkError(zkNoNode)) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// children are the names of the nodes below one, as of now.
+func (s *zkSession) children(path string) ([]string, error) {
+	if _, err := s.call(zkSync, record(nil).text(path)); err != nil {
+		return nil, err
+	}
+	answer, err := s.call(zkGetChildren, append(record(nil).text(path), 0))
+	if err != nil || len(answer) < 4 {
+		return nil, errors.Join(err, errShort(len(answer) < 4))
+	}
+	names := make([]string, 0, min(octets.BigEndian.Uint32(answer), zkMaxReply/4))
+	for answer = answer[4:]; len(names) < cap(names); {
+		if len(answer) < 4 || int(octets.BigEndian.Uint32(answer)) > len(answer)-4 {
+			return nil, errShort(true)
+		}
+		n := octets.BigEndian.Uint32(answer)
+		names, answer = append(names, string(answer[4:4+n])), answer[4+n:]
+	}
+	return names, nil
+}
+
+func errShort(short bool) error {
+	if !short {
+		return nil
+	}
+	return errors.New("an answer that ends too early")
+}
+
+// modes that a server may be in, as srvr says, beside leader, follower and standalone.
+const (
+	away = "away" // nothing listens
+	idle = "idle" // something listens, and serves nobody
+)
+
+// modeOf asks a server what it is.
+func modeOf(ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), host string) string {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	conn, err := dial(ctx, "tcp", net.JoinHostPort(host, zkPort))
+	if err != nil {
+		return away
+	}
+	defer conn.Close()
+	deadline, _ := ctx.Deadline()
+	_ = conn.SetDeadline(deadline)
+	if _, err := conn.Write([]byte("srvr")); err != nil {
+		return idle
+	}
+	answer, _ := io.ReadAll(io.LimitReader(conn, 1<<16))
+	for line := range strings.Lines(string(answer)) {
+		if mode, ok := strings.CutPrefix(line, "Mode: "); ok {
+			return strings.TrimSpace(mode)
+		}
+	}
+	return idle
+}

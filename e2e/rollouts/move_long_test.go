@@ -1,0 +1,93 @@
+//go:build machine && long
+
+package rollouts
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+// TestEnsembleMoves moves the example's ensemble to another provider and back while clients write to it. On the way there, the leader of
+// the control plane is killed.
+func TestEnsembleMoves(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t, "--servers", "3")
+	control := d.ConnectToServers()
+	control.WaitForVoters()
+	d.DrainQuickly()
+	d.AddFarProvider()
+	d.CLI("apply", "-f", d.WriteManifest(harness.ExampleManifest(t, "zookeeper")), "--yes", "--timeout", "15m")
+	e := watchEnsemble(t, d, "zk", 3, "1053", "2053")
+	e.whole(3)
+	byHand := e.byHand(t)
+	for _, provider := range []string{"far", "local"} {
+		ok := t.Run("to "+provider, func(t *testing.T) {
+			l := e.unharmed(t, byHand, 3, 3, func() {
+				d.CLI("apply", "-f", d.WriteManifest(harness.WithProvider(provider, harness.ExampleManifest(t, "zookeeper"))), "--yes", "--no-wait")
+				if provider == "far" {
+					d.Eventually("a slot is handed over", 10*time.Minute, func() error {
+						if !strings.Contains(d.CLI("events"), "SlotHandedOver") {
+							return errors.New(d.CLI("rollout", "status", "zk"))
+						}
+						return nil
+					})
+					control.KillServer(control.Leader())
+					control.WaitForVoters()
+				}
+				e.everywhere(3, "true")
+			})
+			expectMovedTo(d, "zk", 3, provider)
+			harness.PrintResult("zookeeper-move-pause-to-"+provider, l.stall.Seconds(), "s", byHand.longestStall().Seconds())
+		})
+		if !ok {
+			t.Fatal(d.CLI("events"))
+		}
+	}
+}
+
+// TestMoveThroughVpn lets nothing but WireGuard pass between two networks. The move halts and keeps the old machines, and goes on by
+// itself once the Vpn joins the networks.
+// Safeguard: A move halts and keeps the old machines while the path between the networks is broken.
+func TestMoveThroughVpn(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	d.DrainQuickly()
+	d.AddFarProvider()
+	table := fmt.Sprint("e2e-apart-", d.Port)
+	harness.RunOnHost(t, "nft", fmt.Sprintf(`table ip %s { chain forward { type filter hook forward priority 0; udp dport 51820 accept
+		ip saddr %[2]s ip daddr %[3]s drop; ip saddr %[3]s ip daddr %[2]s drop; }; }`, table, d.Subnet.CIDR(), d.SecondSubnet.CIDR()))
+	t.Cleanup(func() { harness.RunOnHost(t, "nft", "delete", "table", "ip", table) })
+	const vpn = "apiVersion: provisionr/v1\nkind: Vpn\nmetadata: {name: wg}\nspec: {cidr: 10.215.0.0/24%s}\n"
+	pool := plainPool + "  vpn: {name: wg}\n"
+	client := strings.NewReplacer("plain", "client", "size: 2", "size: 1").Replace(pool) +
+		"  files: [{path: /etc/peers, template: '{{ range members \"plain\" }}{{ .FQDN }} {{ end }}'}]\n"
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(vpn, "")+"---\n"+pool+"---\n"+client), "--yes", "--timeout", "5m")
+	old := d.MachinesBySlot("plain")["plain-1"]
+
+	code, out := d.CLIExitCode("apply", "-f", d.WriteManifest(harness.WithProvider("far", pool)), "--yes", "--timeout", "5m")
+	if t.Log(out); code != 1 || !strings.Contains(out, "cannot reach the old plain-1 ("+old.Status.Address+")") {
+		t.Fatalf("apply ends with %d, want 1 and who cannot reach whom", code)
+	}
+	if name := d.CLI("exec", "client-1", "--", "getent", "hosts", old.Spec.Fqdn); !strings.HasPrefix(name, old.Status.Address+" ") {
+		t.Errorf("plain-1 is %s, want it to stay %s", name, old.Status.Address)
+	}
+
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(vpn, ", networks: [local, far]")), "--yes")
+	d.Eventually("the move is done", 5*time.Minute, func() error {
+		_, err := d.TryCLI("rollout", "status", "plain", "--wait", "--timeout", "1m")
+		return err
+	})
+	expectMovedTo(d, "plain", 2, "far")
+	// sshd sees the client's own address, which has the client's name.
+	d.CLI("exec", "client-1", "--", "systemd-run", "bash", "-c", "exec 3<>/dev/tcp/"+old.Spec.Fqdn+"/22; sleep 100")
+	d.Eventually("the client is connected", 20*time.Second, func() error {
+		_, err := d.TryCLI("exec", "plain-1", "--", "sh", "-c",
+			"ss -Htn 'sport = 22' | grep -F "+d.MachinesBySlot("client")["client-1"].Status.Address+":")
+		return err
+	})
+}

@@ -1,0 +1,144 @@
+//go:build machine
+
+package servers
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
+)
+
+// rack is a workstation with hosts that it reaches by SSH: s1.example.com as root, and the others through s1, as a user with sudo.
+type rack struct {
+	*harness.Cluster // It starts no server: only its command line and context file are used.
+	t                *testing.T
+	hosts            map[int]*harness.UnmanagedMachine
+	// program is the workstation's.
+	program string
+	// said is all that the commands have printed.
+	said string
+}
+
+func newRack(t *testing.T, owner string, size int) *rack {
+	r := &rack{Cluster: harness.NewCluster(t), t: t, hosts: map[int]*harness.UnmanagedMachine{}, program: harness.Binary("provisionr")}
+	network := harness.PrepareUnmanagedMachine(t, owner, "")
+	harness.RunOnHost(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", r.path("key"))
+	key := strings.TrimSpace(string(harness.ReadFile(t, r.path("key.pub"))))
+	users := fmt.Sprintf("disable_root: false\nusers: [{name: root, ssh_authorized_keys: [%q]}, "+
+		"{name: pat, shell: /bin/bash, sudo: 'ALL=(ALL) NOPASSWD:ALL', ssh_authorized_keys: [%[1]q]}]\n", key)
+	for n := 1; n <= size; n++ {
+		r.hosts[n] = network.BootNeighbour(t, n, users)
+	}
+	var config, known string
+	for n, h := range r.hosts {
+		h.WaitForBoot(t, r.Cluster)
+		config += fmt.Sprintf("Host s%d.example.com\nHostName %s\n", n, h.Address)
+		known += h.Address + " " + r.on(n, "echo 'echo Welcome' >~pat/.bashrc; cat /etc/ssh/ssh_host_ed25519_key.pub") + "\n"
+	}
+	r.save("known_hosts", known)
+	r.save("ssh_config", config+"Host * !s1.example.com\nUser pat\nProxyJump s1.example.com\n"+
+		fmt.Sprintf("Host *\nUser root\nBatchMode yes\nIdentityFile %s\nUserKnownHostsFile %s\n", r.path("key"), r.path("known_hosts")))
+	r.list()
+	return r
+}
+
+func (r *rack) path(name string) string { return filepath.Join(r.Dir, name) }
+
+func (r *rack) save(name, text string) {
+	if err := os.WriteFile(r.path(name), []byte(text), 0o600); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// list writes the manual's file, with replacements.
+func (r *rack) list(oldnew ...string) {
+	example := harness.CodeBlock.FindStringSubmatch(doctest.Page(r.t, "tutorial/three-servers.md"))[2]
+	r.save("cluster.yaml", "sshConfig: ssh_config\n"+strings.NewReplacer(oldnew...).Replace(example))
+}
+
+func (r *rack) on(n int, line string) string {
+	r.t.Helper()
+	return r.hosts[n].Shell(r.t, line)
+}
+
+const (
+	clusterUp   = "tutorial/three-servers.md: cluster up -f"
+	clusterDown = "how-to/servers/members.md: cluster down"
+)
+
+func (r *rack) command(ref string, more ...string) *exec.Cmd {
+	cmd := exec.CommandContext(r.t.Context(), r.program, append(doctest.Args(r.t, ref), "--yes")...)
+	cmd.Args, cmd.Dir, cmd.Env = append(cmd.Args, more...), r.Dir, r.Env()
+	return cmd
+}
+
+// run runs a command of the manual, which must succeed and print want.
+func (r *rack) run(ref, want string, more ...string) string {
+	r.t.Helper()
+	out, err := r.command(ref, more...).CombinedOutput()
+	if r.said += string(out); err != nil || !strings.Contains(string(out), want) {
+		r.t.Fatalf("%s: %v, want %q:\n%s", ref, err, want, out)
+	}
+	r.t.Logf("%s", out)
+	return string(out)
+}
+
+// refused runs a command of the manual, which must fail and print want.
+func (r *rack) refused(ref, want string, more ...string) {
+	r.t.Helper()
+	out, err := r.command(ref, more...).CombinedOutput()
+	if r.said += string(out); err == nil || !strings.Contains(string(out), want) {
+		r.t.Fatalf("%s: %v, want a refusal with %q:\n%s", ref, err, want, out)
+	}
+	r.t.Logf("%s", out)
+}
+
+// wantServers asks the workstation's context.
+func (r *rack) wantServers(hosts ...int) {
+	r.t.Helper()
+	out := r.CLI("cluster", "members")
+	if strings.Count(out, "alive") != len(hosts) || strings.Count(out, "follower") != len(hosts)-1 {
+		r.t.Fatalf("want %d voters:\n%s", len(hosts), out)
+	}
+	for _, n := range hosts {
+		if !strings.Contains(out, r.hosts[n].Address+":") {
+			r.t.Fatalf("host %d is missing:\n%s", n, out)
+		}
+	}
+}
+
+// Safeguard: Taking a cluster down is refused while pools have machines, and deletes no data.
+func TestClusterUp(t *testing.T) {
+	t.Parallel()
+	r := newRack(t, "t-up", 3)
+	r.run(clusterUp, "keep for a restore")
+	r.wantServers(1, 2, 3)
+	if again := r.run(clusterUp, "3 healthy servers"); strings.Contains(again, "plan for") {
+		t.Error("the second run had something to do")
+	}
+	token := r.on(2, `tr '\0' '\n' </proc/$(systemctl show -P MainPID provisionr)/environ | sed -n s/^PROVISIONR_JOIN_TOKEN=//p`)
+	for n := range r.hosts {
+		seen := r.said + r.on(n, "journalctl; cat /proc/[0-9]*/cmdline /etc/default/provisionr /run/provisionr-cluster/*; systemctl cat provisionr")
+		if strings.Contains(seen, token) || strings.Contains(seen, "PRIVATE KEY") {
+			t.Errorf("a token or a key shows in the output, or on host %d", n)
+		}
+	}
+
+	r.CLI("apply", "--yes", "--no-wait", "-f", r.WriteManifest(r.hosts[1].Subnet.Fill(harness.StaticPoolManifest)))
+	r.WaitForOutput("db-1", "get", "machines")
+	r.refused(clusterDown, "pools still have 1 machine")
+	r.CLI("delete", "pool", "db", "--yes", "--wait")
+	r.run(clusterDown, "network/rack")
+	for n := range r.hosts {
+		r.on(n, "! systemctl cat provisionr && ! pgrep -u provisionr && ! ls /opt/provisionr && ls /var/lib/provisionr/removed-*/raft")
+	}
+	if out, _ := r.TryCLI("context", "list"); strings.Contains(out, "prod") {
+		t.Errorf("the context is left:\n%s", out)
+	}
+}

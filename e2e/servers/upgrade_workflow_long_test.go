@@ -1,0 +1,49 @@
+//go:build machine && long
+
+package servers
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+// acrossUpgrade passes an output over an approval, at which it waits while the cluster changes.
+const acrossUpgrade = `
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: across}
+spec:
+  steps:
+    - {name: first, machines: {names: [full-1], steps: [{script: "echo made $((6 * 7))"}]}}
+    - {name: ask, approve: {}}
+    - {name: second, machines: {names: [full-2], steps: [{script: "#!/bin/sh\necho \"got $OUTPUT_first\""}]}}
+`
+
+// aroundRun takes a step of the upgrade while a run waits for approval, and then finishes the run.
+func (u *upgrade) aroundRun(step func()) {
+	u.CLI("apply", "--yes", "-f", u.WriteManifest(acrossUpgrade))
+	name := strings.Fields(u.CLI("workflow", "run", "across", "--detach"))[1]
+	u.Eventually("the run waits", time.Minute, func() error {
+		if shown := u.CLI("workflow", "show", name); !strings.Contains(shown, "workflow approve") {
+			return errors.New(shown)
+		}
+		return nil
+	})
+	step()
+	u.CLI("workflow", "approve", name, "--yes")
+	if log := u.CLI("workflow", "logs", name, "--follow"); !strings.Contains(log, "full-1: made 42") || !strings.Contains(log, "full-2: got made 42") {
+		u.T.Errorf("the run's output is lost:\n%s", log)
+	}
+}
+
+// holdWithOldAgent runs a step that needs a hold on a machine with an old agent. One of 0.2.0 knows none, and is upgraded first.
+func (u *upgrade) holdWithOldAgent() {
+	u.CLI("apply", "--yes", "-f", u.WriteManifest(strings.NewReplacer("app-1", "full-3", "/opt/use",
+		"/etc/full/link").Replace(harness.ColdCopyWorkflow)))
+	if out := u.CLI("workflow", "run", "cold-copy", "--follow"); strings.Contains(out, "warning") {
+		u.T.Errorf("the run was not held:\n%s", out)
+	}
+}

@@ -1,0 +1,53 @@
+//go:build machine && long
+
+package storage
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/e2e/support/labtest"
+)
+
+func TestDefaultRepository(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	l, err := net.Listen("tcp", d.Subnet.Gateway()+":9000")
+	if err != nil {
+		t.Fatal(err)
+	}
+	storage, url := &http.Server{Handler: labtest.Restic()}, "rest:http://"+l.Addr().String()
+	go storage.Serve(l)
+	t.Cleanup(func() { storage.Close() })
+
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(notes, "notes", "    drill: {check: grep -x saved /var/lib/notes/f}")))
+	d.CLI(harness.ShellArgs("notes-1", "echo saved >/var/lib/notes/f")...)
+	invocation := harness.ShellArgs("notes-1", "systemctl show -p InvocationID notes")
+	before := d.CLI(invocation...)
+
+	d.SetSecret("backup-key", "0123456789abcdef0123456789abcdef")
+	d.ExpectOutput("--move notes", "backup", "default", url)
+	d.ExpectFailure("restores no longer look", "backup", "default", "--move", "notes")
+	d.ExpectOutput(url+"/notes", "backup", "default", "--move", "notes", "--yes")
+	d.CLI("backup", "run", "notes")
+	d.ExpectOutput(before, invocation...)
+	d.ExpectOutput("the drill has passed", "backup", "drill", "notes")
+
+	d.CLI("scale", "notes", "0", "--yes")
+	d.WaitReady("notes", 0)
+	d.ExpectOutput("notes-1", "backup", "list", "notes")
+	d.CLI("delete", "pool", "notes", "--yes", "--wait")
+	d.ExpectOutput("inherited", "backup", "list", "notes")
+
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(notes, "copy", "    startFrom: notes")))
+	d.ExpectOutput("saved", harness.ShellArgs("copy-1", "cat /var/lib/notes/f")...)
+	d.CLI("backup", "run", "copy")
+	d.ExpectFailure("wrong password", "backup", "restic", "copy-1", "--", "-r", url+"/notes", "snapshots")
+
+	d.CLI(harness.ShellArgs("copy-1", "systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent")...)
+	d.WaitForOutput("does not answer", "status")
+	d.ExpectOutput("copy-1", "backup", "list", "copy")
+}

@@ -1,0 +1,27 @@
+//go:build machine && long
+
+package storage
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+func TestLastBackupReachesTheSuccessor(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	d.DrainQuickly()
+	d.ApplyAndWait(fmt.Sprintf(notes, "notes", "    stop: [notes]\n    startFrom: self\n    before: test ! -e /run/broken"))
+	d.CLI(harness.ShellArgs("notes-1", "echo unsaved >/var/lib/notes/f; touch /run/old")...)
+	d.ExpectOutput("last backup of notes-1 is made first", "machine", "replace", "notes-1", "--yes")
+	d.WaitForOutput("active\nunsaved", harness.ShellArgs("notes-1", "test ! -e /run/old; systemctl is-active notes; cat /var/lib/notes/f")...)
+	d.WaitReady("notes", 1)
+
+	d.CLI(harness.ShellArgs("notes-1", "touch /run/broken")...)
+	d.CLI("delete", "pool", "notes", "--yes")
+	d.WaitForOutput("notes-1 stays because its last backup has failed", "status")
+	d.CLI("delete", "machine", "notes-1", "--yes")
+	d.WaitReady("notes", 0)
+}

@@ -1,0 +1,42 @@
+//go:build machine && long
+
+package storage
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+func TestBackupOfAnEmptyReplacement(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	d.ApplyAndWait(`apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: kv}
+spec:
+  size: 1
+  os: {distribution: debian, release: "12"}
+  packages: [redis-server]
+  services: [{name: redis-server}]
+  backups: {paths: [/var/lib/redis], before: redis-cli save}
+`)
+	d.CLI(harness.ShellArgs("kv-1", "redis-cli mset $(seq 2468)")...)
+	d.CLI("backup", "run", "kv")
+	d.ReplaceAndWait("kv", "kv-1")
+	d.CLI("backup", "run", "kv")
+	t.Log(d.WaitForOutput("has far less data", "status", "--full"))
+	d.ExpectOutput("is kept until", "status")
+	d.ExpectFailure("far less data", "backup", "restore", "kv-1", "--yes")
+
+	d.CLI("backup", "accept", "kv-1")
+	d.WaitForOutput("Nothing needs a person", "status")
+	list := d.CLI("backup", "list", "kv")
+	kept := regexp.MustCompile(`(?m)^(\w+) .*kept until`).FindStringSubmatch(list)
+	if kept == nil {
+		t.Fatal(list)
+	}
+	d.CLI("backup", "restore", "kv-1", "--snapshot", kept[1], "--yes")
+	d.WaitForOutput("1234", harness.ShellArgs("kv-1", "redis-cli dbsize")...)
+}

@@ -1,0 +1,193 @@
+//go:build machine
+
+package workflows
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+// rundeckUID is the account nobody, which stands in for the account rundeck. Its home does not exist.
+const rundeckUID = 65534
+
+// rundeckHost starts processes as a Rundeck server does, by revision 2f047102 of its source (August 2026, before 6.2.0).
+// The comments name the classes. Nothing of the test's own environment reaches them.
+type rundeckHost struct {
+	*harness.Cluster
+	// base is Rundeck's working directory, and dir holds the files of `rundeck setup`.
+	base, dir string
+	project   map[string]string
+}
+
+// rundeckData is a data context, with keys such as "node.name".
+type rundeckData map[string]string
+
+// newRundeckHost runs `rundeck setup` and the first of the steps that it prints.
+func newRundeckHost(d *harness.Cluster, workflows ...string) rundeckHost {
+	// Only root can enter the test's own directory, and perhaps the checkout.
+	base, err := os.MkdirTemp("", "rundeck-")
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	d.T.Cleanup(func() { _ = os.RemoveAll(base) })
+	h := rundeckHost{Cluster: d, base: base, dir: filepath.Join(base, "provisionr"), project: map[string]string{}}
+	out, program := filepath.Join(d.Dir, "rundeck"), filepath.Join(base, "program")
+	setup := []string{"rundeck", "setup", "--out", out, "--project", "ops", "--install-dir", h.dir, "--program", program}
+	d.CLI(append(setup, workflows...)...)
+	harness.RunOnHost(d.T, "cp", harness.Binary("provisionr"), program)
+	harness.RunOnHost(d.T, "cp", "-RT", out, h.dir)
+	harness.RunOnHost(d.T, "chown", "-R", fmt.Sprint(rundeckUID), base)
+	for line := range strings.Lines(harness.RunOnHost(d.T, "cat", filepath.Join(h.dir, "project.properties"))) {
+		if key, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
+			h.project[key] = value
+		}
+	}
+	return h
+}
+
+// file writes a file on Rundeck's host, in a directory for such files.
+func (h rundeckHost) file(t *testing.T, name, content string) string {
+	path := filepath.Join(h.base, "files", name)
+	harness.RunOnHost(t, "install", "-d", filepath.Dir(path))
+	harness.RunOnHost(t, "install", "-m", "0644", h.WriteFile("content", content), path)
+	return path
+}
+
+// process has only RD_ variables (DataContextUtils), and no input. Where Rundeck adds its own environment, that may be empty too.
+func (h rundeckHost) process(args []string, data rundeckData) *exec.Cmd {
+	cmd := exec.CommandContext(h.T.Context(), args[0], args[1:]...)
+	cmd.Dir, cmd.Env = h.base, []string{}
+	for key, value := range data {
+		cmd.Env = append(cmd.Env, "RD_"+regexp.MustCompile(`\W`).ReplaceAllString(strings.ToUpper(key), "_")+"="+value)
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: rundeckUID, Gid: rundeckUID}}
+	return cmd
+}
+
+// expand replaces the references that it knows, in one pass (DataContextUtils).
+func (data rundeckData) expand(s string) string {
+	return regexp.MustCompile(`\$\{[^\s.]+\.[^\s}]+\}`).ReplaceAllStringFunc(s, func(reference string) string {
+		if value, ok := data[reference[2:len(reference)-1]]; ok {
+			return value
+		}
+		return reference
+	})
+}
+
+// burst splits at white space. A quote counts only in a word that begins with it, and stands for itself if doubled (OptsUtil).
+func burst(line string) (words []string) {
+	for _, word := range regexp.MustCompile(`"[^"]*"(?:"[^"]*"|[^\s"])*|'[^']*'(?:'[^']*'|[^\s'])*|\S+`).FindAllString(line, -1) {
+		if q := word[:1]; q == `"` || q == "'" {
+			quoted := regexp.MustCompile(fmt.Sprintf(`%s(?:[^%[1]s]|%[1]s%[1]s)*%[1]s`, q))
+			word = quoted.ReplaceAllStringFunc(word, func(s string) string { return strings.ReplaceAll(s[1:len(s)-1], q+q, q) })
+		}
+		words = append(words, word)
+	}
+	return words
+}
+
+// nodes runs the node source (ScriptResourceModelSource).
+func (h rundeckHost) nodes(t *testing.T) (nodes map[string]map[string]string) {
+	const source = "resources.source.2."
+	if h.project[source+"type"] != "script" || h.project[source+"config.format"] != "resourcejson" {
+		t.Fatalf("the project has no script that prints JSON: %v", h.project)
+	}
+	args := append([]string{h.project[source+"config.file"]}, burst(h.project[source+"config.args"])...)
+	cmd := h.process(args, rundeckData{"context.project": "ops"})
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil || json.Unmarshal(out, &nodes) != nil {
+		t.Fatalf("the node source: %v\n%s", err, out)
+	}
+	return nodes
+}
+
+// plugin starts script-exec or script-copy. A node's attributes override the project's settings, and the plugin's own values are
+// not in the environment (ScriptUtil).
+func (h rundeckHost) plugin(name string, node map[string]string, own rundeckData) *exec.Cmd {
+	data := rundeckData{"job.execid": "31", "node.name": node["nodename"]}
+	for key, value := range node {
+		data["node."+key] = value
+	}
+	maps.Copy(own, data)
+	command := cmp.Or(node[name], h.project["plugin."+name+".default.command"])
+	if shell := cmp.Or(node[name+"-shell"], h.project["plugin."+name+".default.shell"]); shell != "" {
+		return h.process(append(strings.Split(shell, " "), own.expand(command)), data)
+	}
+	args := strings.Split(command, " ")
+	for i := range args {
+		args[i] = own.expand(args[i])
+	}
+	return h.process(args, data)
+}
+
+// onNode runs a command, which is a step's words joined by blanks (ScriptNodeExecutor).
+func (h rundeckHost) onNode(node map[string]string, command string) *exec.Cmd {
+	executor := cmp.Or(node["node-executor"], h.project["service.NodeExecutor.default.provider"])
+	return h.plugin(executor, node, rundeckData{"exec.command": command})
+}
+
+// copy copies a file to a path that does not end in a slash (ScriptFileCopier).
+func (h rundeckHost) copy(node map[string]string, from, to string) *exec.Cmd {
+	data := rundeckData{"file-copy.file": from, "file-copy.filename": filepath.Base(from), "file-copy.destination": to}
+	return h.plugin(cmp.Or(node["file-copier"], h.project["service.FileCopier.default.provider"]), node, data)
+}
+
+// local runs a command step on Rundeck's own host (CommandNodeStepPlugin, LocalNodeExecutor). The line must refer to no data, so
+// whatever looks like a reference is dropped, as an unknown one is.
+func (h rundeckHost) local(line string, options rundeckData) *exec.Cmd {
+	words := burst(line)
+	for i := range words {
+		words[i] = regexp.MustCompile(`\$\{[^\s}]+\}`).ReplaceAllString(words[i], "")
+	}
+	data := rundeckData{"job.execid": "31"}
+	maps.Copy(data, options)
+	return h.process([]string{"/bin/sh", "-c", strings.Join(words, " ")}, data)
+}
+
+// job validates the options of an imported job, adds the defaults, and returns its step (ExecutionService).
+func (h rundeckHost) job(t *testing.T, name string, given map[string]string) *exec.Cmd {
+	type definition struct {
+		Name    string
+		Options []struct {
+			Name, Value                string
+			Values                     []string
+			Required, Enforced, Secure bool
+			Exposed                    bool `yaml:"valueExposed"`
+		}
+		Sequence struct{ Commands []struct{ Exec string } }
+	}
+	var all []definition
+	if err := yaml.Unmarshal([]byte(harness.RunOnHost(t, "cat", filepath.Join(h.dir, "jobs.yaml"))), &all); err != nil {
+		t.Fatal(err)
+	}
+	job := all[slices.IndexFunc(all, func(j definition) bool { return j.Name == name })]
+	options := rundeckData{}
+	for _, o := range job.Options {
+		value, set := given[o.Name]
+		if !set {
+			value, set = o.Value, o.Value != ""
+		}
+		if o.Required && value == "" || o.Enforced && value != "" && !slices.Contains(o.Values, value) {
+			t.Fatalf("Rundeck would refuse the option %s", o.Name)
+		}
+		if set && (!o.Secure || o.Exposed && value != "") {
+			options["option."+o.Name] = value
+		}
+	}
+	return h.local(job.Sequence.Commands[0].Exec, options)
+}

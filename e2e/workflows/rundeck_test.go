@@ -1,0 +1,246 @@
+//go:build machine
+
+package workflows
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+const jobs = `
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: echo}
+spec:
+  description: "Prints ${option.text} and @option.text@"
+  parameters:
+    - {name: text}
+    - {name: Text, default: "no"}
+    - {name: cleared, default: full}
+    - {name: expanded, default: "${DATE:y} "}
+    - {name: force, type: boolean, default: "false"}
+    - {name: password, type: secret}
+    - {name: stored, type: secret, default: rundeck}
+  steps:
+    - name: print
+      machines:
+        names: [app-1]
+        steps:
+          - script: |
+              printf '%%s|' "$PARAM_text" "$PARAM_Text" "$PARAM_cleared" "$PARAM_expanded" "$PARAM_force" >/run/options
+              printf '%%s|' "$PARAM_password" "$PARAM_stored" | sha256sum >/run/secrets
+---
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: slow}
+spec:
+  steps:
+    - name: count
+      machines: {names: [app-1], steps: [{script: "echo begun >>/run/begun; sleep 600"}]}
+---
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: build}
+spec:
+  steps:
+    - name: build
+      rundeck: {url: "%s", job: j, options: {version: "7"}, token: rundeck}
+    - name: use
+      machines: {names: [app-1], steps: [{run: [echo, "got {{ output \"build\" }}"]}]}
+`
+
+// hostile is text that a shell, or a careless splitter, would act on.
+const hostile = "-p a='b' \"c\"  $(id) `id` ${x.y} $HOME; * | > \\ #\n\u00e9"
+
+// checkRundeck installs what `rundeck setup` writes, and starts from it the commands that Rundeck would. No Rundeck server takes part.
+func checkRundeck(t *testing.T, d *harness.Cluster) {
+	job := httptest.NewServer(http.HandlerFunc(answerAsJob))
+	defer job.Close()
+	d.CLI("secret", "set", "rundeck", "--from-file", d.WriteFile("token", "api-token\n"))
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(jobs, job.URL)), "--yes", "--timeout", "10m")
+	h := newRundeckHost(d, "echo", "slow")
+	// The project has shells in its settings, which must not get to see a node's command.
+	h.project["plugin.script-exec.default.shell"], h.project["plugin.script-copy.default.shell"] = "sh -c", "sh -c"
+	node := h.nodes(t)["app-1"]
+
+	t.Run("a node source of type url", h.nodesByURL)
+	t.Run("a command on a machine", func(t *testing.T) {
+		command := `id -un; sudo -n hostname -s | tr a-z A-Z >/tmp/name; cat /tmp/name; echo 'a  b' "$HOME"; exit 7`
+		out, err := h.onNode(node, command).CombinedOutput()
+		if want := "rundeck\nAPP-1\na  b /home/rundeck\n"; string(out) != want || fmt.Sprint(err) != "exit status 7" {
+			t.Errorf("got %q and %v, want %q and exit status 7", out, err, want)
+		}
+	})
+	t.Run("a script on a machine", func(t *testing.T) {
+		const path = "/tmp/1-31-app-1-dispatch-script.tmp.sh"
+		prints(t, h.copy(node, h.file(t, "dispatch1.tmp", "#!/bin/sh\necho \"$1\"\n"), path), "")
+		prints(t, h.onNode(node, "chmod +x "+path), "")
+		prints(t, h.onNode(node, path+" 'a  b'"), "a  b\n")
+		prints(t, h.onNode(node, "rm -f "+path), "")
+	})
+	t.Run("a file and a directory are copied", func(t *testing.T) {
+		file := h.file(t, "it's a; file", hostile)
+		prints(t, h.copy(node, file, "/tmp/new/"+hostile), "")
+		prints(t, h.copy(node, filepath.Dir(file), "/tmp/new dir"), "")
+		if got := d.CLI("exec", "app-1", "--", "cat", "/tmp/new/"+hostile, "/tmp/new dir/it's a; file"); strings.Count(got, "$(id)") != 2 {
+			t.Errorf("the copies hold %q", got)
+		}
+	})
+	t.Run("a job passes its options as they are", h.options)
+	t.Run("a job that is aborted", h.aborted)
+	t.Run("a workflow step that is a job", func(t *testing.T) {
+		if out := d.CLI("workflow", "run", "build"); !strings.Contains(out, "app-1: got built 7") {
+			t.Errorf("it says:\n%s", out)
+		}
+	})
+}
+
+// answerAsJob imitates the API of a Rundeck server with one job.
+func answerAsJob(w http.ResponseWriter, r *http.Request) {
+	answers := map[string]any{
+		"/api/21/execution/7":        map[string]any{"id": 7, "status": "succeeded"},
+		"/api/21/execution/7/output": map[string]any{"entries": []any{map[string]any{"log": "built 7"}}},
+	}
+	answer := answers[r.URL.Path]
+	if r.URL.Path == "/api/21/job/j/run" {
+		var asked struct{ Options map[string]string }
+		if json.NewDecoder(r.Body).Decode(&asked) == nil && asked.Options["version"] == "7" {
+			answer = map[string]any{"id": 7, "status": "running"}
+		}
+	}
+	if answer == nil || r.Header.Get("X-Rundeck-Auth-Token") != "api-token" {
+		w.WriteHeader(http.StatusForbidden)
+	}
+	_ = json.NewEncoder(w).Encode(answer)
+}
+
+// prints runs a command, which must succeed.
+func prints(t *testing.T, cmd *exec.Cmd, want string) {
+	t.Helper()
+	if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
+		t.Errorf("%q: got %q and error %v, want %q", cmd.Args, out, err, want)
+	}
+}
+
+func (h rundeckHost) options(t *testing.T) {
+	step := h.job(t, "echo", map[string]string{"text": hostile, "cleared": "", "force": "true", "password": "pass" + hostile})
+	if out, err := step.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	sum := func(s string) string { return fmt.Sprintf("%x  -\n", sha256.Sum256([]byte(s))) }
+	want := sum(hostile+"|no||${DATE:y} |true|") + sum("pass"+hostile+"|api-token\n|")
+	if got := h.CLI("exec", "app-1", "--", "sh", "-c", "sha256sum </run/options; cat /run/secrets"); got != want {
+		t.Errorf("got\n%swant\n%sof the options %q", got, want, h.CLI("exec", "app-1", "--", "cat", "/run/options"))
+	}
+}
+
+func (h rundeckHost) nodesByURL(t *testing.T) {
+	token := strings.TrimSpace(h.CLI("token", "create", "rundeck-nodes", "--user", "rundeck", "--role", "viewer"))
+	if strings.Trim(token, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._~-") != "" {
+		t.Error("the token does not fit into an address")
+	}
+	ca, err := os.ReadFile(filepath.Join(h.dir, "ca.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
+	get := func(format, tag string) (*http.Response, string) {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+			"https://rundeck:"+token+"@"+h.APIAddress(1)+"/rundeck/nodes?format="+format, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("If-None-Match", tag)
+		resp, err := client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp, string(body)
+	}
+	for format, want := range map[string]string{"json": `"username":"rundeck"`, "yaml": `"nodename":"app-1"`,
+		"xml": `<node description="machine of pool app"`} {
+		// The machine that the previous test retired may leave the list between the two requests.
+		h.Eventually("the unchanged list is not sent again as "+format, time.Minute, func() error {
+			first, body := get(format, "")
+			if first.StatusCode != http.StatusOK || !strings.Contains(body, want) {
+				t.Fatalf("%s: %s\n%s", format, first.Status, body)
+			}
+			if second, _ := get(format, first.Header.Get("ETag")); second.StatusCode != http.StatusNotModified {
+				return errors.New(second.Status)
+			}
+			return nil
+		})
+	}
+}
+
+// aborted signals a job's step as Rundeck does. A step with a key is first killed, as by a crash, and started again.
+func (h rundeckHost) aborted(t *testing.T) {
+	start := func(cmd *exec.Cmd, run string) *bufio.Reader {
+		out, err := cmd.StdoutPipe()
+		if err == nil {
+			err = cmd.Start()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines := bufio.NewReader(out)
+		if line, err := lines.ReadString('\n'); line != "RUNDECK:DATA:run="+run+"\n" {
+			t.Errorf("it begins with %q %v", line, err)
+		}
+		return lines
+	}
+	abort := func(step *exec.Cmd, lines *bufio.Reader, run string) {
+		// Rundeck would signal descendants first, but the step must have none: it waits only for this process.
+		if err := step.Process.Signal(syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
+		rest, _ := io.ReadAll(lines)
+		if err := step.Wait(); fmt.Sprint(err) != "exit status 3" {
+			t.Errorf("it ended with %v:\n%s", err, rest)
+		}
+		h.WaitForRunOutput(run, "run "+run+" is cancelled")
+	}
+	step := h.job(t, "slow", nil)
+	lines := start(step, "slow-1")
+	h.Eventually("the machine is at work", time.Minute, func() error {
+		_, err := h.TryCLI("exec", "app-1", "--", "test", "-e", "/run/begun")
+		return err
+	})
+	abort(step, lines, "slow-1")
+	if got := h.CLI("exec", "app-1", "--", "sh", "-c", "cat /run/begun; pgrep -fx 'sleep 600' || true"); got != "begun\n" {
+		t.Errorf("on the machine: %q", got)
+	}
+
+	keyed := "exec " + h.dir + `/cli workflow run slow --key "rundeck-$RD_JOB_EXECID" --follow --cancel-on-signal`
+	lost, again := h.local(keyed, nil), h.local(keyed, nil)
+	start(lost, "slow-2")
+	if err := lost.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	_ = lost.Wait()
+	abort(again, start(again, "slow-2"), "slow-2")
+}

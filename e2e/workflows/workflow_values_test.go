@@ -1,0 +1,35 @@
+//go:build machine
+
+package workflows
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+)
+
+// greeting gives the pool app a file in which a parameter stands next to the pool's own template.
+var greeting = `
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: greeting}
+spec:
+  parameters: [{name: motd}]
+  steps:
+    - name: apply
+      apply: |` + strings.ReplaceAll(operated+`    - path: /etc/greeting
+      template: |
+        {{ .Machine.Name }} {{ .Params.motd }}`, "\n", "\n        ")
+
+func checkValuesStayValues(t *testing.T, d *harness.Cluster) {
+	for _, service := range []string{"--version", "nothing*"} {
+		out, err := d.TryCLI("workflow", "run", "rolling-restart", "-p", "pool=app", "-p", "service="+service)
+		if err == nil || !strings.Contains(out+err.Error(), "must be the name of one unit") {
+			t.Errorf("service=%s: got %v, want a refusal:\n%s", service, err, out)
+		}
+	}
+	d.CLI("apply", "-f", d.WriteManifest(greeting), "--yes")
+	d.CLI("workflow", "run", "greeting", "-p", "motd=a # b\n  users: {{ secret \"x\" }}")
+	expectAppsPrint(d, "cat /etc/greeting", `app-1 a # b users: {{ secret "x" }}`, `app-2 a # b users: {{ secret "x" }}`)
+}
