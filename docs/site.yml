@@ -1,4 +1,4 @@
-# Zensical's settings for the manual's site, which `make manual` builds.
+# Zensical's settings for the manual's site, which `make manual` builds. tools/manual appends the key "plugins", with the redirects.
 site_name: Provisionr
 use_directory_urls: false
 extra_css: [site.css]
@@ -11,7 +11,7 @@ theme:
 validation:
   invalid_links: true
   invalid_link_anchors: true
-# Only what GitHub renders too.
+# Enable only syntax that GitHub also renders, because the pages are read in both places.
 markdown_extensions:
   - tables
   - toc: {permalink: true}

@@ -19,7 +19,8 @@ var (
 	punctuation  = regexp.MustCompile(`[^\w -]`)
 )
 
-// filesEndingIn returns the repository's files with one of the suffixes. It does not ask git, which an archive lacks.
+// filesEndingIn returns the repository's files with one of the suffixes. It walks the directory instead of running git, so that
+// the tests also work in an unpacked source archive.
 func filesEndingIn(t *testing.T, suffixes ...string) (files []string) {
 	ignored := []string{".git", ".demo", "bin", "dist", "node_modules", "provisionr-dev"}
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
@@ -42,7 +43,8 @@ func filesEndingIn(t *testing.T, suffixes ...string) (files []string) {
 // TestDocsLinksResolve checks that the files, images, headings and source paths that the docs refer to exist.
 func TestDocsLinksResolve(t *testing.T) {
 	t.Chdir("../../..")
-	pages, anchors := filesEndingIn(t, ".md"), map[string][]string{}
+	pages := filesEndingIn(t, ".md")
+	anchors := map[string][]string{}
 	for _, page := range pages {
 		anchors[page] = anchorsOf(readPage(t, page))
 	}
@@ -72,11 +74,12 @@ func TestDocsCiteTestsThatExist(t *testing.T) {
 	}
 }
 
+// checkReferences reports the broken source paths and relative links of a page. anchors maps every page to the anchors of its headings.
 func checkReferences(t *testing.T, page string, anchors map[string][]string) {
 	text := readPage(t, page)
 	for _, m := range sourcePath.FindAllStringSubmatch(text, -1) {
 		if _, err := os.Stat(m[1]); err != nil {
-			t.Errorf("%s: %v", page, err)
+			t.Errorf("%s names a source path that does not exist: %v", page, err)
 		}
 	}
 	for _, m := range relativeLink.FindAllStringSubmatch(text, -1) {
@@ -85,15 +88,16 @@ func checkReferences(t *testing.T, page string, anchors map[string][]string) {
 			target = filepath.Join(filepath.Dir(page), m[1])
 		}
 		if _, err := os.Stat(target); err != nil {
-			t.Errorf("%s: %v", page, err)
+			t.Errorf("%s has a broken link: %v", page, err)
 		} else if anchor != "" && !slices.Contains(anchors[target], anchor) {
 			t.Errorf("%s: %s has no heading #%s", page, target, anchor)
 		}
 	}
 }
 
+// anchorsOf returns the anchors that GitHub gives to the headings of a page: "## To 0.3.0" becomes "to-030".
 func anchorsOf(text string) (anchors []string) {
-	text = codeBlock.ReplaceAllString(text, "") // A comment in a shell example is no heading.
+	text = codeBlock.ReplaceAllString(text, "") // A comment in a shell example is not a heading.
 	for _, m := range heading.FindAllStringSubmatch(strings.ToLower(text), -1) {
 		anchors = append(anchors, strings.ReplaceAll(punctuation.ReplaceAllString(m[1], ""), " ", "-"))
 	}

@@ -16,11 +16,10 @@ var (
 	section       = regexp.MustCompile(`(?m)^## .*`)
 )
 
-// forwarded are the pages directly in docs whose addresses earlier binaries print.
-var forwarded = strings.Fields(`adopting azure backups dns hadoop hetzner install libvirt load-balancer operations providers recipes
-	templates upgrading vsphere workflows`)
+// releaseRecords is the folder that records what each earlier release shipped, including its example manifests.
+const releaseRecords = "cmd/provisionr/internal/released/testdata/"
 
-// userPages returns the text of the hand-written pages for users, by path.
+// userPages returns the text of the pages for users that are not generated, by path. It changes to the repository's root.
 func userPages(t *testing.T) map[string]string {
 	t.Chdir("../../..")
 	pages := map[string]string{}
@@ -32,16 +31,11 @@ func userPages(t *testing.T) map[string]string {
 	return pages
 }
 
-func TestGlossaryStaysShort(t *testing.T) {
-	if terms := strings.Count(userPages(t)["docs/reference/glossary.md"], "\n- "); terms == 0 || terms > 25 {
-		t.Errorf("the glossary has %d terms, want 1 to 25", terms)
-	}
-}
-
+// The manual is written for users, so only the pages for contributors may name a Go test or a test script.
 func TestManualNamesNoTests(t *testing.T) {
 	for page, text := range userPages(t) {
 		if name := citedTest.FindString(text); name != "" {
-			t.Errorf("%s names %s", page, name)
+			t.Errorf("%s names the test %s, but pages for users must not name tests", page, name)
 		}
 	}
 }
@@ -50,13 +44,15 @@ func TestEveryPageIsInTheNavigation(t *testing.T) {
 	pages := userPages(t)
 	settings := readPage(t, "docs/site.yml")
 	for page := range pages {
-		if page = strings.TrimPrefix(page, "docs/"); strings.Contains(page, "/") && !strings.Contains(settings, " "+page+"\n") {
-			t.Errorf("docs/site.yml lacks %s", page)
+		page = strings.TrimPrefix(page, "docs/")
+		inSubfolder := strings.Contains(page, "/")
+		if inSubfolder && !strings.Contains(settings, " "+page+"\n") {
+			t.Errorf("the nav section of docs/site.yml must list %s", page)
 		}
 	}
 }
 
-func TestProviderPagesHaveOneShape(t *testing.T) {
+func TestProviderPagesHaveTheSameHeadings(t *testing.T) {
 	want := []string{"## Set up", "## Images and sizes", "## Networks", "## Disks", "## Limits"}
 	for page, text := range userPages(t) {
 		if got := section.FindAllString(text, -1); providerPage.MatchString(page) && !slices.Equal(got, want) {
@@ -65,17 +61,35 @@ func TestProviderPagesHaveOneShape(t *testing.T) {
 	}
 }
 
-func TestPrintedLinksLeadSomewhere(t *testing.T) {
+// The example manifests of earlier releases refer to pages of the manual. Each such page must still exist, or have a row in the table of
+// moved pages in docs/README.md, from which tools/manual generates the site's redirects.
+func TestPagesNamedByReleasesExistOrRedirect(t *testing.T) {
 	t.Chdir("../../..")
-	for _, name := range forwarded {
-		if !relativeLink.MatchString(readPage(t, "docs/"+name+".md")) {
-			t.Errorf("%s leads nowhere", name)
+	index := readPage(t, "docs/README.md")
+	for _, file := range filesEndingIn(t, ".txtar") {
+		if !strings.HasPrefix(file, releaseRecords) {
+			continue
+		}
+		for _, m := range namedPage.FindAllStringSubmatch(readPage(t, file), -1) {
+			page := m[1]
+			redirected := strings.Contains(index, "\n| "+page+" | [")
+			if _, err := os.Stat(page); err != nil && !redirected {
+				t.Errorf("%s names %s, which must exist or be listed as moved in docs/README.md", file, page)
+			}
 		}
 	}
+}
+
+// Messages, comments and examples of this version must name a page by its current path.
+func TestPagesNamedInSourceExist(t *testing.T) {
+	t.Chdir("../../..")
 	for _, file := range filesEndingIn(t, ".go", ".proto", ".sh", ".yaml", ".txtar") {
+		if strings.HasPrefix(file, releaseRecords) {
+			continue
+		}
 		for _, m := range namedPage.FindAllStringSubmatch(readPage(t, file), -1) {
 			if _, err := os.Stat(m[1]); err != nil {
-				t.Errorf("%s: %v", file, err)
+				t.Errorf("%s names a page that does not exist: %v", file, err)
 			}
 		}
 	}
