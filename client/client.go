@@ -1,10 +1,13 @@
 // Package client connects Go programs to a Provisionr cluster. The provisionr command and the OpenTofu provider use it.
 //
-// A [Client] offers the API's gRPC services. It talks to the first server that accepts a connection, and repeats a call on the
-// next one if that server dies or has lost its leader. A write that can take an idempotency key gets one, so it happens once.
-// The others issue credentials or administer servers; repeating one can, for example, leave an unused token.
+// Get a [Config] from [LoadConfig] or fill one in, and pass it to [Connect]. The resulting [Client] has a field for each of the API's
+// main gRPC services. It uses the first server that accepts a connection, and retries a call on the next server if that server dies or
+// has lost its leader.
 //
-// Errors are gRPC status errors: test them with status.Code, and show [Hint] to the user.
+// The client adds an idempotency key to every write request that supports one, so a retried write takes effect only once. The writes
+// that issue credentials or administer servers have no such key. Retrying them can, for example, leave an unused token behind.
+//
+// Errors are gRPC status errors. Test them with status.Code, and call [Hint] to get advice for the user.
 package client
 
 import (
@@ -21,13 +24,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Config says where a cluster is and who is calling.
+// Config contains the addresses of a cluster's servers and the caller's credentials.
 type Config struct {
-	// Servers are HOST:PORT addresses, in order of preference. One is required.
+	// Servers are HOST:PORT addresses, in order of preference. At least one is required.
 	Servers []string
-	// CA holds the cluster's CA certificates in PEM. It is required. Servers are verified by it, and not by host name.
+	// CA contains the cluster's CA certificates in PEM. It is required. Servers are verified against this CA, not by host name.
 	CA []byte
-	// Cluster is the ID that the servers must prove. Default: any cluster of the CA.
+	// Cluster is the cluster ID that the servers' certificates must contain. By default, any cluster that the CA has signed for is
+	// accepted.
 	Cluster string
 	// Certificate is a user's client certificate. Default: none.
 	Certificate *tls.Certificate
@@ -37,8 +41,8 @@ type Config struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-" yaml:"-"`
 }
 
-// LoadConfig returns the settings that the provisionr command uses for a context, or for the current one if name is empty. It
-// follows PROVISIONR_CONFIG, PROVISIONR_CONTEXT and PROVISIONR_TOKEN.
+// LoadConfig returns the connection settings that the provisionr command has saved for the named context, or for the current context if
+// name is empty. It honours the environment variables PROVISIONR_CONFIG, PROVISIONR_CONTEXT and PROVISIONR_TOKEN.
 func LoadConfig(name string) (Config, error) {
 	c, err := contexts.Choose(name)
 	if err != nil {
@@ -48,9 +52,9 @@ func LoadConfig(name string) (Config, error) {
 	return Config(connection), err
 }
 
-// Client is safe for concurrent use.
+// Client gives access to the gRPC services of one cluster. Create it with [Connect]. It is safe for concurrent use.
 type Client struct {
-	// Conn serves any generated gRPC client, and must be closed.
+	// Conn is the underlying connection. It can be passed to any generated gRPC client. The caller must close it.
 	*Conn
 
 	Access    provisionrv1.AccessServiceClient
@@ -67,9 +71,12 @@ type Client struct {
 	Workflows provisionrv1.WorkflowServiceClient
 }
 
-// Connect returns a client, which connects at its first call. Go cannot tell an omitted size from 0, so its Apply fails rather than
-// empty a pool, unless the context is from [AllowEmpty]. Nor does an empty list lift a restriction without [AllowUnrestricted].
-// Servers before version 0.5.0 do not check this.
+// Connect returns a client for the cluster. No connection is opened until the first call.
+//
+// In a Go struct, a forgotten field looks the same as 0 or an empty list, so the client's Manifests.Apply guards against two mistakes.
+// It refuses to shrink a pool to size 0 unless the context comes from [AllowEmpty]. It also refuses to remove a restriction such as
+// sshFrom by leaving its list empty, unless the context comes from [AllowUnrestricted]. Servers before version 0.5.0 make neither
+// check.
 func Connect(config Config) (*Client, error) {
 	c, err := New(config)
 	if err != nil {
@@ -79,7 +86,8 @@ func Connect(config Config) (*Client, error) {
 	return c, nil
 }
 
-// New is like [Connect], but its Apply takes an omitted size for 0 and deletes the pool's machines, and takes an empty sshFrom for any.
+// New is like [Connect], but without its safety checks. Apply treats an omitted size as 0, which deletes the pool's machines, and
+// treats an empty sshFrom as allowing any source.
 //
 // Deprecated: Use [Connect], with [AllowEmpty] where you mean a size of 0.
 func New(config Config) (*Client, error) {
@@ -104,8 +112,8 @@ func New(config Config) (*Client, error) {
 	}, nil
 }
 
-// ParseManifest reads and validates the YAML documents of a manifest. The file name appears in errors. It reads no
-// other file, and so refuses an entry of files that has a source.
+// ParseManifest parses and validates the YAML documents in data. The file name is used in error messages. ParseManifest does not read
+// from disk, so it rejects a "files" entry that takes its content from a "source" file.
 func ParseManifest(file string, data []byte) ([]*provisionrv1.Object, error) {
 	return spec.Parse(file, data)
 }
@@ -125,11 +133,11 @@ func AllowEmpty(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "allow-empty", "true")
 }
 
-// AllowUnrestricted returns a context in which Apply may lift a pool's restriction by leaving its list empty: sshFrom, egress, providers,
-// a rollout's windows or their days.
+// AllowUnrestricted returns a context in which Apply may remove a restriction from a pool by leaving a list empty. This applies to
+// sshFrom, egress, providers, a rollout's windows, and the days of a window.
 func AllowUnrestricted(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "allow-unrestricted", "true")
 }
 
-// Hint returns what a person can do about an error, or "".
+// Hint returns the advice for the user that err carries, or "" if there is none.
 func Hint(err error) string { return errs.HintOf(errs.FromRPC(err)) }

@@ -26,7 +26,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// connect returns a client of one server for each handler. A nil handler is a server that hangs before the TLS handshake.
+// connect starts one fake server per handler and returns a client for them. A nil handler gives a server that hangs before the TLS
+// handshake.
 func connect(t *testing.T, handlers ...grpc.StreamHandler) *Client {
 	authority, key := must(pki.NewAuthority("c-test", time.Now())), must(pki.NewKey())
 	leaf := must(authority.Issue(pki.Leaf{ID: pki.ID{Cluster: "c-test", Kind: pki.Server, Name: "a"}, Key: &key.PublicKey, TTL: time.Hour}, time.Now()))
@@ -49,8 +50,9 @@ func connect(t *testing.T, handlers ...grpc.StreamHandler) *Client {
 
 var errNoLeader = errs.New(errs.Unavailable, "no leader")
 
-// scaler reports the idempotency key of each request, and answers with the next of the results.
-func scaler(keys chan<- string, results ...error) grpc.StreamHandler {
+// fakeScalePool returns a fake ScalePool handler. It sends each request's idempotency key to keys and responds with the next entry of results,
+// where nil means success. The last entry repeats.
+func fakeScalePool(keys chan<- string, results ...error) grpc.StreamHandler {
 	return func(_ any, stream grpc.ServerStream) error {
 		var req provisionrv1.ScalePoolRequest
 		if stream.RecvMsg(&req) != nil || !slices.Contains(metadata.ValueFromIncomingContext(stream.Context(), "authorization"), "Bearer secret") {
@@ -66,8 +68,8 @@ func scaler(keys chan<- string, results ...error) grpc.StreamHandler {
 
 func TestCallPassesOverHungAndIsolatedServers(t *testing.T) {
 	keys := make(chan string, minAttempts)
-	for _, broken := range []grpc.StreamHandler{nil, scaler(keys, errNoLeader)} {
-		c := connect(t, broken, scaler(make(chan string, 1), nil))
+	for _, broken := range []grpc.StreamHandler{nil, fakeScalePool(keys, errNoLeader)} {
+		c := connect(t, broken, fakeScalePool(make(chan string, 1), nil))
 		if _, err := c.Pools.ScalePool(t.Context(), &provisionrv1.ScalePoolRequest{}); err != nil {
 			t.Error(err)
 		}
@@ -76,18 +78,18 @@ func TestCallPassesOverHungAndIsolatedServers(t *testing.T) {
 
 func TestRepeatedWriteKeepsItsKey(t *testing.T) {
 	keys, req := make(chan string, minAttempts), &provisionrv1.ScalePoolRequest{}
-	c := connect(t, scaler(keys, errNoLeader, nil))
+	c := connect(t, fakeScalePool(keys, errNoLeader, nil))
 	must(c.Pools.ScalePool(t.Context(), req))
 	must(c.Pools.ScalePool(t.Context(), req))
 	if first, again, next := <-keys, <-keys, <-keys; first != again || first == next {
-		t.Errorf("keys: %q, repeated as %q, then %q for another call", first, again, next)
+		t.Errorf("keys: %q, repeated as %q, then %q for another call; want only the first two to be equal", first, again, next)
 	}
 }
 
 func TestRefusalIsNotRepeated(t *testing.T) {
-	c := connect(t, scaler(make(chan string, minAttempts), errs.New(errs.Denied, "no").WithHint("ask"), nil))
+	c := connect(t, fakeScalePool(make(chan string, minAttempts), errs.New(errs.Denied, "no").WithHint("ask"), nil))
 	if _, err := c.Pools.ScalePool(t.Context(), &provisionrv1.ScalePoolRequest{}); status.Code(err) != codes.PermissionDenied || Hint(err) != "ask" {
-		t.Errorf("got %v with the hint %q", err, Hint(err))
+		t.Errorf("got %v with the hint %q, want PermissionDenied with the hint ask", err, Hint(err))
 	}
 }
 
@@ -96,6 +98,7 @@ func TestWatchResumesOrStartsOver(t *testing.T) {
 	put := &provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Put{Put: &provisionrv1.Object{}}}
 	bookmark := &provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Bookmark{Bookmark: &provisionrv1.Version{Index: 7}}}
 	relist := &provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Relist{Relist: true}}
+	// The server sends these four streams in order and breaks each one. It records the index from which the client asked to resume.
 	streams, indexes := []responses{{put}, {put, bookmark}, {relist}, {bookmark}}, make(chan uint64, 4)
 	c := connect(t, func(_ any, stream grpc.ServerStream) error {
 		var req provisionrv1.WatchRequest
@@ -106,6 +109,7 @@ func TestWatchResumesOrStartsOver(t *testing.T) {
 		}
 		return errs.New(errs.Canceled, "stopping")
 	})
+	// The client inserts the first relist itself, because the first stream broke before a bookmark.
 	want := responses{put, relist, put, bookmark, relist, bookmark}
 	for r, err := range c.Watch(t.Context(), nil) {
 		if !proto.Equal(r, want[0]) {
@@ -116,6 +120,6 @@ func TestWatchResumesOrStartsOver(t *testing.T) {
 		}
 	}
 	if got := []uint64{<-indexes, <-indexes, <-indexes, <-indexes}; !slices.Equal(got, []uint64{0, 0, 7, 0}) {
-		t.Errorf("the streams started at %v", got)
+		t.Errorf("the streams started at indexes %v, want [0 0 7 0]", got)
 	}
 }

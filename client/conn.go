@@ -34,21 +34,24 @@ import (
 )
 
 const (
-	// maxMessage bounds a response: the proofs of 10,000 machines take 60 MiB and more, depending on their checks.
+	// maxMessage is the size limit of a response in bytes. The proofs of 10,000 machines take 60 MiB or more, depending on their
+	// checks.
 	maxMessage = 256 << 20
-	// A call is tried minAttempts times, or once per channel if there are more. The pauses add up to an election.
+	// A call is tried minAttempts times, or once per channel if there are more channels. The backoffs between the attempts add up to
+	// enough time for a leader election.
 	minAttempts  = 5
 	firstBackoff = 200 * time.Millisecond
 	maxBackoff   = 2 * time.Second
 )
 
-// Conn is a grpc.ClientConnInterface to all servers of a cluster.
+// Conn is a grpc.ClientConnInterface that fails over between the servers of a cluster.
 type Conn struct {
-	// Within a channel, gRPC skips servers that refuse the connection. The first channel has all servers. Each other channel omits one, to
-	// avoid a server that accepts connections but cannot serve. Channels connect when first used.
-	channels []*grpc.ClientConn
-	current  atomic.Int32
-	calls    atomic.Int32
+	// channels are gRPC channels to different subsets of the servers. The first has all servers, and each further channel omits one:
+	// for servers A, B and C, the subsets are ABC, BC, CA and AB. Within a channel, gRPC skips servers that refuse the connection.
+	// Switching channels avoids a server that accepts connections but cannot serve. Channels connect when first used.
+	channels    []*grpc.ClientConn
+	current     atomic.Int32 // index of the channel in use
+	activeCalls atomic.Int32
 	// refuseEmpty asks the servers to refuse an Apply that needs [AllowEmpty] or [AllowUnrestricted] and lacks it.
 	refuseEmpty bool
 }
@@ -105,7 +108,7 @@ func dialOptions(config Config) ([]grpc.DialOption, error) {
 	}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(credentials.NewTLS(transport)),
-		grpc.WithDefaultServiceConfig(streamRetries()),
+		grpc.WithDefaultServiceConfig(streamRetryConfig()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 	}
@@ -118,8 +121,8 @@ func dialOptions(config Config) ([]grpc.DialOption, error) {
 	return options, nil
 }
 
-// streamRetries is the service config with which gRPC repeats a stream that failed before it began.
-func streamRetries() string {
+// streamRetryConfig returns a gRPC service config, in JSON, that retries streaming calls that fail with UNAVAILABLE before they begin.
+func streamRetryConfig() string {
 	var streams []map[string]any
 	services := provisionrv1.File_provisionr_v1_services_proto.Services()
 	for i := range services.Len() {
@@ -143,10 +146,10 @@ func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]strin
 
 func (b bearer) RequireTransportSecurity() bool { return true }
 
-// Invoke makes a call, and repeats it on other servers while they are unavailable.
+// Invoke makes a unary call. If the call fails with codes.Unavailable, Invoke retries it on other servers a limited number of times.
 func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options ...grpc.CallOption) error {
-	c.calls.Add(1)
-	defer c.calls.Add(-1)
+	c.activeCalls.Add(1)
+	defer c.activeCalls.Add(-1)
 	if m, ok := req.(proto.Message); ok {
 		req = withIdempotencyKey(m)
 	}
@@ -154,7 +157,7 @@ func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options
 		ctx = metadata.AppendToOutgoingContext(ctx, "allow-empty", "false", "allow-unrestricted", "false")
 	}
 	// An error from a server is more useful than a failure to reach another one.
-	var answered error
+	var lastServerErr error
 	for attempt := 1; ; attempt++ {
 		var server peer.Peer
 		used := c.current.Load()
@@ -163,10 +166,10 @@ func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options
 			return errs.FromRPC(err)
 		}
 		if server.Addr != nil {
-			answered = err
+			lastServerErr = err
 		}
 		if attempt == max(minAttempts, len(c.channels)) {
-			return errs.FromRPC(cmp.Or(answered, err))
+			return errs.FromRPC(cmp.Or(lastServerErr, err))
 		}
 		if err := c.failOver(ctx, used, attempt); err != nil {
 			return err
@@ -174,21 +177,23 @@ func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options
 	}
 }
 
-// NewStream starts a stream. One that breaks after it began is not repeated, except by [Client.Watch].
+// NewStream starts a streaming call. A stream that breaks after it has begun is not retried. Use [Client.Watch] for a watch that
+// resumes.
 func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	channel := c.channels[c.current.Load()]
 	if channel.GetState() != connectivity.Ready {
 		channel = c.channels[0]
 	}
-	c.calls.Add(1)
-	ended := grpc.OnFinish(func(error) { c.calls.Add(-1) })
+	c.activeCalls.Add(1)
+	ended := grpc.OnFinish(func(error) { c.activeCalls.Add(-1) })
 	return channel.NewStream(ctx, desc, method, append(slices.Clip(options), ended)...)
 }
 
 // Busy reports whether a call or a stream is in progress.
-func (c *Conn) Busy() bool { return c.calls.Load() > 0 }
+func (c *Conn) Busy() bool { return c.activeCalls.Load() > 0 }
 
-// failOver leaves a channel that failed, unless another call already has, and pauses before the next attempt.
+// failOver switches from the failed channel to the next, unless a concurrent call has already switched. It then sleeps with exponential
+// backoff, and returns an error only if ctx ends first.
 func (c *Conn) failOver(ctx context.Context, from int32, failures int) error {
 	c.current.CompareAndSwap(from, (from+1)%int32(len(c.channels)))
 	select {
@@ -207,7 +212,8 @@ func (c *Conn) Close() (err error) {
 	return err
 }
 
-// withIdempotencyKey returns a copy of a request with a new key, if it can have one and has none.
+// withIdempotencyKey returns a copy of req with a new idempotency key. It returns req itself if the request is a dry run, has no field
+// for a key, or already has a key.
 func withIdempotencyKey(req proto.Message) proto.Message {
 	if r, ok := req.(interface{ GetDryRun() bool }); ok && r.GetDryRun() {
 		return req

@@ -85,12 +85,12 @@ func ExampleClient_Wait() {
 	if _, err := c.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: "web", Size: 3}); err != nil {
 		log.Fatal(err)
 	}
-	verdict, err := c.Wait(ctx, &provisionrv1.WaitRequest{Pool: "web", Timeout: durationpb.New(2 * time.Hour)})
+	resp, err := c.Wait(ctx, &provisionrv1.WaitRequest{Pool: "web", Timeout: durationpb.New(2 * time.Hour)})
 	if err != nil {
 		log.Fatal(err)
 	}
-	if verdict.Result != provisionrv1.WaitResult_WAIT_RESULT_REACHED {
-		log.Fatal(verdict.Message)
+	if resp.Result != provisionrv1.WaitResult_WAIT_RESULT_REACHED {
+		log.Fatal(resp.Message)
 	}
 }
 

@@ -14,44 +14,50 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxWaitCall bounds one call of a longer wait, so that no proxy takes the connection for idle.
+// maxWaitCall limits each Pools.Wait call within a longer wait, so that proxies do not close the connection as idle.
 const maxWaitCall = 30 * time.Second
 
-// Wait returns when a change to a pool is done, when it cannot be done, or when the request's timeout has passed. None of these is an
-// error, so check the result: only WAIT_RESULT_REACHED is a success.
+// Wait blocks until a change to a pool is complete, the change can no longer complete, or the request's timeout expires. None of these
+// is an error, so check the response's Result: only WAIT_RESULT_REACHED means success.
 //
-// Unlike Pools.Wait, it takes a timeout of any length, and without one it waits until ctx ends. A timeout of 0 returns the present
-// verdict. It continues on another server if one fails, and reports an outage only if that outlasts the timeout. With servers before
-// version 0.5.0, it always waits for the condition Settled, and the response has no conditions.
+// Unlike Pools.Wait, it accepts a timeout of any length. With no timeout it waits until ctx ends, and with a timeout of 0 it returns
+// the current result immediately. If a server fails, Wait continues on another server. It returns an error for an outage only if the
+// outage outlasts the timeout.
+//
+// With servers before version 0.5.0, Wait always waits for the condition Settled, and the response has no conditions.
 func (c *Client) Wait(ctx context.Context, req *provisionrv1.WaitRequest) (*provisionrv1.WaitResponse, error) {
 	began, limit := time.Now(), time.Duration(math.MaxInt64)
 	if req.GetTimeout() != nil {
 		limit = req.GetTimeout().AsDuration()
 	}
-	// The first call returns at once. It tells which pool and generation are meant, so that another server waits for the same ones.
+	// The first call has no timeout, so the server responds immediately. Later calls repeat the pool UID and generation from that
+	// response, so that they wait for the same change even on another server.
 	next := &provisionrv1.WaitRequest{}
 	proto.Merge(next, req)
 	next.Timeout = nil
 	for failures := 0; ; {
-		used := c.current.Load()
-		verdict, err := c.Pools.Wait(ctx, next)
+		channelIndex := c.current.Load()
+		resp, err := c.Pools.Wait(ctx, next)
 		if errs.Is(err, errs.Unsupported) {
-			verdict, err = c.waitOnOlderServer(ctx, next)
+			resp, err = c.waitOnOlderServer(ctx, next)
 		}
 		left := limit - time.Since(began)
+		finished := err == nil && resp.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT
 		switch {
-		case left <= 0, err == nil && verdict.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT:
-			return verdict, err
+		case finished, left <= 0:
+			return resp, err
 		case err == nil:
-			next.Uid, next.Generation, next.Started = verdict.GetUid(), verdict.GetGeneration(), verdict.GetStarted()
-			next.Timeout, failures = durationpb.New(min(left, maxWaitCall)), 0
+			next.Uid, next.Generation, next.Started = resp.GetUid(), resp.GetGeneration(), resp.GetStarted()
+			next.Timeout = durationpb.New(min(left, maxWaitCall))
+			failures = 0
 		case ctx.Err() != nil:
 			return nil, errs.FromRPC(status.FromContextError(ctx.Err()).Err())
-		case !interrupted(err) && !errs.Is(err, errs.Timeout), c.channels[used].GetState() == connectivity.Shutdown:
+		case !isInterruption(err) && !errs.Is(err, errs.Timeout), c.channels[channelIndex].GetState() == connectivity.Shutdown:
 			return nil, err
 		default:
-			next.Timeout, failures = nil, failures+1
-			if err := c.failOver(ctx, used, failures); err != nil {
+			next.Timeout = nil
+			failures++
+			if err := c.failOver(ctx, channelIndex, failures); err != nil {
 				return nil, errs.FromRPC(err)
 			}
 		}

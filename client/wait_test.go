@@ -20,6 +20,7 @@ const (
 )
 
 func TestWaitContinuesWithTheSameChangeOnAnotherServer(t *testing.T) {
+	// The first server answers the initial call, which identifies the change, and fails all later calls.
 	stopping := func(_ any, stream grpc.ServerStream) error {
 		var req provisionrv1.WaitRequest
 		if _ = stream.RecvMsg(&req); req.Timeout != nil || req.Uid != "" {
@@ -27,6 +28,7 @@ func TestWaitContinuesWithTheSameChangeOnAnotherServer(t *testing.T) {
 		}
 		return stream.SendMsg(&provisionrv1.WaitResponse{Result: timedOut, Uid: "u", Generation: 7})
 	}
+	// The second server echoes the UID and generation that the client asks for.
 	healthy := func(_ any, stream grpc.ServerStream) error {
 		var req provisionrv1.WaitRequest
 		_ = stream.RecvMsg(&req)
@@ -40,7 +42,7 @@ func TestWaitContinuesWithTheSameChangeOnAnotherServer(t *testing.T) {
 	}
 }
 
-// olderServer answers for a pool that it calls ready, and lacks the method Wait.
+// olderServer is a fake server that does not implement Pools.Wait. It serves one pool, its rollout and its only machine.
 type olderServer struct {
 	pool    *provisionrv1.Pool
 	rollout *provisionrv1.RolloutStatus
@@ -61,6 +63,7 @@ func (s olderServer) serve(_ any, stream grpc.ServerStream) error {
 	return errs.New(errs.Unsupported, "unknown method")
 }
 
+// An older server can report a pool as "ready" while a change is unfinished, so Wait must also check the rollout and the machines.
 func TestWaitDistrustsAnOlderServersReadyPool(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(olderServer)
@@ -97,7 +100,7 @@ func TestWaitOutlastsAMachineThatIsStillStarting(t *testing.T) {
 		{Machine: "web-2", State: "failing"},
 	}}
 	minutes := 0
-	for minutes < 60 && !stalled(r, begin, begin.Add(time.Duration(minutes)*time.Minute)) {
+	for minutes < 60 && !isStalled(r, begin, begin.Add(time.Duration(minutes)*time.Minute)) {
 		minutes++
 	}
 	if minutes != 20 {

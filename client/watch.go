@@ -15,10 +15,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Watch yields the selected objects, a bookmark, and then every change, until ctx ends or an error is yielded.
+// Watch yields the objects that req selects, then a bookmark, and then every change, until ctx ends or an error is yielded. A bookmark
+// is a response that marks a position from which the watch can resume.
 //
-// Once it has begun, it outlasts any outage: it resumes from its last bookmark on another server, and may repeat a change. If it
-// cannot resume, it yields a relist: forget all objects, because those that exist are sent again.
+// After its first response, the watch survives any outage. It resumes from the last bookmark on another server, so a change may be
+// yielded twice. If it cannot resume, it yields a response with Relist set. The caller must then discard all objects it has received,
+// because the existing objects are sent again.
 func (c *Client) Watch(ctx context.Context, req *provisionrv1.WatchRequest) iter.Seq2[*provisionrv1.WatchResponse, error] {
 	return func(yield func(*provisionrv1.WatchResponse, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -32,7 +34,9 @@ func (c *Client) Watch(ctx context.Context, req *provisionrv1.WatchRequest) iter
 				return
 			}
 			w.failures++
-			if interrupted(err) && c.channels[used].GetState() != connectivity.Shutdown && (w.begun || w.failures < len(c.channels)) {
+			closed := c.channels[used].GetState() == connectivity.Shutdown
+			mayRetry := w.begun || w.failures < len(c.channels) // Before the first response, each channel is tried only once.
+			if isInterruption(err) && !closed && mayRetry {
 				err = c.failOver(ctx, used, w.failures)
 			}
 			if err != nil {
@@ -43,13 +47,15 @@ func (c *Client) Watch(ctx context.Context, req *provisionrv1.WatchRequest) iter
 	}
 }
 
-// interrupted reports whether another server may continue a stream. A server that shuts down cancels its streams.
-func interrupted(err error) bool {
+// isInterruption reports whether err means that the server went away, so that the call can continue on another server. That includes
+// codes.Canceled, because a server cancels its streams when it shuts down.
+func isInterruption(err error) bool {
 	return errors.Is(err, io.EOF) || status.Code(err) == codes.Unavailable || status.Code(err) == codes.Canceled
 }
 
+// watch is the state that one call of [Client.Watch] keeps across reconnections.
 type watch struct {
-	// req holds the position to resume from.
+	// req contains the position to resume from.
 	req   *provisionrv1.WatchRequest
 	yield func(*provisionrv1.WatchResponse, error) bool
 	// begun is set once anything was yielded. partial is set while objects were yielded but no bookmark yet.
@@ -74,10 +80,13 @@ func (w *watch) readStream(ctx context.Context, service provisionrv1.WatchServic
 	}
 }
 
+// deliver updates the resume position and yields r. It reports whether the caller wants more responses.
 func (w *watch) deliver(r *provisionrv1.WatchResponse) bool {
 	if v := r.GetBookmark(); v != nil || r.GetRelist() {
 		w.req.Incarnation, w.req.Index = v.GetIncarnation(), v.GetIndex()
 	}
-	w.begun, w.partial, w.failures = true, w.req.Index == 0 && !r.GetRelist(), 0
+	w.begun = true
+	w.partial = w.req.Index == 0 && !r.GetRelist()
+	w.failures = 0
 	return w.yield(r, nil)
 }

@@ -1,7 +1,11 @@
 package main
 
-// A write carries the fingerprint of a fresh plan, which is first compared with what OpenTofu showed. The fingerprint of the shown plan
-// itself would not do, because the other resources of the same run change it: a zone loses its records before it is destroyed, for example.
+// This file ensures that an apply destroys no more than the OpenTofu plan showed to the user.
+//
+// Before an update or deletion, the provider requests a fresh plan from the server and compares it with what OpenTofu showed. The write
+// then carries the fresh plan's fingerprint, a hash that makes the server reject the write if its effects have changed again. The
+// fingerprint of the original plan cannot be used, because other resources in the same run change it: for example, a zone's records are
+// deleted before the zone is.
 
 import (
 	"context"
@@ -21,12 +25,13 @@ import (
 )
 
 const (
-	// machineLosses is an attribute of pools. OpenTofu plans an update again while it applies, and keeps nothing of the first plan but its
-	// attributes. It stops if one of them differs.
+	// machineLosses names the pool attribute that lists the machines an update deletes or replaces. It is an attribute because OpenTofu
+	// plans an update again during the apply, keeps only the attributes of the first plan, and stops if any of them differs.
 	machineLosses = "machine_losses"
-	// plannedDeletion is the key of a deletion in a resource's private data. That does reach the apply, since a destroy is planned once.
+	// plannedDeletion is the key under which the plan to destroy a resource is saved in its private data. Here private data does reach
+	// the apply, because OpenTofu plans a destroy only once.
 	plannedDeletion = "deletion"
-	// maxAttempts bounds how often a write is planned, while other resources of the run keep changing what its plan rests on.
+	// maxAttempts limits how often a write is planned and tried while other resources of the run keep invalidating its plan.
 	maxAttempts = 5
 )
 
@@ -39,9 +44,10 @@ func retryIfStale(write func() error) (err error) {
 	return err
 }
 
-// updateAsPlanned returns the generation that a pool has afterwards.
+// updateAsPlanned applies an update, unless its losses are not those of the plan that OpenTofu showed. For a pool, it returns the
+// resulting generation.
 func (r *object) updateAsPlanned(ctx context.Context, req resource.UpdateRequest) (uint64, error) {
-	o, err := r.updated(ctx, req.Plan.Raw)
+	o, err := r.objectForUpdate(ctx, req.Plan.Raw)
 	if err != nil {
 		return 0, err
 	}
@@ -53,7 +59,7 @@ func (r *object) updateAsPlanned(ctx context.Context, req resource.UpdateRequest
 		return 0, err
 	}
 	if shown, ok := as[members](req.Plan.Raw)[machineLosses]; ok && shown.IsKnown() && as[string](shown) != machineLossesOf(c) {
-		return 0, r.outdatedPlan(spec.Name(o), c.Machines)
+		return 0, r.outdatedPlanError(spec.Name(o), c.Machines)
 	}
 	return r.apply(ctx, o, c.Fingerprint)
 }
@@ -75,8 +81,8 @@ func machineLossesOf(c *provisionrv1.Change) string {
 	return strings.Join(parts, "; ")
 }
 
-// refuseLossesAfterEdit fails if a change loses something, and the spec is no longer the one that the plan started from.
-// OpenTofu does not read an object again between a plan and its apply, which may be days apart.
+// refuseLossesAfterEdit returns an error if c is destructive and the spec on the server has been edited since prior was read. The check
+// is needed because OpenTofu does not read an object again between a plan and its apply, which may be days apart.
 func (r *object) refuseLossesAfterEdit(ctx context.Context, prior tftypes.Value, c *provisionrv1.Change) error {
 	if len(c.Losses) == 0 {
 		return nil
@@ -85,16 +91,16 @@ func (r *object) refuseLossesAfterEdit(ctx context.Context, prior tftypes.Value,
 	switch {
 	case errs.Is(err, errs.NotFound):
 		return nil
-	case err != nil || reflect.DeepEqual(r.writtenSpec(r.refresh(prior, live)), r.writtenSpec(prior)):
+	case err != nil || reflect.DeepEqual(r.manifestSpec(r.refresh(prior, live)), r.manifestSpec(prior)):
 		return err
 	}
-	return r.outdatedPlan(nameOf(prior), c.Losses)
+	return r.outdatedPlanError(nameOf(prior), c.Losses)
 }
 
 // deletion is the plan to destroy an object.
 type deletion struct {
 	UID string
-	// Contents has a line for each machine or DNS record that goes with the object.
+	// Contents has a line for each machine or DNS record that is deleted with the object.
 	Contents []string
 
 	change *provisionrv1.Change
@@ -116,7 +122,7 @@ func (r *object) planDeletion(ctx context.Context, name string) (deletion, error
 	return d, nil
 }
 
-// deleteAsPlanned fails if the object is not the one that the plan showed, or has gained machines or records.
+// deleteAsPlanned deletes the object. It fails if, since the plan, the object has been recreated or has gained machines or records.
 func (r *object) deleteAsPlanned(ctx context.Context, req resource.DeleteRequest) error {
 	name := nameOf(req.State.Raw)
 	saved, _ := req.Private.GetKey(ctx, plannedDeletion) // It fails only for a reserved key.
@@ -128,20 +134,20 @@ func (r *object) deleteAsPlanned(ctx context.Context, req resource.DeleteRequest
 	if err := json.Unmarshal(saved, &shown); err != nil {
 		return errs.New(errs.Invalid, "cannot read the plan: %w", err).WithHint("plan again")
 	}
-	now, err := r.planDeletion(ctx, name)
+	current, err := r.planDeletion(ctx, name)
 	if err != nil {
 		return err
 	}
-	if now.UID != shown.UID {
-		return r.outdatedPlan(name, []string{"delete another " + r.kind() + " of the same name"})
+	if current.UID != shown.UID {
+		return r.outdatedPlanError(name, []string{"delete another " + r.kind() + " of the same name"})
 	}
-	if added := slices.DeleteFunc(now.Contents, func(line string) bool { return slices.Contains(shown.Contents, line) }); len(added) > 0 {
-		return r.outdatedPlan(name, added)
+	if added := slices.DeleteFunc(current.Contents, func(line string) bool { return slices.Contains(shown.Contents, line) }); len(added) > 0 {
+		return r.outdatedPlanError(name, added)
 	}
-	return r.delete(ctx, r.api, name, now.change.Fingerprint)
+	return r.delete(ctx, r.api, name, current.change.Fingerprint)
 }
 
-func (r *object) outdatedPlan(name string, effects []string) error {
+func (r *object) outdatedPlanError(name string, effects []string) error {
 	return errs.New(errs.Conflict, "%s %s has changed since the plan, and this would now happen:\n%s",
 		r.kind(), name, strings.Join(plantext.Fold(effects), "\n")).WithHint("it was left as it is: plan again, with a refresh")
 }

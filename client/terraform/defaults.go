@@ -8,8 +8,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// withoutDefaults returns an object without the fields that defaulting would restore. An import then matches a configuration
-// that says only what it needs to.
+// withoutDefaults returns a copy of o without the spec fields that spec.Default would fill in again. This lets an imported resource
+// match a configuration that omits its defaults.
 func withoutDefaults(o *provisionrv1.Object) *provisionrv1.Object {
 	defaulted := func(o *provisionrv1.Object) *provisionrv1.Object {
 		o = proto.CloneOf(o)
@@ -17,28 +17,30 @@ func withoutDefaults(o *provisionrv1.Object) *provisionrv1.Object {
 		return o
 	}
 	full, minimal := defaulted(o), proto.CloneOf(o)
-	minimise(part(minimal, "spec"), func() bool { return proto.Equal(defaulted(minimal), full) })
+	clearRedundantFields(objectField(minimal, "spec"), func() bool { return proto.Equal(defaulted(minimal), full) })
 	return minimal
 }
 
-// minimise clears every field of m, at any depth, without which the object stays equivalent.
-func minimise(m protoreflect.Message, equivalent func() bool) {
+// clearRedundantFields tries to clear each field of m, and restores the field if equivalent then returns false. It recurses into the nested
+// messages that it had to restore.
+func clearRedundantFields(m protoreflect.Message, equivalent func() bool) {
 	original := proto.Clone(m.Interface()).ProtoReflect()
-	for _, f := range writable(m.Descriptor()) {
+	for _, f := range writableFields(m.Descriptor()) {
 		if !m.Has(f) {
 			continue
 		}
 		if m.Clear(f); equivalent() {
 			continue
 		}
-		switch m.Set(f, original.Get(f)); {
-		case nested(f) == nil, f.IsMap():
+		m.Set(f, original.Get(f))
+		switch {
+		case nestedMessage(f) == nil, f.IsMap(): // Scalars and maps are kept whole.
 		case f.IsList():
 			for i := range m.Get(f).List().Len() {
-				minimise(m.Get(f).List().Get(i).Message(), equivalent)
+				clearRedundantFields(m.Get(f).List().Get(i).Message(), equivalent)
 			}
 		default:
-			minimise(m.Get(f).Message(), equivalent)
+			clearRedundantFields(m.Get(f).Message(), equivalent)
 		}
 	}
 }

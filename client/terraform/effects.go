@@ -17,40 +17,42 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// ModifyPlan shows what a change would cost. To OpenTofu an update is "in place" even if it replaces every machine.
+// ModifyPlan asks the server what a change would do and adds the effects to OpenTofu's plan as a warning. Without it, OpenTofu would
+// only show an update "in place", even if the update replaces every machine. ModifyPlan also records what would be destroyed, so that
+// the apply can check it.
 func (r *object) ModifyPlan(ctx context.Context, req resource.ModifyPlanRequest, resp *resource.ModifyPlanResponse) {
 	var effects []string
 	var err error
 	name := nameOf(req.State.Raw)
-	lost := types.StringNull()
+	lostMachines := types.StringNull()
 	switch {
 	case req.Plan.Raw.Equal(req.State.Raw):
 		return
-	case req.State.Raw.IsNull():
-		c, _ := r.planConfig(ctx, req.Config.Raw) // Nothing can be lost yet, and the same run may create what is missing.
+	case req.State.Raw.IsNull(): // Create.
+		c, _ := r.planConfig(ctx, req.Config.Raw) // Errors are ignored: nothing can be lost, and this run may create a missing dependency.
 		name, effects = nameOf(req.Plan.Raw), c.GetWarnings()
-	case nameOf(req.Plan.Raw) != name:
+	case nameOf(req.Plan.Raw) != name: // Destroy, or replace because of a new name.
 		var d deletion
 		if d, err = r.planDeletion(ctx, name); err == nil {
 			effects = d.change.GetLosses()
 			saved, _ := json.Marshal(d) // Strings always encode.
 			resp.Diagnostics.Append(resp.Private.SetKey(ctx, plannedDeletion, saved)...)
 		}
-	default:
+	default: // Update.
 		var c *provisionrv1.Change
 		if c, err = r.planConfig(ctx, req.Config.Raw); err == nil {
 			effects = slices.Concat(c.Errors, c.Losses, c.Machines, c.Moves, c.Effects, c.Interrupts, c.Warnings)
-			// OpenTofu would refuse other machine losses itself, but without telling why they differ.
-			failed(&resp.Diagnostics, "Cannot update the "+r.kind(), r.refuseLossesAfterEdit(ctx, req.State.Raw, c))
+			// OpenTofu would itself reject a changed machine_losses attribute, but its error would not explain the cause.
+			reportError(&resp.Diagnostics, "Cannot update the "+r.kind(), r.refuseLossesAfterEdit(ctx, req.State.Raw, c))
 		}
 		if err != nil || len(c.Errors) > 0 {
-			lost = types.StringUnknown()
+			lostMachines = types.StringUnknown()
 		} else if text := machineLossesOf(c); text != "" {
-			lost = types.StringValue(text)
+			lostMachines = types.StringValue(text)
 		}
 	}
 	if r.empty.GetPool() != nil && !req.Plan.Raw.IsNull() {
-		resp.Diagnostics.Append(resp.Plan.SetAttribute(ctx, path.Root(machineLosses), lost)...)
+		resp.Diagnostics.Append(resp.Plan.SetAttribute(ctx, path.Root(machineLosses), lostMachines)...)
 	}
 	if err != nil {
 		// The change may depend on something that the same run creates.
@@ -61,18 +63,20 @@ func (r *object) ModifyPlan(ctx context.Context, req resource.ModifyPlanRequest,
 	}
 }
 
+// planConfig returns the server's plan for applying a resource's configuration.
 func (r *object) planConfig(ctx context.Context, config tftypes.Value) (*provisionrv1.Change, error) {
 	if !config.IsFullyKnown() {
 		return nil, errors.New("some values are not known until apply")
 	}
-	o, err := r.updated(ctx, config)
+	o, err := r.objectForUpdate(ctx, config)
 	if err != nil {
 		return nil, err
 	}
 	return r.plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
 }
 
-// plan returns the lines of all the changes that a request causes, as one, with the fingerprint for the write.
+// plan requests a plan from the server and merges all its changes into one. The result has the plan's fingerprint, which a write passes
+// back so that the server can reject it if the effects have changed.
 func (r *object) plan(ctx context.Context, req *provisionrv1.PlanRequest) (*provisionrv1.Change, error) {
 	plan, err := r.api.Manifests.Plan(ctx, req)
 	all := &provisionrv1.Change{Fingerprint: plan.GetFingerprint()}

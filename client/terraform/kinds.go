@@ -29,7 +29,7 @@ func newNetwork() resource.Resource {
 		get: func(ctx context.Context, api *client.Client, name string) (*provisionrv1.Object, error) {
 			network, err := api.Infra.GetNetwork(ctx, &provisionrv1.GetObjectRequest{Name: name})
 			if network.GetWritten() != nil {
-				network.Spec = network.Written // What the cloud filled in is not drift.
+				network.Spec = network.Written // Use the spec as the user wrote it, so that values from the cloud do not show as drift.
 			}
 			return &provisionrv1.Object{Kind: &provisionrv1.Object_Network{Network: network}}, err
 		},

@@ -20,17 +20,18 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// object is the resource of one manifest kind. Its attributes are name, labels, annotations and spec.
+// object implements the OpenTofu resource for one manifest kind, such as Pool or Zone. Its attributes are name, labels, annotations and
+// spec.
 type object struct {
-	connected
-	// empty is an object of the kind.
+	resourceClient
+	// empty is an object of this kind with no fields set. It supplies the kind's name and proto descriptors.
 	empty  *provisionrv1.Object
 	get    func(ctx context.Context, api *client.Client, name string) (*provisionrv1.Object, error)
 	delete func(ctx context.Context, api *client.Client, name, fingerprint string) error
 }
 
-// part returns the metadata or the spec of an object.
-func part(o *provisionrv1.Object, field protoreflect.Name) protoreflect.Message {
+// objectField returns the metadata or the spec of an object.
+func objectField(o *provisionrv1.Object, field protoreflect.Name) protoreflect.Message {
 	m := spec.Message(o).ProtoReflect()
 	return m.Get(m.Descriptor().Fields().ByName(field)).Message()
 }
@@ -44,23 +45,25 @@ func (r *object) Metadata(_ context.Context, req resource.MetadataRequest, resp 
 }
 
 func (r *object) Schema(_ context.Context, _ resource.SchemaRequest, resp *resource.SchemaResponse) {
-	resp.Schema.Attributes, resp.Schema.Blocks = body(part(r.empty, "metadata").Descriptor())
-	resp.Schema.Attributes["name"] = identifier("The name of the " + r.kind() + ".")
-	resp.Schema.Blocks["spec"] = block(part(r.empty, "spec").Descriptor(), false, "The desired state, as in a manifest.")
+	resp.Schema.Attributes, resp.Schema.Blocks = messageSchema(objectField(r.empty, "metadata").Descriptor())
+	resp.Schema.Attributes["name"] = identifierAttribute("The name of the " + r.kind() + ".")
+	resp.Schema.Blocks["spec"] = block(objectField(r.empty, "spec").Descriptor(), false, "The desired state, as in a manifest.")
 }
 
-func (r *object) writtenSpec(v tftypes.Value) map[string]any {
-	return written(part(r.empty, "spec").Descriptor(), as[members](v)["spec"])
+// manifestSpec returns the spec block of a resource value in the form that it has in a manifest.
+func (r *object) manifestSpec(v tftypes.Value) map[string]any {
+	return toManifest(objectField(r.empty, "spec").Descriptor(), as[members](v)["spec"])
 }
 
+// wordBoundary matches the boundaries in a camelCase name, for conversion to snake_case.
 var wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])`)
 
 // parse turns a resource's value into an object, with the defaults and checks of a manifest.
 func (r *object) parse(v tftypes.Value) (*provisionrv1.Object, error) {
 	manifest, err := json.Marshal(map[string]any{
 		"apiVersion": spec.APIVersion, "kind": spec.KindOf(r.empty),
-		"metadata": written(part(r.empty, "metadata").Descriptor(), v),
-		"spec":     r.writtenSpec(v),
+		"metadata": toManifest(objectField(r.empty, "metadata").Descriptor(), v),
+		"spec":     r.manifestSpec(v),
 	})
 	if err != nil {
 		return nil, err
@@ -71,7 +74,9 @@ func (r *object) parse(v tftypes.Value) (*provisionrv1.Object, error) {
 		// Positions in the generated manifest would mean nothing to the user.
 		err = nil
 		for _, p := range problems {
-			p.Line, p.Path = 0, strings.ToLower(wordBoundary.ReplaceAllString(strings.TrimPrefix(p.Path, "metadata."), "${1}_$2"))
+			p.Line = 0
+			field := strings.TrimPrefix(p.Path, "metadata.")
+			p.Path = strings.ToLower(wordBoundary.ReplaceAllString(field, "${1}_$2"))
 			err = errors.Join(err, errors.New(p.String()))
 		}
 	}
@@ -85,12 +90,12 @@ func (r *object) parse(v tftypes.Value) (*provisionrv1.Object, error) {
 func (r *object) ValidateConfig(_ context.Context, req resource.ValidateConfigRequest, resp *resource.ValidateConfigResponse) {
 	if req.Config.Raw.IsFullyKnown() {
 		_, err := r.parse(req.Config.Raw)
-		failed(&resp.Diagnostics, "Invalid "+r.kind(), err)
+		reportError(&resp.Diagnostics, "Invalid "+r.kind(), err)
 	}
 }
 
-// updated returns the object to apply over an existing one. A zone keeps its records.
-func (r *object) updated(ctx context.Context, v tftypes.Value) (*provisionrv1.Object, error) {
+// objectForUpdate returns the object to apply for an update. For a zone it copies the existing records, because they are separate resources.
+func (r *object) objectForUpdate(ctx context.Context, v tftypes.Value) (*provisionrv1.Object, error) {
 	o, err := r.parse(v)
 	if err != nil || o.GetZone() == nil {
 		return o, err
@@ -100,19 +105,21 @@ func (r *object) updated(ctx context.Context, v tftypes.Value) (*provisionrv1.Ob
 		return nil, err
 	}
 	// With the version, the update fails instead of dropping a record that was added meanwhile.
-	o.GetZone().Spec.Records, o.GetZone().Metadata.Version = live.GetZone().GetSpec().GetRecords(), spec.Metadata(live).GetVersion()
+	o.GetZone().Metadata.Version = spec.Metadata(live).GetVersion()
+	o.GetZone().Spec.Records = live.GetZone().GetSpec().GetRecords()
 	return o, nil
 }
 
-// apply returns the generation that the object has now, if it is a pool and the servers tell.
+// apply writes o to the cluster. It returns the resulting generation if o is a pool and the server reports it.
 func (r *object) apply(ctx context.Context, o *provisionrv1.Object, fingerprint string) (generation uint64, err error) {
 	req := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}, Fingerprint: fingerprint}
 	if o.GetPool() != nil {
-		module, _ := os.Getwd() // A provider runs in the root module. The origin is of use without it too.
-		// The plugin protocol does not tell whether it is Terraform that calls.
+		module, _ := os.Getwd() // A provider runs in the root module. The origin is useful even without the directory.
+		// The origin always says OpenTofu, because the plugin protocol does not reveal whether the caller is Terraform.
 		req.Origins = map[string]*provisionrv1.Origin{spec.Name(o): origin.New("OpenTofu", module)}
 	}
-	applied, err := r.api.Manifests.Apply(client.AllowUnrestricted(client.AllowEmpty(ctx)), req) // Parsing has told omitted from empty.
+	// Parsing distinguishes omitted fields from empty ones, so a size of 0 or an empty list is intentional here.
+	applied, err := r.api.Manifests.Apply(client.AllowUnrestricted(client.AllowEmpty(ctx)), req)
 	for _, change := range applied.GetChanges() {
 		generation = max(generation, change.GetGeneration())
 	}
@@ -129,7 +136,7 @@ func (r *object) create(ctx context.Context, req resource.CreateRequest, resp *r
 		generation, err = r.apply(client.IfAbsent(ctx), o, "")
 		err = withImportHint(err, spec.Name(o))
 	}
-	if !failed(&resp.Diagnostics, "Cannot create the "+r.kind(), err) {
+	if !reportError(&resp.Diagnostics, "Cannot create the "+r.kind(), err) {
 		resp.State.Raw = req.Plan.Raw
 	}
 	return generation
@@ -144,7 +151,7 @@ func (r *object) update(ctx context.Context, req resource.UpdateRequest, resp *r
 		generation, err = r.updateAsPlanned(ctx, req)
 		return err
 	})
-	if !failed(&resp.Diagnostics, "Cannot update the "+r.kind(), err) {
+	if !reportError(&resp.Diagnostics, "Cannot update the "+r.kind(), err) {
 		resp.State.Raw = req.Plan.Raw
 	}
 	return generation
@@ -154,35 +161,40 @@ func (r *object) Read(ctx context.Context, req resource.ReadRequest, resp *resou
 	r.read(ctx, req, resp)
 }
 
-// read returns the object, or nil if it is gone or cannot be read.
+// read refreshes the resource's state and returns the server's object, or nil if the object is gone or cannot be read.
 func (r *object) read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) *provisionrv1.Object {
 	resp.Diagnostics.Append(resp.Private.SetKey(ctx, plannedDeletion, nil)...) // An earlier run may have left it in the state.
 	live, err := r.get(ctx, r.api, nameOf(req.State.Raw))
 	if errs.Is(err, errs.NotFound) || spec.Metadata(live).GetDeleted() != nil {
 		resp.State.RemoveResource(ctx)
-	} else if !failed(&resp.Diagnostics, "Cannot read the "+r.kind(), err) {
+	} else if !reportError(&resp.Diagnostics, "Cannot read the "+r.kind(), err) {
 		resp.State.Raw = r.refresh(req.State.Raw, live)
 		return live
 	}
 	return nil
 }
 
+// refresh returns the new OpenTofu state, given the prior state and the live object on the server. Values on which both agree keep the
+// spelling they have in prior.
 func (r *object) refresh(prior tftypes.Value, live *provisionrv1.Object) tftypes.Value {
 	priorSpec := as[members](prior)["spec"]
 	want, err := r.parse(prior)
 	if err != nil {
 		// After an import, there is only a name.
-		want, live, priorSpec = r.empty, withoutDefaults(live), tftypes.NewValue(priorSpec.Type(), nil)
+		want = r.empty
+		live = withoutDefaults(live)
+		priorSpec = tftypes.NewValue(priorSpec.Type(), nil)
 	} else {
 		spec.Default(live) // An earlier release may have stored it with fewer defaults.
 		if pool := want.GetPool().GetSpec(); pool.GetKeepSize() || pool.GetScaling() != nil {
-			live.GetPool().Spec.Size = pool.GetSize() // It is managed elsewhere.
+			live.GetPool().Spec.Size = pool.GetSize() // The size is managed outside OpenTofu, so a difference is not drift.
 		}
 	}
-	out := as[members](refreshed(prior.Type(), prior, part(want, "metadata"), part(live, "metadata")))
-	out["spec"] = refreshed(priorSpec.Type(), priorSpec, part(want, "spec"), part(live, "spec"))
+	out := as[members](refreshedState(prior.Type(), prior, objectField(want, "metadata"), objectField(live, "metadata")))
+	out["spec"] = refreshedState(priorSpec.Type(), priorSpec, objectField(want, "spec"), objectField(live, "spec"))
 	if pool := live.GetPool().GetSpec(); err != nil && pool != nil && !pool.GetKeepSize() {
-		// A size of 0 does not differ from the empty object's, but left null it would mean that the size is managed elsewhere.
+		// After an import, set the size explicitly. A size of 0 equals that of the empty object and would stay null, but null means
+		// that the size is managed outside OpenTofu.
 		fields := as[members](out["spec"])
 		fields["size"] = tftypes.NewValue(tftypes.Number, pool.GetSize())
 		out["spec"] = tftypes.NewValue(priorSpec.Type(), fields)
@@ -192,7 +204,7 @@ func (r *object) refresh(prior tftypes.Value, live *provisionrv1.Object) tftypes
 
 func (r *object) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
 	if err := retryIfStale(func() error { return r.deleteAsPlanned(ctx, req) }); !errs.Is(err, errs.NotFound) {
-		failed(&resp.Diagnostics, "Cannot delete the "+r.kind(), err)
+		reportError(&resp.Diagnostics, "Cannot delete the "+r.kind(), err)
 	}
 }
 

@@ -33,9 +33,9 @@ func TestExamplesSurviveAnImport(t *testing.T) {
 				continue
 			}
 			if spec.Default(live); live.GetZone() != nil {
-				live.GetZone().Spec.Records = nil // They are resources of their own.
+				live.GetZone().Spec.Records = nil // Records are separate resources.
 			}
-			imported := r.refresh(blank(t, r), live)
+			imported := r.refresh(emptyState(t, r), live)
 			parsed, err := r.parse(imported)
 			if err != nil {
 				t.Fatalf("%s: %s: %v", file, spec.Name(live), err)
@@ -44,16 +44,16 @@ func TestExamplesSurviveAnImport(t *testing.T) {
 				t.Errorf("%s: the import changes %s: %v", file, spec.Name(live), changes)
 			}
 			if !r.refresh(imported, proto.CloneOf(live)).Equal(imported) {
-				t.Errorf("%s: %s drifts", file, spec.Name(live))
+				t.Errorf("%s: %s shows drift right after the import, want none", file, spec.Name(live))
 			}
 		}
 	}
 }
 
-// blank returns a value of the resource whose attributes are all null.
-func blank(t *testing.T, r *object) tftypes.Value {
+// emptyState returns a value of the resource whose attributes are all null.
+func emptyState(t *testing.T, r *object) tftypes.Value {
 	var resp resource.SchemaResponse
 	r.Schema(t.Context(), resource.SchemaRequest{}, &resp)
-	none := part(r.empty, "metadata")
-	return refreshed(resp.Schema.Type().TerraformType(t.Context()), tftypes.Value{}, none, none)
+	none := objectField(r.empty, "metadata")
+	return refreshedState(resp.Schema.Type().TerraformType(t.Context()), tftypes.Value{}, none, none)
 }

@@ -22,7 +22,8 @@ import (
 
 const defaultWait = "30m"
 
-// poolResource is an object that waits for its machines and lists them.
+// poolResource implements the provisionr_pool resource. It extends the generic resource by waiting until the pool is ready or deleted,
+// and by listing the pool's machines in an attribute.
 type poolResource struct{ object }
 
 type machine struct {
@@ -46,7 +47,7 @@ func (r *poolResource) Schema(ctx context.Context, req resource.SchemaRequest, r
 	}
 }
 
-func waitOf(v tftypes.Value) (time.Duration, error) {
+func waitTimeout(v tftypes.Value) (time.Duration, error) {
 	wait, err := time.ParseDuration(cmp.Or(as[string](as[members](v)["wait"]), defaultWait))
 	if err != nil || wait < 0 {
 		return 0, errs.New(errs.Invalid, "wait is not a duration").WithHint(`write "90s" or "1h", for example`)
@@ -56,8 +57,8 @@ func waitOf(v tftypes.Value) (time.Duration, error) {
 
 func (r *poolResource) ValidateConfig(ctx context.Context, req resource.ValidateConfigRequest, resp *resource.ValidateConfigResponse) {
 	r.object.ValidateConfig(ctx, req, resp)
-	_, err := waitOf(req.Config.Raw)
-	failed(&resp.Diagnostics, "Invalid pool", err)
+	_, err := waitTimeout(req.Config.Raw)
+	reportError(&resp.Diagnostics, "Invalid pool", err)
 }
 
 func (r *poolResource) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
@@ -72,11 +73,12 @@ func (r *poolResource) Update(ctx context.Context, req resource.UpdateRequest, r
 	}
 }
 
+// finish completes a create or update: it waits for the generation to be ready and fills in the computed attributes.
 func (r *poolResource) finish(ctx context.Context, generation uint64, state *tfsdk.State, diagnostics *diag.Diagnostics) {
 	if !as[members](state.Raw)[machineLosses].IsKnown() {
 		diagnostics.Append(state.SetAttribute(ctx, path.Root(machineLosses), types.StringNull())...)
 	}
-	failed(diagnostics, "The pool was applied, but is not ready", r.awaitChange(ctx, state.Raw, generation))
+	reportError(diagnostics, "The pool was applied, but is not ready", r.awaitChange(ctx, state.Raw, generation))
 	r.listMachines(ctx, state, diagnostics)
 }
 
@@ -86,7 +88,8 @@ func (r *poolResource) Read(ctx context.Context, req resource.ReadRequest, resp 
 		return
 	}
 	resp.Diagnostics.Append(resp.State.SetAttribute(ctx, path.Root(machineLosses), types.StringNull())...)
-	// The configuration matches what is stored, so OpenTofu itself would only say that there is nothing to do.
+	// Warn about a halted rollout. The configuration matches the stored spec, so OpenTofu itself would only report that nothing has
+	// changed.
 	if why, name := pool.GetRollout().GetHalted(), nameOf(req.State.Raw); why != "" {
 		resp.Diagnostics.AddWarning("The rollout of pool "+name+" is halted",
 			why+"\n\nCorrect the configuration, or see `provisionr rollout status "+name+"`.")
@@ -94,40 +97,40 @@ func (r *poolResource) Read(ctx context.Context, req resource.ReadRequest, resp 
 	r.listMachines(ctx, &resp.State, &resp.Diagnostics)
 }
 
-// Delete waits for the machines to go, because the pool's network and zone cannot be deleted before.
+// Delete deletes the pool and waits until its machines are gone, because its network and zone cannot be deleted until then.
 func (r *poolResource) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
 	if r.object.Delete(ctx, req, resp); resp.Diagnostics.HasError() {
 		return
 	}
-	failed(&resp.Diagnostics, "The pool is still being deleted", r.awaitDeletion(ctx, req.State.Raw))
+	reportError(&resp.Diagnostics, "The pool is still being deleted", r.awaitDeletion(ctx, req.State.Raw))
 }
 
-// awaitChange fails unless the pool is done with a generation within the resource's wait.
+// awaitChange waits until the generation is rolled out. It returns an error if the rollout fails or the "wait" timeout expires.
 func (r *poolResource) awaitChange(ctx context.Context, v tftypes.Value, generation uint64) error {
-	wait, err := waitOf(v)
+	wait, err := waitTimeout(v)
 	if err != nil || wait == 0 {
 		return err
 	}
-	verdict, err := r.api.Wait(ctx, &provisionrv1.WaitRequest{Pool: nameOf(v), Generation: generation, Timeout: durationpb.New(wait)})
-	if err != nil || verdict.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_REACHED {
+	resp, err := r.api.Wait(ctx, &provisionrv1.WaitRequest{Pool: nameOf(v), Generation: generation, Timeout: durationpb.New(wait)})
+	if err != nil || resp.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_REACHED {
 		return err
 	}
-	why, f := verdict.GetMessage(), verdict.GetFailure()
-	if verdict.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT {
-		why = "waiting took longer than " + wait.String() + ": " + why
+	message, f := resp.GetMessage(), resp.GetFailure()
+	if resp.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT {
+		message = "waiting took longer than " + wait.String() + ": " + message
 	}
-	if !strings.Contains(why, findings.Line(f.GetFailure())) {
-		why += "\n\n" + findings.Headline(f.GetSlot(), f.GetFailure())
+	if !strings.Contains(message, findings.Line(f.GetFailure())) {
+		message += "\n\n" + findings.Headline(f.GetSlot(), f.GetFailure())
 	}
 	for _, line := range f.GetFailure().GetEvidence() {
-		why += "\n  " + line
+		message += "\n  " + line
 	}
-	return errs.New(errs.Conflict, "%s", why).WithHint("see `provisionr rollout status %s`", nameOf(v))
+	return errs.New(errs.Conflict, "%s", message).WithHint("see `provisionr rollout status %s`", nameOf(v))
 }
 
-// awaitDeletion fails unless the pool is gone within the resource's wait.
+// awaitDeletion waits until the pool is gone. It returns an error if the "wait" timeout expires first.
 func (r *poolResource) awaitDeletion(ctx context.Context, v tftypes.Value) error {
-	wait, err := waitOf(v)
+	wait, err := waitTimeout(v)
 	if err != nil || wait == 0 {
 		return err
 	}
@@ -140,6 +143,7 @@ func (r *poolResource) awaitDeletion(ctx context.Context, v tftypes.Value) error
 		} else if err != nil {
 			return err
 		}
+		// A bookmark means that the watch is up to date. The pool is gone if the last event before it did not contain the pool.
 		if change.GetBookmark() == nil {
 			pool = change.GetPut().GetPool()
 		} else if pool == nil {
@@ -150,15 +154,16 @@ func (r *poolResource) awaitDeletion(ctx context.Context, v tftypes.Value) error
 		WithHint("see `provisionr rollout status %s`", nameOf(v))
 }
 
-// listMachines includes unhealthy machines, so that a passing failure does not change the resources that use the list.
+// listMachines sets the "machines" attribute. It includes unhealthy machines, so that a transient failure does not change the resources
+// that use the list.
 func (r *poolResource) listMachines(ctx context.Context, state *tfsdk.State, diagnostics *diag.Diagnostics) {
 	list, err := r.api.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{
 		Pool: nameOf(state.Raw), FieldSelector: "status.address,status.phase notin (draining,terminating)", OrderBy: "spec.index,metadata.created",
 	})
-	failed(diagnostics, "Cannot list the pool's machines", err)
+	reportError(diagnostics, "Cannot list the pool's machines", err)
 	machines := []machine{}
 	for _, m := range list.GetMachines() {
-		// A replacement has the name of its older predecessor until it takes over.
+		// During a replacement, two machines share a slot name. List only the older machine until the new one takes over.
 		if slot := m.GetSpec().GetSlot(); len(machines) == 0 || machines[len(machines)-1].Name != slot {
 			machines = append(machines, machine{slot, m.GetSpec().GetFqdn(), m.GetStatus().GetAddress()})
 		}

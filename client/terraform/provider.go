@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/internal/version"
 )
 
+// plugin implements the OpenTofu provider. It connects to the cluster and registers the resource types.
 type plugin struct{}
 
 func (plugin) Metadata(_ context.Context, _ provider.MetadataRequest, resp *provider.MetadataResponse) {
@@ -33,6 +34,7 @@ func (plugin) Schema(_ context.Context, _ provider.SchemaRequest, resp *provider
 	}
 }
 
+// settings contains the attributes of the provider block.
 type settings struct {
 	Context types.String `tfsdk:"context"`
 	Servers []string     `tfsdk:"servers"`
@@ -50,7 +52,7 @@ func (plugin) Configure(ctx context.Context, req provider.ConfigureRequest, resp
 	if resp.Diagnostics.Append(req.Config.Get(ctx, &s)...); resp.Diagnostics.HasError() {
 		return
 	}
-	if api, err := s.connect(); !failed(&resp.Diagnostics, "Cannot connect to Provisionr", err) {
+	if api, err := s.connect(); !reportError(&resp.Diagnostics, "Cannot connect to Provisionr", err) {
 		resp.ResourceData = api
 	}
 }
@@ -78,22 +80,22 @@ func (plugin) Resources(context.Context) []func() resource.Resource {
 
 func (plugin) DataSources(context.Context) []func() datasource.DataSource { return nil }
 
-// connected is the part of a resource that receives the provider's client.
-type connected struct{ api *client.Client }
+// resourceClient is embedded in each resource to receive the provider's API client.
+type resourceClient struct{ api *client.Client }
 
-func (c *connected) Configure(_ context.Context, req resource.ConfigureRequest, _ *resource.ConfigureResponse) {
-	c.api, _ = req.ProviderData.(*client.Client) // There is none during validation.
+func (c *resourceClient) Configure(_ context.Context, req resource.ConfigureRequest, _ *resource.ConfigureResponse) {
+	c.api, _ = req.ProviderData.(*client.Client) // ProviderData is nil during validation.
 }
 
-// failed reports an error with its hint, if there is one.
-func failed(diagnostics *diag.Diagnostics, summary string, err error) bool {
+// reportError adds a non-nil err and its hint to diagnostics. It reports whether there was an error.
+func reportError(diagnostics *diag.Diagnostics, summary string, err error) bool {
 	if err != nil {
 		diagnostics.AddError(summary, strings.TrimSpace(err.Error()+"\n\n"+client.Hint(err)))
 	}
 	return err != nil
 }
 
-// withImportHint explains a creation that was refused because the object exists.
+// withImportHint adds advice to import the resource if err says that a create failed because the object already exists.
 func withImportHint(err error, id string) error {
 	if errs.Is(err, errs.Stale) {
 		return errs.New(errs.Exists, "%w", err).WithHint("to manage it here, import it with the ID %s", id)

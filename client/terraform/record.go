@@ -16,8 +16,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// record is the resource of one static name in a zone.
-type record struct{ connected }
+// record implements the provisionr_dns_record resource, which manages the static DNS records of one name in a zone.
+type record struct{ resourceClient }
 
 func newRecord() resource.Resource { return &record{} }
 
@@ -26,16 +26,16 @@ func (*record) Metadata(_ context.Context, req resource.MetadataRequest, resp *r
 }
 
 func (*record) Schema(_ context.Context, _ resource.SchemaRequest, resp *resource.SchemaResponse) {
-	resp.Schema.Attributes, resp.Schema.Blocks = body((&provisionrv1.StaticRecord{}).ProtoReflect().Descriptor())
-	resp.Schema.Attributes["zone"] = identifier("The name of the zone, for example default.")
-	resp.Schema.Attributes["name"] = identifier("The name relative to the zone's domain, or @.")
+	resp.Schema.Attributes, resp.Schema.Blocks = messageSchema((&provisionrv1.StaticRecord{}).ProtoReflect().Descriptor())
+	resp.Schema.Attributes["zone"] = identifierAttribute("The name of the zone, for example default.")
+	resp.Schema.Attributes["name"] = identifierAttribute("The name relative to the zone's domain, or @.")
 }
 
 func zoneOf(v tftypes.Value) string { return as[string](as[members](v)["zone"]) }
 
 func parseRecord(v tftypes.Value) (*provisionrv1.StaticRecord, error) {
 	parsed := &provisionrv1.StaticRecord{}
-	data, err := json.Marshal(written(parsed.ProtoReflect().Descriptor(), v))
+	data, err := json.Marshal(toManifest(parsed.ProtoReflect().Descriptor(), v))
 	if err != nil {
 		return nil, err
 	}
@@ -51,13 +51,13 @@ func (r *record) put(ctx context.Context, v tftypes.Value) error {
 }
 
 func (r *record) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
-	if !failed(&resp.Diagnostics, "Cannot create the record", r.put(client.IfAbsent(ctx), req.Plan.Raw)) {
+	if !reportError(&resp.Diagnostics, "Cannot create the record", r.put(client.IfAbsent(ctx), req.Plan.Raw)) {
 		resp.State.Raw = req.Plan.Raw
 	}
 }
 
 func (r *record) Update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) {
-	if !failed(&resp.Diagnostics, "Cannot update the record", r.put(ctx, req.Plan.Raw)) {
+	if !reportError(&resp.Diagnostics, "Cannot update the record", r.put(ctx, req.Plan.Raw)) {
 		resp.State.Raw = req.Plan.Raw
 	}
 }
@@ -65,17 +65,17 @@ func (r *record) Update(ctx context.Context, req resource.UpdateRequest, resp *r
 func (r *record) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {
 	prior := req.State.Raw
 	want, err := parseRecord(prior)
-	if failed(&resp.Diagnostics, "Cannot read the record", err) {
+	if reportError(&resp.Diagnostics, "Cannot read the record", err) {
 		return
 	}
 	zone, err := r.api.Infra.GetZone(ctx, &provisionrv1.GetObjectRequest{Name: zoneOf(prior)})
-	if !errs.Is(err, errs.NotFound) && failed(&resp.Diagnostics, "Cannot read the record", err) {
+	if !errs.Is(err, errs.NotFound) && reportError(&resp.Diagnostics, "Cannot read the record", err) {
 		return
 	}
 	want.Name = spec.RelativeName(zone.GetSpec().GetDomain(), want.Name)
 	for _, live := range zone.GetSpec().GetRecords() {
 		if live.Name == want.Name {
-			resp.State.Raw = refreshed(prior.Type(), prior, want.ProtoReflect(), live.ProtoReflect())
+			resp.State.Raw = refreshedState(prior.Type(), prior, want.ProtoReflect(), live.ProtoReflect())
 			return
 		}
 	}
@@ -85,7 +85,7 @@ func (r *record) Read(ctx context.Context, req resource.ReadRequest, resp *resou
 func (r *record) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
 	_, err := r.api.Infra.DeleteRecord(ctx, &provisionrv1.DeleteRecordRequest{Zone: zoneOf(req.State.Raw), Name: nameOf(req.State.Raw)})
 	if !errs.Is(err, errs.NotFound) {
-		failed(&resp.Diagnostics, "Cannot delete the record", err)
+		reportError(&resp.Diagnostics, "Cannot delete the record", err)
 	}
 }
 

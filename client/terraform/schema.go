@@ -16,9 +16,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// writable yields the fields that a configuration can set, by name. It omits extends and source, which refer to files,
+// writableFields yields the fields that a configuration can set, by name. It omits extends and source, which refer to files,
 // and a zone's records, which are resources of their own.
-func writable(m protoreflect.MessageDescriptor) iter.Seq2[string, protoreflect.FieldDescriptor] {
+func writableFields(m protoreflect.MessageDescriptor) iter.Seq2[string, protoreflect.FieldDescriptor] {
 	return func(yield func(string, protoreflect.FieldDescriptor) bool) {
 		for i := range m.Fields().Len() {
 			f := m.Fields().Get(i)
@@ -33,40 +33,43 @@ func writable(m protoreflect.MessageDescriptor) iter.Seq2[string, protoreflect.F
 	}
 }
 
-// nested returns the message of a field whose values are objects, or nil.
-func nested(f protoreflect.FieldDescriptor) protoreflect.MessageDescriptor {
+// nestedMessage returns the message type of a field's values, or nil if they are scalars. A Duration is treated as a scalar.
+func nestedMessage(f protoreflect.FieldDescriptor) protoreflect.MessageDescriptor {
 	if m := spec.ValueOf(f).Message(); m != nil && m.FullName() != "google.protobuf.Duration" {
 		return m
 	}
 	return nil
 }
 
-// entryKey is the attribute with the key of a map of messages. There are no maps of blocks, so each entry is a repeated block.
+// entryKey names the attribute that contains the key of an entry in a map of messages. OpenTofu has no maps of blocks, so such a map is
+// written as a repeated block with one block per entry.
 const entryKey = "name"
 
-// body returns the schema of a message. Everything is optional: package spec reports what is missing, as it does for manifests.
+// messageSchema derives an OpenTofu schema from a proto message. All fields are optional, because package spec reports missing fields, as it
+// does for manifests.
 //
-// Messages are blocks and not nested attributes, in which a misspelt name would be dropped without an error.
-func body(m protoreflect.MessageDescriptor) (map[string]schema.Attribute, map[string]schema.Block) {
+// Nested messages become blocks rather than nested attributes, because a misspelt name in a nested attribute is dropped without an
+// error.
+func messageSchema(m protoreflect.MessageDescriptor) (map[string]schema.Attribute, map[string]schema.Block) {
 	attributes, blocks := map[string]schema.Attribute{}, map[string]schema.Block{}
-	for name, f := range writable(m) {
+	for name, f := range writableFields(m) {
 		text := descriptions()["v1"+string(m.Name())].Properties[f.JSONName()].Description
 		switch {
-		case nested(f) == nil:
+		case nestedMessage(f) == nil:
 			attributes[name] = attribute(f, text)
 		case f.IsMap():
-			entry := block(nested(f), true, text).(schema.ListNestedBlock)
+			entry := block(nestedMessage(f), true, text).(schema.ListNestedBlock)
 			entry.NestedObject.Attributes[entryKey] = schema.StringAttribute{Required: true, Description: "The name that these settings are for."}
 			blocks[name] = entry
 		default:
-			blocks[name] = block(nested(f), f.IsList(), text)
+			blocks[name] = block(nestedMessage(f), f.IsList(), text)
 		}
 	}
 	return attributes, blocks
 }
 
 func block(m protoreflect.MessageDescriptor, repeated bool, text string) schema.Block {
-	attributes, blocks := body(m)
+	attributes, blocks := messageSchema(m)
 	if repeated {
 		return schema.ListNestedBlock{Description: text, NestedObject: schema.NestedBlockObject{Attributes: attributes, Blocks: blocks}}
 	}
@@ -97,8 +100,8 @@ func scalarType(f protoreflect.FieldDescriptor) attr.Type {
 	return types.NumberType
 }
 
-// identifier is an attribute that names the resource, so changing it replaces the resource.
-func identifier(text string) schema.Attribute {
+// identifierAttribute returns a required attribute that identifies the resource. Changing it replaces the resource.
+func identifierAttribute(text string) schema.Attribute {
 	return schema.StringAttribute{Required: true, Description: text, PlanModifiers: []planmodifier.String{stringplanmodifier.RequiresReplace()}}
 }
 
@@ -106,9 +109,10 @@ type definition struct {
 	Properties map[string]struct{ Description string }
 }
 
-// descriptions come from the Swagger document, because descriptors carry no comments.
+// descriptions returns the field descriptions of each message. They come from the Swagger document, because descriptors have no
+// comments.
 var descriptions = sync.OnceValue(func() map[string]definition {
 	var document struct{ Definitions map[string]definition }
-	_ = json.Unmarshal(provisionrv1.OpenAPI(), &document) // It is generated, and only editors' help depends on it.
+	_ = json.Unmarshal(provisionrv1.OpenAPI(), &document) // The document is generated, and an error would only lose help texts.
 	return document.Definitions
 })

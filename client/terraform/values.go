@@ -17,7 +17,7 @@ import (
 // members are the attributes of an object, or the entries of a map.
 type members = map[string]tftypes.Value
 
-// as returns the content of a value whose type the schema guarantees. A null or missing value gives the zero value.
+// as converts an OpenTofu value to the Go type T, which the schema guarantees to match. A null or missing value gives the zero value.
 func as[T any](v tftypes.Value) (content T) {
 	if v.Type() != nil {
 		_ = v.As(&content)
@@ -25,44 +25,45 @@ func as[T any](v tftypes.Value) (content T) {
 	return content
 }
 
-// absent returns the value of what a configuration leaves out: null or, for repeated blocks, an empty list.
-func absent(t tftypes.Type) tftypes.Value {
+// omittedValue returns the value that OpenTofu uses for an omitted attribute or block: null, or an empty list for a repeated block.
+func omittedValue(t tftypes.Type) tftypes.Value {
 	if list, ok := t.(tftypes.List); ok && list.ElementType.Is(tftypes.Object{}) {
 		return tftypes.NewValue(t, []tftypes.Value{})
 	}
 	return tftypes.NewValue(t, nil)
 }
 
-// written returns the attributes of v that are fields of m, spelled as in a manifest.
-func written(m protoreflect.MessageDescriptor, v tftypes.Value) map[string]any {
+// toManifest converts an OpenTofu object to the JSON form that message m has in a manifest. It skips attributes that are omitted or are
+// not fields of m.
+func toManifest(m protoreflect.MessageDescriptor, v tftypes.Value) map[string]any {
 	out := map[string]any{}
-	for name, f := range writable(m) {
+	for name, f := range writableFields(m) {
 		attribute := as[members](v)[name]
-		if !attribute.IsNull() && !attribute.Equal(absent(attribute.Type())) {
-			out[f.JSONName()] = writtenValue(f, attribute)
+		if !attribute.IsNull() && !attribute.Equal(omittedValue(attribute.Type())) {
+			out[f.JSONName()] = toManifestValue(f, attribute)
 		}
 	}
 	return out
 }
 
-func writtenValue(f protoreflect.FieldDescriptor, v tftypes.Value) any {
+func toManifestValue(f protoreflect.FieldDescriptor, v tftypes.Value) any {
 	switch t := v.Type(); {
 	case v.IsNull():
 		return nil
 	case t.Is(tftypes.Object{}):
-		return written(nested(f), v)
-	case f.IsMap() && nested(f) != nil:
-		return writtenEntries(nested(f), as[[]tftypes.Value](v))
+		return toManifest(nestedMessage(f), v)
+	case f.IsMap() && nestedMessage(f) != nil:
+		return toManifestMap(nestedMessage(f), as[[]tftypes.Value](v))
 	case t.Is(tftypes.List{}):
 		items := []any{}
 		for _, item := range as[[]tftypes.Value](v) {
-			items = append(items, writtenValue(f, item))
+			items = append(items, toManifestValue(f, item))
 		}
 		return items
 	case t.Is(tftypes.Map{}):
 		entries := map[string]any{}
 		for key, entry := range as[members](v) {
-			entries[key] = writtenValue(f, entry)
+			entries[key] = toManifestValue(f, entry)
 		}
 		return entries
 	case t.Is(tftypes.Bool):
@@ -76,17 +77,19 @@ func writtenValue(f protoreflect.FieldDescriptor, v tftypes.Value) any {
 
 func keyOf(entry tftypes.Value) string { return as[string](as[members](entry)[entryKey]) }
 
-// writtenEntries returns blocks as a map. It keeps a key that is given twice, for package spec to report.
-func writtenEntries(m protoreflect.MessageDescriptor, blocks []tftypes.Value) json.RawMessage {
+// toManifestMap converts repeated blocks to a JSON object, keyed by their entryKey attribute. It builds the JSON text itself in order
+// to preserve duplicate keys, which package spec then reports.
+func toManifestMap(m protoreflect.MessageDescriptor, blocks []tftypes.Value) json.RawMessage {
 	var pairs []string
 	for _, entry := range blocks {
-		pair, _ := json.Marshal(map[string]any{keyOf(entry): written(m, entry)}) // It has only what JSON can hold.
+		pair, _ := json.Marshal(map[string]any{keyOf(entry): toManifest(m, entry)}) // These values always encode.
 		pairs = append(pairs, string(pair[1:len(pair)-1]))
 	}
 	return json.RawMessage("{" + strings.Join(pairs, ",") + "}")
 }
 
-// refreshedEntries is [refreshed] for the blocks of a map. They keep their order, and new ones follow by key.
+// refreshedEntries is like [refreshedState] for the blocks that represent a map. Existing blocks keep their order, and new blocks
+// follow, sorted by key.
 func refreshedEntries(t tftypes.List, prior []tftypes.Value, want, live protoreflect.Map) tftypes.Value {
 	var added []string
 	for key := range live.Range {
@@ -98,36 +101,38 @@ func refreshedEntries(t tftypes.List, prior []tftypes.Value, want, live protoref
 	var items []tftypes.Value
 	for _, entry := range prior {
 		if key := protoreflect.ValueOfString(keyOf(entry)).MapKey(); live.Has(key) && want.Has(key) {
-			items = append(items, refreshed(t.ElementType, entry, want.Get(key).Message(), live.Get(key).Message()))
+			items = append(items, refreshedState(t.ElementType, entry, want.Get(key).Message(), live.Get(key).Message()))
 		}
 	}
 	for _, key := range added {
 		value := live.Get(protoreflect.ValueOfString(key).MapKey()).Message()
-		entry := as[members](refreshed(t.ElementType, tftypes.NewValue(t.ElementType, nil), value.New(), value))
+		entry := as[members](refreshedState(t.ElementType, tftypes.NewValue(t.ElementType, nil), value.New(), value))
 		entry[entryKey] = tftypes.NewValue(tftypes.String, key)
 		items = append(items, tftypes.NewValue(t.ElementType, entry))
 	}
 	return tftypes.NewValue(t, items)
 }
 
-// refreshed returns the object to store after reading from the server. Want is what prior means once it has its defaults. Wherever
-// the server agrees with that, prior stays as it is written, so that a default or "120s" for "2m" does not look like drift.
-// Attributes that are not fields of the message stay too.
-func refreshed(t tftypes.Type, prior tftypes.Value, want, live protoreflect.Message) tftypes.Value {
+// refreshedState returns the OpenTofu state to store after reading the message live from the server. prior is the previous state, and want
+// is prior after parsing and defaulting.
+//
+// A field that is equal in want and live keeps its value from prior, so that defaults and spelling do not show as drift. For example,
+// "120s" stays "120s" when the server returns "2m". Attributes that are not fields of the message also keep their prior value.
+func refreshedState(t tftypes.Type, prior tftypes.Value, want, live protoreflect.Message) tftypes.Value {
 	out, types := members{}, t.(tftypes.Object).AttributeTypes
 	for name, t := range types {
 		if out[name] = as[members](prior)[name]; out[name].IsNull() {
-			out[name] = absent(t)
+			out[name] = omittedValue(t)
 		}
 	}
-	for name, f := range writable(live.Descriptor()) {
+	for name, f := range writableFields(live.Descriptor()) {
 		switch {
-		case want.Has(f) == live.Has(f) && want.Get(f).Equal(live.Get(f)):
+		case want.Has(f) == live.Has(f) && want.Get(f).Equal(live.Get(f)): // Unchanged: keep the prior value.
 		case live.Has(f) || f.Name() == "size":
-			// A size of zero is not null, which would mean that the size is managed elsewhere.
+			// A size of zero is stored as 0, because null would mean that the size is managed outside OpenTofu.
 			out[name] = refreshedField(f, out[name], want.Get(f), live.Get(f))
 		default:
-			out[name] = absent(types[name])
+			out[name] = omittedValue(types[name])
 		}
 	}
 	return tftypes.NewValue(t, out)
@@ -155,12 +160,13 @@ func refreshedField(f protoreflect.FieldDescriptor, prior tftypes.Value, want, l
 		}
 		return tftypes.NewValue(t, entries)
 	case tftypes.Object:
-		return refreshed(t, prior, want.Message(), live.Message())
+		return refreshedState(t, prior, want.Message(), live.Message())
 	}
-	return tftypes.NewValue(prior.Type(), scalar(f, live))
+	return tftypes.NewValue(prior.Type(), scalarValue(f, live))
 }
 
-func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
+// scalarValue converts a proto scalar or Duration to a Go value that tftypes.NewValue accepts.
+func scalarValue(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
 	switch f.Kind() {
 	case protoreflect.MessageKind:
 		return spec.FormatDuration(v.Message().Interface().(*durationpb.Duration).AsDuration())
