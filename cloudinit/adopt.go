@@ -17,10 +17,14 @@ var adoptScript string
 // endOfFile delimits the here-documents in Adopt's script. Validation ensures that no value contains such a line.
 const endOfFile = "PROVISIONR_END_OF_FILE"
 
-// Adopt returns a shell script that joins an existing machine, with the same files and unit as [Render]. The script needs root and systemd,
-// is idempotent, refuses a machine that was adopted under another ID, and contains the join token. With the argument audit, it creates
-// [AuditPath], with enforce it removes that, and with neither it writes [AuditUndecided].
-// Errors are of kind Invalid and never contain a token.
+// Adopt returns a shell script that joins an existing machine to the cluster, using the same files and unit as [Render]. The script
+// contains the join token and needs root and systemd. It is idempotent, and refuses to run on a machine that was adopted under another
+// ID.
+//
+// The script's optional argument controls audit mode, in which the agent reports differences but does not correct them. "audit" creates
+// the file [AuditPath], and "enforce" removes it. With neither, the script writes [AuditUndecided] to that file.
+//
+// Errors are of kind errs.Invalid and never contain a token.
 func Adopt(s Seed) ([]byte, error) {
 	if err := s.validate(); err != nil {
 		return nil, err
@@ -43,10 +47,10 @@ func Adopt(s Seed) ([]byte, error) {
 	return []byte(b.String()), nil
 }
 
-// file is written to a machine before its agent runs.
+// file describes a file that is written to a machine before its agent runs.
 type file struct{ path, mode, content string }
 
-// files returns all such files. Each ends with a newline.
+// files returns the files that install and start the agent. The content of each ends with a newline.
 func (s Seed) files() ([]file, error) {
 	b := Bootstrap{
 		ClusterID: s.ClusterID, MachineID: s.MachineID, Attempt: s.Attempt, Token: s.JoinToken, CAPins: s.CAPins,
@@ -61,7 +65,7 @@ func (s Seed) files() ([]file, error) {
 	}
 	return []file{
 		{BootstrapPath, "0600", string(bootstrap) + "\n"},
-		{ValuesPath, "0600", s.values()},
+		{ValuesPath, "0600", s.scriptVariables()},
 		{scriptPath, "0700", bootstrapScript},
 		{"/etc/systemd/system/" + BootstrapUnit, "0644", bootstrapUnit},
 		{"/etc/systemd/system/" + AgentUnit, "0644", agentUnit},

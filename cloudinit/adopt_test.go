@@ -27,12 +27,13 @@ func TestAdoptGolden(t *testing.T) {
 	bad := seed()
 	bad.FQDN = "web-1'; reboot; '"
 	if _, err := cloudinit.Adopt(bad); !errs.Is(err, errs.Invalid) || strings.Contains(err.Error(), bad.JoinToken) {
-		t.Errorf("a name that is a command: %v", err)
+		t.Errorf("Adopt with a shell command in the FQDN = %v, want an Invalid error without the join token", err)
 	}
 }
 
-// adoptable is a machine that systemd runs on; its systemctl starts the bootstrap as systemd would.
-func adoptable(t *testing.T) string {
+// newFakeHost returns a temporary root directory that looks like a host running systemd. Its fake systemctl logs its arguments and runs
+// the bootstrap script when the unit is restarted.
+func newFakeHost(t *testing.T) string {
 	t.Helper()
 	root := t.TempDir()
 	for _, dir := range []string{"/run/systemd/system", "/bin"} {
@@ -48,7 +49,7 @@ func adoptable(t *testing.T) string {
 	return root
 }
 
-func adopt(t *testing.T, root string, script []byte) (string, error) {
+func runAdoptScript(t *testing.T, root string, script []byte) (string, error) {
 	t.Helper()
 	need.Program(t, "curl")
 	command := exec.CommandContext(t.Context(), "/bin/sh")
@@ -70,52 +71,55 @@ func TestAdoptInstallsTheAgent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	root := adoptable(t)
+	root := newFakeHost(t)
 
 	// A script that was cut off anywhere changes nothing.
 	for _, cut := range []int{len(script) / 3, len(script) / 2, len(script) - len("adopt\n")} {
-		if out, _ := adopt(t, root, script[:cut]); strings.Contains(out, "fetching") {
-			t.Errorf("cut off at %d of %d bytes it began: %s", cut, len(script), out)
+		if out, _ := runAdoptScript(t, root, script[:cut]); strings.Contains(out, "fetching") {
+			t.Errorf("a script truncated to %d of %d bytes started to run: %s", cut, len(script), out)
 		}
 		if _, err := os.Stat(root + "/etc/provisionr"); err == nil {
-			t.Errorf("cut off at %d of %d bytes it wrote files", cut, len(script))
+			t.Errorf("a script truncated to %d of %d bytes wrote files", cut, len(script))
 		}
 	}
-	// Twice: a person who is not sure runs it again.
+	// The complete script installs the agent, and running it twice is harmless.
 	for range 2 {
-		if out, err := adopt(t, root, script); err != nil || !strings.Contains(out, "this machine joins as web-1.provisionr.internal") {
-			t.Fatalf("%v\n%s", err, out)
+		if out, err := runAdoptScript(t, root, script); err != nil || !strings.Contains(out, "this machine joins as web-1.provisionr.internal") {
+			t.Fatalf("want the script to join the machine, got %v\n%s", err, out)
 		}
 	}
 	if got, err := os.ReadFile(filepath.Join(root, agentPath)); err != nil || string(got) != agent {
-		t.Errorf("installed %q, %v", got, err)
+		t.Errorf("installed %q, %v; want %q", got, err, agent)
 	}
 	if info, err := os.Stat(filepath.Join(root, cloudinit.BootstrapPath)); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("bootstrap.json: %v, %v", info, err)
+		t.Errorf("bootstrap.json: %v, %v; want mode 0600", info, err)
 	}
 	log, err := os.ReadFile(root + "/systemctl.log")
 	if err != nil || !strings.Contains(string(log), "daemon-reload\nenable provisionr-bootstrap.service provisionr-agent.service\nrestart --no-block") {
-		t.Errorf("systemctl was called with %q, %v", log, err)
+		t.Errorf("systemctl was called with %q, %v; want daemon-reload, enable and restart", log, err)
 	}
 
+	// The script warns if the host does not have the expected address.
 	for address, want := range map[string]bool{"127.0.0.1": false, "203.0.113.77": true} {
 		s.Address = address
 		script, _ := cloudinit.Adopt(s)
-		if out, err := adopt(t, root, script); err != nil || strings.Contains(out, "does not have address "+address) != want {
-			t.Errorf("as %s: %v\n%s", address, err, out)
+		if out, err := runAdoptScript(t, root, script); err != nil || strings.Contains(out, "does not have address "+address) != want {
+			t.Errorf("address %s: want warning = %t, got %v\n%s", address, want, err, out)
 		}
 	}
 
+	// The script refuses a host that was adopted under another ID.
 	s.MachineID = "m-another-machine"
 	other, err := cloudinit.Adopt(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := adopt(t, root, other); err == nil || !strings.Contains(out, "was adopted as another") {
+	if out, err := runAdoptScript(t, root, other); err == nil || !strings.Contains(out, "was adopted as another") {
 		t.Errorf("adopted twice: %v\n%s", err, out)
 	}
+	// The script refuses a host without systemd.
 	bare := t.TempDir()
-	if out, err := adopt(t, bare, script); err == nil || !strings.Contains(out, "systemd does not run") {
+	if out, err := runAdoptScript(t, bare, script); err == nil || !strings.Contains(out, "systemd does not run") {
 		t.Errorf("adopted without systemd: %v\n%s", err, out)
 	}
 }
@@ -128,14 +132,14 @@ func TestAdoptRefusesAnArchitectureWithoutAgent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	root := adoptable(t)
+	root := newFakeHost(t)
 	if err := os.WriteFile(root+"/bin/uname", []byte("#!/bin/sh\necho aarch64\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := adopt(t, root, script); err == nil || !strings.Contains(out, "no agent for aarch64, only for amd64") {
-		t.Errorf("%v\n%s", err, out)
+	if out, err := runAdoptScript(t, root, script); err == nil || !strings.Contains(out, "no agent for aarch64, only for amd64") {
+		t.Errorf("want an error about the missing aarch64 agent, got %v\n%s", err, out)
 	}
 	if _, err := os.Stat(root + "/etc/provisionr"); err == nil {
-		t.Error("it wrote files")
+		t.Error("the script wrote files, want none")
 	}
 }

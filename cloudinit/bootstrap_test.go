@@ -18,13 +18,13 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
-// bootServer answers like the boot endpoints and remembers the stages.
+// bootServer is a fake of the server's boot endpoints. It serves the agent and records the beacons (progress reports) that it receives.
 type bootServer struct {
 	*httptest.Server
-	mu     sync.Mutex
-	stages []string
-	bodies []string
-	gets   int
+	mu        sync.Mutex
+	stages    []string
+	tokens    []string
+	downloads int
 	// answer writes the agent for the nth download, from 1.
 	answer func(w http.ResponseWriter, n int)
 }
@@ -40,12 +40,12 @@ func newBootServer(t *testing.T, answer func(http.ResponseWriter, int)) *bootSer
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.stages = append(s.stages, beacon.Stage)
-		s.bodies = append(s.bodies, beacon.Token)
+		s.tokens = append(s.tokens, beacon.Token)
 	})
 	mux.HandleFunc("GET /boot/v1/agent/{arch}", func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
-		s.gets++
-		n := s.gets
+		s.downloads++
+		n := s.downloads
 		s.mu.Unlock()
 		s.answer(w, n)
 	})
@@ -56,8 +56,9 @@ func newBootServer(t *testing.T, answer func(http.ResponseWriter, int)) *bootSer
 
 func (s *bootServer) endpoint() string { return strings.TrimPrefix(s.URL, "https://") }
 
-// machine is a directory that the rendered files were written to, as cloud-init would.
-func machine(t *testing.T, agent string, endpoints ...string) string {
+// newMachineRoot returns a temporary root directory that contains the files from the rendered user-data, as cloud-init would write them. agent
+// is the content of the agent binary that the machine expects.
+func newMachineRoot(t *testing.T, agent string, endpoints ...string) string {
 	t.Helper()
 	sum := sha256.Sum256([]byte(agent))
 	hash := hex.EncodeToString(sum[:])
@@ -78,7 +79,7 @@ func machine(t *testing.T, agent string, endpoints ...string) string {
 			t.Fatal(err)
 		}
 	}
-	// The bootstrap only talks to systemd by this command.
+	// A fake systemctl is enough, because the script uses systemd in no other way.
 	fake := "#!/bin/sh\necho \"$@\" >>" + root + "/systemctl.log\n"
 	if err := os.MkdirAll(root+"/bin", 0o755); err != nil {
 		t.Fatal(err)
@@ -89,7 +90,7 @@ func machine(t *testing.T, agent string, endpoints ...string) string {
 	return root
 }
 
-func boot(t *testing.T, root string) {
+func runBootstrap(t *testing.T, root string) {
 	t.Helper()
 	need.Program(t, "curl")
 	command := exec.CommandContext(t.Context(), "/bin/sh", root+"/usr/local/lib/provisionr/bootstrap")
@@ -111,19 +112,20 @@ func TestBootstrapInstallsTheAgent(t *testing.T) {
 			_, _ = w.Write([]byte(agent))
 		}
 	})
-	// The same server three times: retries without the back-off between rounds. The first endpoint refuses connections.
-	root := machine(t, agent, "127.0.0.1:1", server.endpoint(), server.endpoint(), server.endpoint())
-	boot(t, root)
+	// The first endpoint refuses connections. The server is listed three times, so that the script retries it without the backoff
+	// between rounds.
+	root := newMachineRoot(t, agent, "127.0.0.1:1", server.endpoint(), server.endpoint(), server.endpoint())
+	runBootstrap(t, root)
 	installed := filepath.Join(root, agentPath)
 	if got, err := os.ReadFile(installed); err != nil || string(got) != agent {
-		t.Fatalf("installed %q, %v", got, err)
+		t.Fatalf("installed %q, %v; want %q", got, err, agent)
 	}
 	if info, err := os.Stat(installed); err != nil || info.Mode().Perm() != 0o755 {
-		t.Errorf("installed with mode %v, %v", info.Mode(), err)
+		t.Errorf("installed with mode %v, %v; want 0755", info.Mode(), err)
 	}
 	log, err := os.ReadFile(root + "/systemctl.log")
 	if err != nil || !strings.Contains(string(log), "start --no-block provisionr-agent.service\n") {
-		t.Errorf("systemctl was called with %q, %v", log, err)
+		t.Errorf("systemctl was called with %q, %v; want it to start the agent", log, err)
 	}
 	stages := strings.Join(server.stages, ", ")
 	for _, want := range []string{"started", "agent-download try 2", "agent-download wrong hash", "agent-installed", "agent-started"} {
@@ -131,20 +133,20 @@ func TestBootstrapInstallsTheAgent(t *testing.T) {
 			t.Errorf("no beacon %q in %s", want, stages)
 		}
 	}
-	for _, token := range server.bodies {
+	for _, token := range server.tokens {
 		if token != seed().BeaconToken {
 			t.Errorf("a beacon carried another token than the beacon token")
 		}
 	}
 
 	// A reboot starts the agent and downloads nothing, also after the agent replaced itself.
-	downloads := server.gets
+	downloads := server.downloads
 	if err := os.WriteFile(installed, []byte("a newer agent"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	boot(t, root)
-	if got, _ := os.ReadFile(installed); string(got) != "a newer agent" || server.gets != downloads {
-		t.Errorf("a reboot replaced the agent by %q with %d downloads", got, server.gets-downloads)
+	runBootstrap(t, root)
+	if got, _ := os.ReadFile(installed); string(got) != "a newer agent" || server.downloads != downloads {
+		t.Errorf("a reboot replaced the agent by %q with %d downloads", got, server.downloads-downloads)
 	}
 }
 
@@ -152,8 +154,8 @@ func TestBootstrapWithWget(t *testing.T) {
 	need.Program(t, "wget")
 	const agent = "this is the agent"
 	server := newBootServer(t, func(w http.ResponseWriter, _ int) { _, _ = w.Write([]byte(agent)) })
-	root := machine(t, agent, server.endpoint())
-	// A PATH with all that the script needs but curl.
+	root := newMachineRoot(t, agent, server.endpoint())
+	// Build a PATH that has every tool the script needs except curl.
 	for _, tool := range []string{"uname", "wget", "sha256sum", "cat", "mkdir", "chmod", "mv", "sleep", "rm", "stat"} {
 		path, err := exec.LookPath(tool)
 		if err != nil {
@@ -169,7 +171,7 @@ func TestBootstrapWithWget(t *testing.T) {
 		t.Fatalf("bootstrap failed: %v\n%s", err, out)
 	}
 	if got, err := os.ReadFile(filepath.Join(root, agentPath)); err != nil || string(got) != agent {
-		t.Fatalf("installed %q, %v", got, err)
+		t.Fatalf("installed %q, %v; want %q", got, err, agent)
 	}
 	if len(server.stages) == 0 {
 		t.Error("no beacon came by wget")
@@ -181,14 +183,14 @@ const agentPath = "/usr/local/lib/provisionr/provisionr-agent"
 func TestBootstrapUsesAPackagedAgentOfTheRightVersion(t *testing.T) {
 	for packaged, downloads := range map[string]int{"the agent": 0, "an older agent": 1} {
 		server := newBootServer(t, func(w http.ResponseWriter, _ int) { _, _ = w.Write([]byte("the agent")) })
-		root := machine(t, "the agent", server.endpoint())
+		root := newMachineRoot(t, "the agent", server.endpoint())
 		if err := os.CopyFS(root, fstest.MapFS{"usr/bin/provisionr-agent": {Data: []byte(packaged)}}); err != nil {
 			t.Fatal(err)
 		}
-		boot(t, root)
+		runBootstrap(t, root)
 		server.Close()
-		if got, err := os.ReadFile(filepath.Join(root, agentPath)); string(got) != "the agent" || server.gets != downloads {
-			t.Errorf("with %s: installed %q after %d downloads, %v", packaged, got, server.gets, err)
+		if got, err := os.ReadFile(filepath.Join(root, agentPath)); string(got) != "the agent" || server.downloads != downloads {
+			t.Errorf("with %s: installed %q after %d downloads, %v; want the agent after %d", packaged, got, server.downloads, err, downloads)
 		}
 	}
 }

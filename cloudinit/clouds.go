@@ -1,7 +1,8 @@
 package cloudinit
 
-// settingsFor returns the lines of user-data that depend on the kind of provider. Each kind gets only what it needs, because an RSA key
-// slows the boot, and because EC2 refuses to repeat an earlier release's launch with different user-data.
+// settingsFor returns the lines of user-data that depend on the kind of provider. These settings are not given to all providers, for
+// two reasons. Generating an RSA key slows the boot. And EC2 rejects a retried launch whose user-data differs, which would happen if an
+// earlier release had made the first attempt.
 func settingsFor(providerKind string) string {
 	const hostKeyTypes = "ssh_genkeytypes: [ed25519]\n"
 	switch providerKind {

@@ -1,14 +1,14 @@
-// Package cloudinit renders a new machine's cloud-init input: a small #cloud-config stub (user-data) and, if Provisionr writes the
-// seed itself, the NoCloud meta-data and network-config (version 2).
+// Package cloudinit renders the cloud-init input of a new machine. [Render] returns the user-data, a small #cloud-config document.
+// [MetaData] and [NetworkConfig] return the other two NoCloud files, for providers where Provisionr writes the seed itself. [Adopt]
+// returns an equivalent shell script for an existing machine.
 //
-// It is pure: the same input gives the same bytes, so that any leader renders what another one launched with. The stub
-// only writes files and starts a unit; the bootstrap script that the unit runs reports its progress by beacons, fetches
-// the agent from any server that answers, verifies it by SHA-256 and starts it. The unit runs again at each boot until
-// the agent is in place, and changes nothing afterwards.
+// Rendering is deterministic, so a new leader renders the same bytes that an earlier leader launched the machine with.
 //
-// [Adopt] renders an equivalent shell script for an existing machine.
+// The user-data only writes files and starts a systemd unit. That unit runs a bootstrap script, which downloads the agent from any
+// server that responds, verifies its SHA-256 hash and starts it. The script reports its progress to the servers in small HTTPS requests
+// called beacons. The unit runs again at each boot until the agent is installed, and changes nothing afterwards.
 //
-// Every value is validated against a narrow alphabet before it is placed between quotes: no value can add a line, a key
-// or a command. The join token is written to /etc/provisionr/bootstrap.json alone; beacons carry a token derived from it,
-// because they are sent without checking the server's certificate.
+// Every value is validated against a narrow set of characters before it is quoted, so no value can inject a line, a key or a command.
+// The join token is written only to /etc/provisionr/bootstrap.json. Beacons carry a separate token derived from it, because they are
+// sent without verifying the server's certificate.
 package cloudinit

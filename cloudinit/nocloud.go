@@ -23,17 +23,18 @@ func MetaData(machineID, hostname string) ([]byte, error) {
 
 // Network is the addressing of a machine with a static address.
 type Network struct {
-	// Interface to configure. Default: eth0. A glob would not do: cloud-init 22.4 ignores match by name.
+	// Interface is the name of the interface to configure. Default: eth0. It cannot be a glob, because cloud-init 22.4 ignores match by
+	// name.
 	Interface string
-	// HardwareAddress finds the interface by its address and renames it. Default: it is found by its name.
+	// HardwareAddress, if set, selects the interface by MAC address and renames it to Interface. Otherwise it is selected by name.
 	HardwareAddress net.HardwareAddr
-	// Address with the network's prefix length.
+	// Address is the machine's address with the network's prefix length, such as 10.88.0.5/24.
 	Address netip.Prefix
 	// Gateway is the default route; the zero Addr means none. It must be within the network.
 	Gateway netip.Addr
 	// Nameservers are the resolvers until the agent takes over.
 	Nameservers []netip.Addr
-	// Search domains, without final dots.
+	// Search lists the DNS search domains, without trailing dots.
 	Search []string
 }
 
@@ -57,11 +58,11 @@ func NetworkConfig(n Network) ([]byte, error) {
 		if !n.Address.Masked().Contains(n.Gateway) {
 			return nil, errs.New(errs.Invalid, "cannot render network-config: gateway %s is outside %s", n.Gateway, n.Address.Masked())
 		}
-		all := "0.0.0.0/0"
+		defaultRoute := "0.0.0.0/0"
 		if n.Gateway.Is6() {
-			all = "::/0"
+			defaultRoute = "::/0"
 		}
-		b.WriteString("    routes:\n    - to: '" + all + "'\n      via: '" + n.Gateway.String() + "'\n")
+		b.WriteString("    routes:\n    - to: '" + defaultRoute + "'\n      via: '" + n.Gateway.String() + "'\n")
 	}
 	if len(n.Nameservers)+len(n.Search) > 0 {
 		b.WriteString("    nameservers:\n")

@@ -28,6 +28,6 @@ func TestNetworkConfigByHardwareAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	if e := got.Ethernets["eth0"]; e.Match.Macaddress != "02:00:00:0a:0b:01" || e.SetName != "eth0" || !strings.Contains(string(config), "10.88.0.5/24") {
-		t.Errorf("rendered %s", config)
+		t.Errorf("want eth0 matched by MAC address 02:00:00:0a:0b:01, with address 10.88.0.5/24; got:\n%s", config)
 	}
 }

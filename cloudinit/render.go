@@ -8,27 +8,30 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// MaxSize bounds user-data in bytes: EC2 takes 16 KiB before encoding, less than every other provider.
+// MaxSize is the size limit of user-data in bytes. EC2 accepts 16 KiB before encoding, which is the lowest limit of all providers.
 const MaxSize = 16 << 10
 
 // Paths on the machine. The agent reads BootstrapPath.
 const (
 	BootstrapPath = "/etc/provisionr/bootstrap.json"
-	// FirstBootPath marks a machine that has never served. cloud-init writes it once per instance, and [Adopt] never does. A reboot
-	// removes it, and so does the agent before it reports its first run.
+	// FirstBootPath is a marker file that shows that the machine has never been in service. cloud-init writes it once per instance, and
+	// [Adopt] never does. The agent removes it before reporting its first run, and a reboot also removes it.
 	FirstBootPath = "/run/provisionr-first-boot"
-	// VolumesPath has a line "NUMBER ID" for each disk that a machine has inherited, where a cloud shows it only its disks' IDs. The
-	// others are created in the order of their numbers, and so have rising IDs.
+	// VolumesPath maps disk numbers to volume IDs on clouds where a machine sees only the IDs. It has a line "NUMBER ID" for each disk
+	// inherited from a previous machine. New disks need no line: they are created in the order of their numbers, so their IDs are
+	// ascending.
 	VolumesPath   = "/etc/provisionr/volumes"
 	AgentUnit     = "provisionr-agent.service"
 	BootstrapUnit = "provisionr-bootstrap.service"
 
 	scriptPath = "/usr/local/lib/provisionr/bootstrap"
-	// ValuesPath holds the variables of the script that installs the agent.
+	// ValuesPath contains the variables of the script that installs the agent.
 	ValuesPath = "/etc/provisionr/bootstrap.env"
-	// AuditPath keeps the machine in audit mode, whatever its pool's, for as long as it exists. It may hold the reason.
+	// AuditPath is a file that forces audit mode, in which the agent reports differences but does not correct them. It overrides the
+	// pool's mode for as long as it exists, and may contain the reason.
 	AuditPath = "/etc/provisionr/audit"
-	// AuditUndecided in that file has the agent remove it, unless enforcing the pool would lock people out.
+	// AuditUndecided, as the content of AuditPath, makes the agent remove the file unless enforcing the pool's spec would lock people
+	// out.
 	AuditUndecided = "undecided"
 )
 
@@ -36,7 +39,8 @@ const (
 const (
 	// TokenHeader carries the join token. Unlike a path, a header does not end up in access logs.
 	TokenHeader = "X-Provisionr-Token"
-	// BakePath, followed by the ID of a baking machine, is the URL path of its recipe and its result.
+	// BakePath is the URL path prefix at which a machine that bakes an image fetches its recipe and posts its result. The machine ID
+	// follows.
 	BakePath = "/boot/v1/bake/"
 )
 
@@ -49,7 +53,7 @@ var bootstrapUnit string
 //go:embed provisionr-agent.service
 var agentUnit string
 
-// Bootstrap is the file at BootstrapPath, mode 0600.
+// Bootstrap contains what the agent needs to join the cluster. It is stored as JSON at BootstrapPath with mode 0600.
 type Bootstrap struct {
 	ClusterID string `json:"cluster_id"`
 	MachineID string `json:"machine_id"`
@@ -62,7 +66,8 @@ type Bootstrap struct {
 	BakeEndpoints []string `json:"bake_endpoints,omitempty"`
 }
 
-// Render returns the user-data. Errors are errs.Invalid; they never hold a token.
+// Render returns the cloud-init user-data that installs and starts the agent. Errors are of kind errs.Invalid and never contain a
+// token.
 func Render(s Seed) ([]byte, error) {
 	if err := s.validate(); err != nil {
 		return nil, err
@@ -97,8 +102,8 @@ func Render(s Seed) ([]byte, error) {
 	return []byte(b.String()), nil
 }
 
-// values is the script's configuration as shell assignments.
-func (s Seed) values() string {
+// scriptVariables returns the bootstrap script's configuration as shell assignments.
+func (s Seed) scriptVariables() string {
 	var b strings.Builder
 	assign := func(name, value string) { b.WriteString(name + "='" + value + "'\n") }
 	assign("machine_id", s.MachineID)

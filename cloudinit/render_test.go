@@ -32,7 +32,7 @@ func seed() cloudinit.Seed {
 	}
 }
 
-// document is the part of cloud-init's schema that the stub uses; unknown keys fail the decoding.
+// document is the part of cloud-init's schema that the user-data uses; unknown keys fail the decoding.
 type document struct {
 	Hostname       string            `yaml:"hostname"`
 	FQDN           string            `yaml:"fqdn"`
@@ -89,7 +89,7 @@ func TestRenderGolden(t *testing.T) {
 	}
 	golden(t, "user-data.golden", got)
 	if len(got) > cloudinit.MaxSize/2 {
-		t.Errorf("an ordinary stub has %d bytes: no room is left for more endpoints", len(got))
+		t.Errorf("ordinary user-data has %d bytes: no room is left for more endpoints", len(got))
 	}
 }
 
@@ -161,11 +161,11 @@ func TestRenderedFiles(t *testing.T) {
 	}
 	for _, command := range d.RunCmd {
 		if command[1] == "start" && !strings.Contains(strings.Join(command, " "), "--no-block") {
-			t.Errorf("%v holds up the boot", command)
+			t.Errorf("%v blocks the boot, want --no-block", command)
 		}
 	}
 	if d.Hostname != "web-1" || d.FQDN != s.FQDN {
-		t.Errorf("named %q, %q", d.Hostname, d.FQDN)
+		t.Errorf("hostname, fqdn = %q, %q; want web-1, %q", d.Hostname, d.FQDN, s.FQDN)
 	}
 }
 
@@ -197,7 +197,7 @@ func TestRenderRefuses(t *testing.T) {
 				t.Fatalf("Render = %d bytes, %v; want an invalid error", len(got), err)
 			}
 			if strings.Contains(err.Error(), seed().JoinToken) {
-				t.Error("the error holds the join token")
+				t.Error("the error contains the join token")
 			}
 		})
 	}
@@ -216,7 +216,7 @@ func TestLargestSeedFits(t *testing.T) {
 	}
 }
 
-// FuzzRender shows that whatever Render accepts parses to the same structure: nothing but values differs.
+// FuzzRender checks that no input that Render accepts can change the structure of the YAML, the JSON or the shell variables.
 func FuzzRender(f *testing.F) {
 	s := seed()
 	f.Add(s.ClusterID, s.MachineID, s.JoinToken, s.BeaconToken, s.FQDN, s.CAPins[0], s.APIEndpoints[0], s.AgentSHA256["amd64"])
@@ -280,16 +280,16 @@ func TestNoCloudGolden(t *testing.T) {
 	}
 	eth0 := parsed.Ethernets["eth0"]
 	if parsed.Version != 2 || eth0.AcceptRA || eth0.Addresses[0] != "10.88.0.5/24" || eth0.Routes[0].Via != "10.88.0.1" {
-		t.Errorf("network-config says %+v", parsed)
+		t.Errorf("network-config = %+v, want version 2, no router advertisements, and the given address and gateway", parsed)
 	}
 }
 
 func TestNoCloudRefuses(t *testing.T) {
 	if _, err := cloudinit.MetaData("m-1'", "web-1"); !errs.Is(err, errs.Invalid) {
-		t.Errorf("bad machine id: %v", err)
+		t.Errorf("bad machine id: %v, want an invalid error", err)
 	}
 	if _, err := cloudinit.MetaData("m-1", "web_1\n"); !errs.Is(err, errs.Invalid) {
-		t.Errorf("bad host name: %v", err)
+		t.Errorf("bad host name: %v, want an invalid error", err)
 	}
 	good := netip.MustParsePrefix("10.88.0.5/24")
 	for name, n := range map[string]cloudinit.Network{

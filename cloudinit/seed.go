@@ -10,30 +10,32 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// MaxPins bounds [Seed.CAPins].
+// MaxPins is the maximum length of [Seed.CAPins].
 const MaxPins = 8
 
-// Seed is what the stub is rendered from.
+// Seed is the input of [Render] and [Adopt]. It identifies a machine and says how the machine reaches its cluster.
 type Seed struct {
 	// ClusterID and MachineID name the machine: lower-case letters, digits and hyphens.
 	ClusterID, MachineID string
 	// Attempt counts the launches of the machine from 1; the tokens are bound to it.
 	Attempt uint32
-	// JoinToken and BeaconToken are base64url.
+	// JoinToken lets the agent join the cluster. BeaconToken authenticates beacons, the bootstrap script's progress reports. Both are
+	// base64url.
 	JoinToken, BeaconToken string
-	// FQDN without a final dot; its first label becomes the hostname.
+	// FQDN is the machine's full name without a trailing dot. Its first label becomes the hostname.
 	FQDN string
 	// CAPins are base64 SHA-256 hashes of CA public keys (RFC 7469 section 2.4); one to [MaxPins].
 	CAPins []string
-	// APIEndpoints serve the agent and take beacons, AgentEndpoints take the agent's sessions: host:port, one to sixteen.
+	// APIEndpoints serve the agent binary and receive beacons. AgentEndpoints accept the agent's sessions. Each list has 1 to 16
+	// host:port addresses.
 	APIEndpoints, AgentEndpoints []string
 	// AgentSHA256 is the hexadecimal hash of the agent by GOARCH: amd64, arm64 or both.
 	AgentSHA256 map[string]string
 	// ProviderKind, such as azure, selects the settings that one cloud needs. It may be empty.
 	ProviderKind string
-	// Bake has the machine bake an image instead of joining.
+	// Bake makes the machine bake an image instead of joining the cluster.
 	Bake bool
-	// Address, if set, makes the script of [Adopt] warn on a host that lacks it.
+	// Address is the machine's expected IP address. If it is set, the script from [Adopt] warns when the host does not have it.
 	Address string
 }
 
@@ -46,10 +48,10 @@ var (
 	hostPattern  = regexp.MustCompile(`^[A-Za-z0-9.:-]{1,253}$`)
 )
 
-// architectures are those that an agent is built for, by GOARCH.
+// architectures lists the GOARCH values for which the agent is built.
 var architectures = []string{"amd64", "arm64"}
 
-// validate returns the first thing that is wrong, as an errs.Invalid error. Tokens are never part of the message.
+// validate returns an errs.Invalid error for the first invalid field. Tokens are never part of the message.
 func (s Seed) validate() error {
 	switch {
 	case !idPattern.MatchString(s.ClusterID):
