@@ -6,37 +6,38 @@ import (
 	"sync/atomic"
 )
 
-// kind is a class of responses with its own rate limit.
-type kind uint8
+// responseKind is a class of responses with its own rate limit.
+type responseKind uint8
 
 const (
-	kindPositive kind = iota
+	kindPositive responseKind = iota
 	kindNoData
 	kindNameError
 	kindError
-	// kindSlow is everything that costs more than a look-up.
+	// kindSlow covers responses that need more work than a lookup, such as transfers and online signing.
 	kindSlow
 )
 
-// permit is the limiter's decision on one response.
-type permit uint8
+// limitDecision is the limiter's decision on one response.
+type limitDecision uint8
 
 const (
-	permitAnswer permit = iota
-	// permitSlip allows a minimal response, which is useless for amplification.
-	permitSlip
-	permitNone
+	limitAllow limitDecision = iota
+	// limitSlip allows a minimal response, which is useless for amplification.
+	limitSlip
+	limitDrop
 )
 
 const (
-	// One in slip responses above the limit is still sent, truncated.
-	slip = 2
-	// The table is set-associative: lines cache lines of ways entries each.
-	ways  = 8
-	lines = 4096
+	// Of the responses above the limit, one in slipRatio "slips" through in minimal form, so that a real client can retry.
+	slipRatio = 2
+	// The table is set-associative. It has tableSets sets of entriesPerSet entries, and each set is the size of a cache line.
+	entriesPerSet = 8
+	tableSets     = 4096
 )
 
-// An entry packs a source's tag, a second and a count.
+// A table entry is one uint64. From the high bits to the low bits, it contains a tag (24 bits of the hash of network and kind), a time
+// in seconds (16 bits), and the number of responses in that second (24 bits).
 const (
 	countBits  = 24
 	countMax   = 1<<countBits - 1
@@ -50,10 +51,10 @@ const (
 type limiter struct {
 	seed  maphash.Seed
 	limit uint64
-	table [lines][ways]atomic.Uint64
+	table [tableSets][entriesPerSet]atomic.Uint64
 }
 
-// newLimiter returns nil, which means no limit, unless perSecond is positive.
+// newLimiter returns a limiter that allows perSecond responses. If perSecond is not positive it returns nil, which allows everything.
 func newLimiter(perSecond int) *limiter {
 	if perSecond <= 0 {
 		return nil
@@ -61,43 +62,45 @@ func newLimiter(perSecond int) *limiter {
 	return &limiter{seed: maphash.MakeSeed(), limit: uint64(min(perSecond, countMax-1))}
 }
 
-// permit counts a response and decides whether to send it. The second may come from any clock that moves forward.
-func (l *limiter) permit(source netip.Addr, k kind, second uint32) permit {
+// decide counts a response and decides whether to send it. The second may come from any clock that moves forward.
+func (l *limiter) decide(source netip.Addr, k responseKind, second uint32) limitDecision {
 	if l == nil {
-		return permitAnswer
+		return limitAllow
 	}
 	key := source.As16()
 	if source.Is4() {
-		clear(key[12+network4/8:])
+		clear(key[12+prefixBitsV4/8:])
 	} else {
-		clear(key[network6/8:])
+		clear(key[prefixBitsV6/8:])
 	}
 	key[len(key)-1] = byte(k)
 	hash := maphash.Bytes(l.seed, key[:])
 	// The tag is never zero, so that an unused entry does not match.
-	head := (hash>>tagShift|1)<<tagShift | uint64(second&secondMask)<<countBits
-	entry, n := l.find(hash, head)
+	tagAndSecond := (hash>>tagShift|1)<<tagShift | uint64(second&secondMask)<<countBits
+	entry, n := l.find(hash, tagAndSecond)
 	n = min(n+1, countMax)
-	entry.Store(head | n)
+	entry.Store(tagAndSecond | n)
 	switch {
 	case n <= l.limit:
-		return permitAnswer
-	case (n-l.limit)%slip == 0 && n < countMax:
-		return permitSlip
+		return limitAllow
+	case (n-l.limit)%slipRatio == 0 && n < countMax:
+		return limitSlip
 	}
-	return permitNone
+	return limitDrop
 }
 
-// find returns the entry with head's tag and its count in head's second, or else the entry to evict.
-func (l *limiter) find(hash, head uint64) (entry *atomic.Uint64, count uint64) {
-	line, lowest := &l.table[hash%lines], uint64(countMax+1)
+// find returns the entry with the given tag, and its count for the given second. If no entry has the tag, it returns the least busy
+// entry of the set, to be overwritten, and a count of 0.
+func (l *limiter) find(hash, tagAndSecond uint64) (entry *atomic.Uint64, count uint64) {
+	line, lowest := &l.table[hash%tableSets], uint64(countMax+1)
 	for i := range line {
 		word := line[i].Load()
-		// Entries of other seconds count nothing, and so are evicted first.
-		if count = word & countMax; (word^head)>>countBits&secondMask != 0 {
+		count = word & countMax
+		// An entry from another second is treated as empty, so it is evicted first.
+		if stale := (word^tagAndSecond)>>countBits&secondMask != 0; stale {
 			count = 0
 		}
-		if word>>tagShift == head>>tagShift {
+		if word>>tagShift == tagAndSecond>>tagShift {
 			return &line[i], count
 		}
 		if count < lowest {
@@ -109,15 +112,15 @@ func (l *limiter) find(hash, head uint64) (entry *atomic.Uint64, count uint64) {
 
 // Prefix lengths by which sources are grouped.
 const (
-	network4 = 24
-	network6 = 56
+	prefixBitsV4 = 24
+	prefixBitsV6 = 56
 )
 
 // networkOf returns the network of a source.
 func networkOf(source netip.Addr) netip.Prefix {
-	size := network6
+	size := prefixBitsV6
 	if source.Is4() {
-		size = network4
+		size = prefixBitsV4
 	}
 	prefix, _ := source.Prefix(size) // The sizes are right for the families.
 	return prefix

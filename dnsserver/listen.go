@@ -15,7 +15,7 @@ type Sockets struct {
 	TCP *net.TCPListener
 }
 
-// listener is the sockets of one address: a UDP socket for each reader, among which the kernel spreads clients.
+// listener contains the sockets of one address. Each reader goroutine has its own UDP socket, and the kernel spreads clients over them.
 type listener struct {
 	udp []*net.UDPConn
 	tcp *net.TCPListener
@@ -34,7 +34,7 @@ func (s *Server) listen(ctx context.Context) (listeners []*listener, err error) 
 		s.addrs = append(s.addrs, given.TCP.Addr().(*net.TCPAddr).AddrPort())
 	}
 	for _, addr := range s.cfg.Addrs {
-		l, err := open(ctx, addr, s.cfg.Readers)
+		l, err := openListener(ctx, addr, s.cfg.Readers)
 		if err != nil {
 			for _, l := range listeners {
 				l.close()
@@ -47,12 +47,13 @@ func (s *Server) listen(ctx context.Context) (listeners []*listener, err error) 
 	return listeners, nil
 }
 
-// open opens all sockets of an address. TCP comes first because its port cannot be shared, so a second server fails instead of receiving
-// half of the queries. With port 0, the chosen TCP port may be taken for UDP, so it tries several times.
-func open(ctx context.Context, addr netip.AddrPort, readers int) (*listener, error) {
+// openListener opens the TCP and UDP sockets of an address. TCP comes first because its port cannot be shared, so a second server on the same
+// address fails instead of receiving half of the queries. With port 0, the port that the kernel chooses for TCP may be in use for UDP,
+// so it tries several times.
+func openListener(ctx context.Context, addr netip.AddrPort, readers int) (*listener, error) {
 	for range 8 {
 		var lc net.ListenConfig
-		tcp, err := lc.Listen(ctx, network("tcp", addr.Addr()), addr.String())
+		tcp, err := lc.Listen(ctx, networkName("tcp", addr.Addr()), addr.String())
 		if err != nil {
 			return nil, err
 		}
@@ -69,8 +70,9 @@ func open(ctx context.Context, addr netip.AddrPort, readers int) (*listener, err
 	return nil, errors.New("no port free for both udp and tcp")
 }
 
-// network names the protocol for one family, or for both where the address is [::].
-func network(protocol string, addr netip.Addr) string {
+// networkName returns the network name for net.Listen, such as "tcp4" for an IPv4 address. IPv6 addresses get no suffix, so that [::]
+// listens on both families.
+func networkName(protocol string, addr netip.Addr) string {
 	if addr.Is4() {
 		return protocol + "4"
 	}
@@ -79,13 +81,13 @@ func network(protocol string, addr netip.Addr) string {
 
 func (l *listener) openUDP(ctx context.Context, addr netip.AddrPort, readers int) error {
 	lc := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) {
-		if e := raw.Control(func(fd uintptr) { err = tune(int(fd), readers > 1, addr.Addr().IsUnspecified()) }); e != nil {
+		if e := raw.Control(func(fd uintptr) { err = configureUDPSocket(int(fd), readers > 1, addr.Addr().IsUnspecified()) }); e != nil {
 			return e
 		}
 		return err
 	}}
 	for range readers {
-		conn, err := lc.ListenPacket(ctx, network("udp", addr.Addr()), addr.String())
+		conn, err := lc.ListenPacket(ctx, networkName("udp", addr.Addr()), addr.String())
 		if err != nil {
 			return err
 		}

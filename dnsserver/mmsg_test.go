@@ -30,13 +30,13 @@ func openUDP(t *testing.T, network, address string) (*net.UDPConn, uintptr) {
 	return conn.(*net.UDPConn), descriptor
 }
 
-// TestBatch: what was sent is read with its source, and answers go where they belong; an answer that cannot be sent does
-// not keep the others.
+// TestBatch checks that a batch reads each message with its source address and sends each answer to that source. An answer that cannot
+// be sent must not block the rest.
 func TestBatch(t *testing.T) {
 	for _, c := range []struct{ name, network, address, from string }{
 		{"IPv4", "udp4", "127.0.0.1:0", "127.0.0.1"},
 		{"IPv6", "udp6", "[::1]:0", "::1"},
-		{"IPv4 on a socket of both", "udp", "[::]:0", "127.0.0.1"},
+		{"IPv4 on a dual-stack socket", "udp", "[::]:0", "127.0.0.1"},
 	} {
 		server, fd := openUDP(t, c.network, c.address)
 		client, _ := openUDP(t, "udp", net.JoinHostPort(c.from, "0"))
@@ -49,24 +49,25 @@ func TestBatch(t *testing.T) {
 		}
 		b := newBatch()
 		if !b.read(fd) || b.count != len(sent) {
-			t.Fatalf("%s: %d messages", c.name, b.count)
+			t.Fatalf("%s: %d messages, want %d", c.name, b.count, len(sent))
 		}
 		for i, want := range sent {
 			msg, _, cut := b.query(i)
 			if cut != (len(want) > maxQuery) || !bytes.Equal(msg, want[:min(len(want), maxQuery)]) {
-				t.Errorf("%s: message %d: %q, cut %v", c.name, i, msg, cut)
+				t.Errorf("%s: message %d: %q, truncated %v; sent %q", c.name, i, msg, cut, want)
 			}
 			if from := sourceOf(b.peer(i)); from.Addr() != to.Addr() || from.Port() != client.LocalAddr().(*net.UDPAddr).AddrPort().Port() {
-				t.Errorf("%s: message %d from %s", c.name, i, from)
+				t.Errorf("%s: message %d from %s, want %s", c.name, i, from, client.LocalAddr())
 			}
 		}
+		// Answer three messages. The answer to "two" cannot be sent, because its port is 0.
 		b.names[1].Port = 0
 		for _, i := range []int{0, 1, 4} {
 			msg, _, _ := b.query(i)
-			b.answer(i, append(append(b.room(), "re: "...), msg...))
+			b.queueAnswer(i, append(append(b.answerBuffer(), "re: "...), msg...))
 		}
 		if done := b.write(fd); !done || b.unsent != 1 {
-			t.Errorf("%s: %v, %d unsent", c.name, done, b.unsent)
+			t.Errorf("%s: write = %v with %d unsent, want true with 1", c.name, done, b.unsent)
 		}
 		buf := make([]byte, 100)
 		for _, want := range []string{"re: one", "re: three"} {
@@ -81,28 +82,29 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// TestFullBatch: as many answers of the largest size as there are places.
+// TestFullBatch checks that the output buffer has room for batchSize answers of the maximum size.
 func TestFullBatch(t *testing.T) {
 	b := newBatch()
 	for i := range batchSize {
-		b.answer(i, append(b.room(), make([]byte, cap(b.room()))...))
+		b.queueAnswer(i, append(b.answerBuffer(), make([]byte, cap(b.answerBuffer()))...))
 	}
 	if b.queued != batchSize || b.used != len(b.out) {
-		t.Errorf("%d answers, %d octets", b.queued, b.used)
+		t.Errorf("%d answers, %d bytes; want %d, %d", b.queued, b.used, batchSize, len(b.out))
 	}
 }
 
-// TestAnyInterface: control messages that the kernel would not have made are left alone.
-func TestAnyInterface(t *testing.T) {
+func TestClearInterfaceIndex(t *testing.T) {
+	// Malformed control messages must stay unchanged.
 	for _, control := range [][]byte{nil, make([]byte, 15), make([]byte, 16), append([]byte{0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0, 0}, 1, 2, 3), {17, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0, 0, 1}} {
 		before := bytes.Clone(control)
-		anyInterface(control)
+		clearInterfaceIndex(control)
 		if !bytes.Equal(control, before) {
 			t.Errorf("% x became % x", before, control)
 		}
 	}
+	// A valid IP_PKTINFO message with interface index 7 and address 127.0.0.9.
 	info := append([]byte{28, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0, 0}, 7, 0, 0, 0, 127, 0, 0, 9, 127, 0, 0, 9)
-	if anyInterface(info); info[16] != 0 || info[20] != 127 {
-		t.Errorf("% x", info)
+	if clearInterfaceIndex(info); info[16] != 0 || info[20] != 127 {
+		t.Errorf("got % x, want the index cleared and the address unchanged", info)
 	}
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// amplification bounds a UDP answer to a possibly spoofed source, as a multiple of the query's size.
-const amplification = 3
+// maxAmplification bounds a UDP answer to a possibly spoofed source, as a multiple of the query's size.
+const maxAmplification = 3
 
 const flagTC = 0x02
 
-// step is what is left to do for a query.
+// step says which slow handler, if any, must still run for a query: Config.Fallback, Config.Special or Config.Online.
 type step uint8
 
 const (
-	// stepDone: it has its answer, or gets none.
+	// stepDone means that the query has been answered or dropped.
 	stepDone step = iota
 	stepFallback
 	stepSpecial
@@ -29,88 +29,91 @@ const (
 type responder struct {
 	s   *Server
 	tcp bool
-	// set, unix and secrets are fixed for a batch.
-	set     *zone.Set
-	unix    uint32
-	secrets secrets
-	// from sent the query. It is known if its network is, and trusted if it is known or verified.
-	from           netip.Addr
+	// set, unixTime and secrets are loaded once for each batch of queries.
+	set      *zone.Set
+	unixTime uint32
+	secrets  cookieSecrets
+	// from is the source of the current query.
+	from netip.Addr
+	// known is true if Config.Known accepts the source. trusted is true if the source is known, or has proven its address by using TCP
+	// or a valid cookie.
 	known, trusted bool
 	query          zone.Query
 	reply          zone.Reply
 	// options backs reply.Options.
 	options [128]byte
-	tally   Stats
+	stats   Stats
 }
 
 // refresh loads the current zones, time and cookie secrets.
 func (r *responder) refresh(now time.Time) {
-	r.set, r.unix = r.s.set.Load(), uint32(now.Unix())
+	r.set, r.unixTime = r.s.set.Load(), uint32(now.Unix())
 	if r.s.cfg.Cookies != nil {
 		r.secrets = r.s.cfg.Cookies()
 	}
 }
 
-// respond appends the answer to a message to dst, or returns the slow step that it needs. A truncated message is malformed.
-func (r *responder) respond(dst, msg []byte, cut bool, from netip.Addr) ([]byte, step) {
-	r.tally.Queries++
+// respond appends the answer to msg to dst, or returns the slow step that must produce the answer. oversized means that msg did not fit
+// the receive buffer, which is answered with FORMERR.
+func (r *responder) respond(dst, msg []byte, oversized bool, from netip.Addr) ([]byte, step) {
+	r.stats.Queries++
 	verdict := zone.Parse(msg, &r.query)
 	if verdict == zone.Drop {
-		r.tally.Ignored++
+		r.stats.Ignored++
 		return dst, stepDone
 	}
 	r.from, r.known = from, r.s.known(from)
-	genuine := r.prepareReply()
+	validCookie := r.prepareReply()
 	switch {
-	case cut:
+	case oversized:
 		return r.fail(dst, zone.FormatError), stepDone
 	case verdict == zone.Fail:
-		return r.fail(dst, r.failure(genuine)), stepDone
+		return r.fail(dst, r.immediateRcode(validCookie)), stepDone
 	case r.set == nil:
-		return r.explain(dst, zone.ServerFailure, dns.ExtendedErrorCodeNotReady), stepDone
+		return r.failWithExtendedError(dst, zone.ServerFailure, dns.ExtendedErrorCodeNotReady), stepDone
 	case verdict == zone.Special:
-		return r.special(dst)
+		return r.handleSpecial(dst)
 	}
 	start := len(dst)
 	dst, outcome := r.set.Answer(dst, &r.query, &r.reply)
 	k := kindPositive
 	switch outcome {
 	case zone.Positive:
-		r.tally.Positive++
+		r.stats.Positive++
 	case zone.Truncated:
-		r.tally.Truncated++
+		r.stats.Truncated++
 	case zone.NoData:
-		r.tally.NoData++
+		r.stats.NoData++
 		k = kindNoData
 	case zone.NoName:
-		r.tally.NameError++
+		r.stats.NameError++
 		k = kindNameError
 	case zone.Sign:
-		return r.online(dst)
+		return r.handleOnlineSigning(dst)
 	default:
-		return r.foreign(dst)
+		return r.handleOutOfZone(dst)
 	}
-	return r.limit(dst, start, k), stepDone
+	return r.applyRateLimit(dst, start, k), stepDone
 }
 
 // prepareReply decides whether the source is trusted, and sets the answer's size limit and options. It reports whether the query has a
 // valid server cookie.
-func (r *responder) prepareReply() (genuine bool) {
+func (r *responder) prepareReply() (validCookie bool) {
 	options := r.options[:0]
 	if cookie := r.query.Cookie(); cookie != nil && r.hasCookies() {
 		var fresh bool
-		genuine, fresh = r.secrets.check(cookie, r.from, r.unix)
-		options = appendOption(options, zone.OptionCookie, clientCookie+serverCookie)
+		validCookie, fresh = r.secrets.check(cookie, r.from, r.unixTime)
+		options = appendOptionHeader(options, zone.OptionCookie, clientCookieLen+serverCookieLen)
 		if fresh {
 			options = append(options, cookie...)
 		} else {
-			options = r.secrets.appendCookie(options, cookie, r.from, r.unix)
+			options = r.secrets.appendCookie(options, cookie, r.from, r.unixTime)
 		}
 	}
-	if genuine {
-		r.tally.Cookies++
+	if validCookie {
+		r.stats.Cookies++
 	}
-	r.trusted = r.tcp || genuine || r.known
+	r.trusted = r.tcp || validCookie || r.known
 	switch {
 	case r.tcp:
 		r.reply.Max = zone.MaxMessage
@@ -122,120 +125,124 @@ func (r *responder) prepareReply() (genuine bool) {
 	}
 	size := r.query.Len()
 	if !r.trusted {
-		r.reply.Max = min(r.reply.Max, amplification*size)
+		r.reply.Max = min(r.reply.Max, maxAmplification*size)
 	}
 	// The NSID is optional, and must not displace the answer.
-	if id := r.s.cfg.ID; id != "" && r.query.NSID() && (r.trusted || len(options)+optionHeader+len(id) <= size) {
-		options = append(appendOption(options, zone.OptionNSID, len(id)), id...)
+	if id := r.s.cfg.ID; id != "" && r.query.NSID() {
+		fits := len(options)+optionHeaderLen+len(id) <= size
+		if r.trusted || fits {
+			options = append(appendOptionHeader(options, zone.OptionNSID, len(id)), id...)
+		}
 	}
 	r.reply.Options = options
-	return genuine
+	return validCookie
 }
 
 func (r *responder) hasCookies() bool { return r.secrets[0] != [16]byte{} }
 
-// failure returns the code of a query that needs no look-up.
-func (r *responder) failure(genuine bool) zone.Rcode {
+// immediateRcode returns the response code for a query that is answered without a lookup.
+func (r *responder) immediateRcode(validCookie bool) zone.Rcode {
 	code := r.query.Code()
-	// Without a question, the cookie is what is asked for (RFC 7873 section 5.4).
+	// A code of Success here means that the query has no question and only requests a server cookie (RFC 7873 section 5.4).
 	switch {
 	case code != zone.Success:
 		return code
 	case !r.hasCookies():
 		return zone.FormatError
-	case len(r.query.Cookie()) > clientCookie && !genuine:
+	case len(r.query.Cookie()) > clientCookieLen && !validCookie:
 		return zone.BadCookie
 	}
 	return zone.Success
 }
 
-// foreign handles a name outside all zones.
-func (r *responder) foreign(dst []byte) ([]byte, step) {
+// handleOutOfZone handles a name outside all zones.
+func (r *responder) handleOutOfZone(dst []byte) ([]byte, step) {
 	if r.s.cfg.Fallback == nil {
-		return r.explain(dst, zone.Refused, dns.ExtendedErrorCodeNotAuthoritative), stepDone
+		return r.failWithExtendedError(dst, zone.Refused, dns.ExtendedErrorCodeNotAuthoritative), stepDone
 	}
-	return r.slow(dst, stepFallback)
+	return r.deferToStep(dst, stepFallback)
 }
 
-// special handles transfers, NOTIFY and TSIG-signed messages.
-func (r *responder) special(dst []byte) ([]byte, step) {
+// handleSpecial handles transfers, NOTIFY and TSIG-signed messages.
+func (r *responder) handleSpecial(dst []byte) ([]byte, step) {
 	switch {
 	case r.s.cfg.Special != nil:
-		return r.slow(dst, stepSpecial)
+		return r.deferToStep(dst, stepSpecial)
 	case r.query.Opcode() == zone.OpcodeNotify:
 		return r.fail(dst, zone.NotImplemented), stepDone
 	}
-	return r.explain(dst, zone.Refused, dns.ExtendedErrorCodeProhibited), stepDone
+	return r.failWithExtendedError(dst, zone.Refused, dns.ExtendedErrorCodeProhibited), stepDone
 }
 
-// online handles a query that needs signing. That is expensive, so unknown sources are rate limited even if they are verified.
-func (r *responder) online(dst []byte) ([]byte, step) {
+// handleOnlineSigning handles a query whose answer must be signed on demand. Signing is expensive, so unknown sources are rate limited even if they
+// have proven their address.
+func (r *responder) handleOnlineSigning(dst []byte) ([]byte, step) {
 	if r.s.cfg.Online == nil {
 		return r.fail(dst, zone.ServerFailure), stepDone
 	}
-	if r.trusted && !r.known && r.s.limiter.permit(r.from, kindSlow, r.unix) != permitAnswer {
-		r.tally.Limited++
+	if r.trusted && !r.known && r.s.limiter.decide(r.from, kindSlow, r.unixTime) != limitAllow {
+		r.stats.Limited++
 		return r.fail(dst, zone.ServerFailure), stepDone
 	}
-	return r.slow(dst, stepOnline)
+	return r.deferToStep(dst, stepOnline)
 }
 
-// slow applies the rate limit before an expensive step.
-func (r *responder) slow(dst []byte, next step) ([]byte, step) {
-	if dst, limited := r.limited(dst, kindSlow); limited {
+// deferToStep returns next as the remaining step, unless the source has exceeded its rate limit for slow queries.
+func (r *responder) deferToStep(dst []byte, next step) ([]byte, step) {
+	if dst, limited := r.checkRateLimit(dst, kindSlow); limited {
 		return dst, stepDone
 	}
-	r.tally.Deferred++
+	r.stats.Deferred++
 	return dst, next
 }
 
-// explain answers with a code and an extended error.
-func (r *responder) explain(dst []byte, code zone.Rcode, extended uint16) []byte {
+// failWithExtendedError appends a response with a response code and an extended DNS error.
+func (r *responder) failWithExtendedError(dst []byte, code zone.Rcode, extended uint16) []byte {
 	r.reply.Options = appendError(r.reply.Options, extended)
 	return r.fail(dst, code)
 }
 
-// fail answers with a code alone.
+// fail appends a response that has a response code and no records.
 func (r *responder) fail(dst []byte, code zone.Rcode) []byte {
 	if code == zone.Refused {
-		r.tally.Refused++
+		r.stats.Refused++
 	} else {
-		r.tally.Failed++
+		r.stats.Failed++
 	}
 	start := len(dst)
-	return r.limit(r.query.Refuse(dst, code, &r.reply), start, kindError)
+	return r.applyRateLimit(r.query.Refuse(dst, code, &r.reply), start, kindError)
 }
 
-// limit drops or truncates the answer at dst[start:] if its source exceeds the rate limit.
-func (r *responder) limit(dst []byte, start int, k kind) []byte {
-	if instead, limited := r.limited(dst[:start], k); limited {
+// applyRateLimit drops or truncates the answer at dst[start:] if its source exceeds the rate limit.
+func (r *responder) applyRateLimit(dst []byte, start int, k responseKind) []byte {
+	if instead, limited := r.checkRateLimit(dst[:start], k); limited {
 		return instead
 	}
 	return dst
 }
 
-// limited counts an answer and reports whether it exceeds the rate limit. If so, it may append one that makes a genuine client retry in
-// a way that cannot be spoofed: with a server cookie (RFC 7873 section 5.2.3), or over TCP.
-func (r *responder) limited(dst []byte, k kind) ([]byte, bool) {
+// checkRateLimit counts an answer and reports whether it exceeds the rate limit. If so, it may append a minimal response that makes a real
+// client retry in a way that cannot be spoofed: with a server cookie (RFC 7873 section 5.2.3), or over TCP.
+func (r *responder) checkRateLimit(dst []byte, k responseKind) ([]byte, bool) {
 	if r.trusted {
 		return dst, false
 	}
-	switch r.s.limiter.permit(r.from, k, r.unix) {
-	case permitAnswer:
+	switch r.s.limiter.decide(r.from, k, r.unixTime) {
+	case limitAllow:
 		return dst, false
-	case permitNone:
-		r.tally.Limited++
+	case limitDrop:
+		r.stats.Limited++
 		return dst, true
 	}
-	r.tally.Slipped++
+	r.stats.Slipped++
 	if r.query.Cookie() != nil && r.hasCookies() {
 		return r.query.Refuse(dst, zone.BadCookie, &r.reply), true
 	}
-	return truncated(dst, &r.query, &r.reply), true
+	return appendTruncated(dst, &r.query, &r.reply), true
 }
 
-// truncated appends an answer of nothing but TC.
-func truncated(dst []byte, q *zone.Query, reply *zone.Reply) []byte {
+// appendTruncated appends an empty response with the TC flag set, which makes the client retry over TCP.
+func appendTruncated(dst []byte, q *zone.Query, reply *zone.Reply) []byte {
 	start := len(dst)
 	dst = q.Refuse(dst, zone.Success, reply)
 	dst[start+2] |= flagTC

@@ -20,8 +20,8 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// build makes a zone with hosts, and a name that has the addresses of all of them.
-func build(t testing.TB, hosts int) *zone.Zone {
+// buildZone returns the zone example.test with the hosts h-0, h-1 and so on, and the name "all" with all their addresses.
+func buildZone(t testing.TB, hosts int) *zone.Zone {
 	t.Helper()
 	cfg := zone.Config{Origin: "example.test", Serial: 1, TTL: 30, NS: []zone.NameServer{{Name: "ns.example.test", Addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}}}
 	for i := range hosts {
@@ -35,8 +35,8 @@ func build(t testing.TB, hosts int) *zone.Zone {
 	return z
 }
 
-// strict is a server that knows no source, and has all options.
-func strict(t testing.TB, limit int) *Server {
+// newStrictServer returns a server that trusts no source. It has cookies, an NSID of the maximum length, and the given rate limit.
+func newStrictServer(t testing.TB, limit int) *Server {
 	t.Helper()
 	s, err := New(Config{
 		Addrs: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}, Logger: slog.New(slog.DiscardHandler), Readers: 1,
@@ -46,7 +46,7 @@ func strict(t testing.TB, limit int) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Set([]*zone.Zone{build(t, 200)}); err != nil {
+	if err := s.Set([]*zone.Zone{buildZone(t, 200)}); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -59,16 +59,17 @@ func respondTo(r *responder, msg []byte, from netip.Addr) []byte {
 	return answer
 }
 
-// check says what is wrong with an answer of a server that knows nobody.
-func check(msg, answer []byte) error {
+// checkAnswer returns an error if answer is malformed, does not match the query msg, or is too large for an untrusted source.
+func checkAnswer(msg, answer []byte) error {
 	if len(answer) == 0 {
 		return nil
 	}
 	switch {
-	case len(answer) > amplification*len(msg):
-		return fmt.Errorf("%d octets answer %d", len(answer), len(msg))
+	case len(answer) > maxAmplification*len(msg):
+		return fmt.Errorf("an answer of %d bytes is too large for a query of %d", len(answer), len(msg))
+	// The ID and opcode must match the query, QR must be set, and RA must be clear.
 	case !bytes.Equal(answer[:2], msg[:2]) || answer[2]&0x80 == 0 || answer[2]&0x78 != msg[2]&0x78 || answer[3]&0x80 != 0:
-		return fmt.Errorf("header % x answers % x", answer[:4], msg[:4])
+		return fmt.Errorf("response header % x does not match query header % x", answer[:4], msg[:4])
 	case answer[2]&flagTC != 0 && binary.BigEndian.Uint16(answer[6:]) != 0:
 		return fmt.Errorf("a truncated answer has records: % x", answer)
 	}
@@ -80,14 +81,21 @@ func check(msg, answer []byte) error {
 
 // TestNothingAmplifies: no answer to an unknown source is larger than three times the query, whatever is asked.
 func TestNothingAmplifies(t *testing.T) {
-	r := responder{s: strict(t, 3)}
+	r := responder{s: newStrictServer(t, 3)}
 	from := netip.MustParseAddr("192.0.2.1")
 	rapid.Check(t, func(t *rapid.T) {
-		names := []string{"all.example.test.", "h-1.example.test.", "example.test.", "nope.example.test.", "test.", ".", "x.", "aLL.eXample.test.", "ns.example.test.", "a.b.c.d.e.f.example.test."}
+		names := []string{
+			"all.example.test.", "h-1.example.test.", "example.test.", "nope.example.test.", "test.", ".", "x.",
+			"aLL.eXample.test.", "ns.example.test.", "a.b.c.d.e.f.example.test.",
+		}
 		m := new(dns.Msg)
 		m.Id = rapid.Uint16().Draw(t, "id")
 		types := []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeANY, dns.TypeNS, dns.TypeSOA, dns.TypeAXFR, dns.TypeIXFR, dns.TypeTXT, dns.TypeNULL, 65280}
-		m.Question = []dns.Question{{Name: rapid.SampledFrom(names).Draw(t, "name"), Qtype: rapid.SampledFrom(types).Draw(t, "type"), Qclass: rapid.SampledFrom([]uint16{1, 1, 1, 3, 255}).Draw(t, "class")}}
+		m.Question = []dns.Question{{
+			Name:   rapid.SampledFrom(names).Draw(t, "name"),
+			Qtype:  rapid.SampledFrom(types).Draw(t, "type"),
+			Qclass: rapid.SampledFrom([]uint16{1, 1, 1, 3, 255}).Draw(t, "class"),
+		}}
 		m.Opcode = rapid.SampledFrom([]int{0, 0, 0, 0, 4, 5, 2}).Draw(t, "opcode")
 		if rapid.Bool().Draw(t, "edns") {
 			m.SetEdns0(rapid.Uint16().Draw(t, "size"), rapid.Bool().Draw(t, "do"))
@@ -103,13 +111,13 @@ func TestNothingAmplifies(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := check(msg, respondTo(&r, msg, from)); err != nil {
+		if err := checkAnswer(msg, respondTo(&r, msg, from)); err != nil {
 			t.Fatalf("%v\n%v", m, err)
 		}
 	})
 }
 
-// FuzzRespond: the same for any octets, over UDP and as a stream does it.
+// FuzzRespond checks that arbitrary bytes, over UDP or TCP, get either no answer or a valid one.
 func FuzzRespond(f *testing.F) {
 	for _, name := range []string{"all.example.test.", "nope.example.test.", "."} {
 		m := new(dns.Msg).SetQuestion(name, dns.TypeA)
@@ -122,23 +130,23 @@ func FuzzRespond(f *testing.F) {
 		f.Add(msg, false)
 		f.Add(msg[:len(msg)-1], true)
 	}
-	s := strict(f, 0)
+	s := newStrictServer(f, 0)
 	from := netip.MustParseAddr("2001:db8::1")
 	f.Fuzz(func(t *testing.T, msg []byte, tcp bool) {
 		r := responder{s: s, tcp: tcp}
 		answer := respondTo(&r, msg, from)
 		if tcp && len(answer) > 0 {
-			msg = append(msg[:len(msg):len(msg)], make([]byte, zone.MaxMessage)...) // TCP may amplify: its source is sure.
+			msg = append(msg[:len(msg):len(msg)], make([]byte, zone.MaxMessage)...) // Padding disables the size check, which is for UDP only.
 		}
-		if err := check(msg, answer); err != nil {
+		if err := checkAnswer(msg, answer); err != nil {
 			t.Fatal(err)
 		}
 	})
 }
 
-// TestRespondAllocatesNothing: every kind of answer that comes without a goroutine.
+// TestRespondAllocatesNothing covers the kinds of answer that are produced synchronously.
 func TestRespondAllocatesNothing(t *testing.T) {
-	r := responder{s: strict(t, 1_000_000)}
+	r := responder{s: newStrictServer(t, 1_000_000)}
 	from := netip.MustParseAddr("192.0.2.1")
 	r.refresh(time.Unix(1_700_000_000, 0))
 	out := make([]byte, 0, zone.MaxUDP)
@@ -157,15 +165,15 @@ func TestRespondAllocatesNothing(t *testing.T) {
 					t.Fatal("no answer")
 				}
 			}); n != 0 {
-				t.Errorf("%s %d: %v allocations", name, typ, n)
+				t.Errorf("%s %d: %v allocations, want 0", name, typ, n)
 			}
 		}
 	}
 }
 
-// TestNotReady: before there are zones, nothing is told of them, to secondaries neither.
+// Before the zones are set, every query gets SERVFAIL, including zone transfers.
 func TestNotReady(t *testing.T) {
-	s := strict(t, 0)
+	s := newStrictServer(t, 0)
 	s.cfg.Special = func(context.Context, netip.AddrPort, []byte, bool, []byte, func([]byte) error) error { return nil }
 	s.set.Store(nil)
 	r := responder{s: s}
@@ -181,14 +189,14 @@ func TestNotReady(t *testing.T) {
 			t.Fatal(err)
 		}
 		if e, ok := got.IsEdns0().Option[0].(*dns.EDNS0_EDE); got.Rcode != dns.RcodeServerFailure || !ok || e.InfoCode != dns.ExtendedErrorCodeNotReady {
-			t.Errorf("%v", got)
+			t.Errorf("want SERVFAIL (Not Ready), got %v", got)
 		}
 	}
 }
 
-// TestReaderHoldsNoZones: a reader that waits keeps no zones alive, whatever it answered last.
-func TestReaderHoldsNoZones(t *testing.T) {
-	r := reader{responder: responder{s: strict(t, 0)}, batch: newBatch()}
+// An idle reader must not prevent the zones of its last batch from being garbage collected.
+func TestIdleReaderReleasesZones(t *testing.T) {
+	r := reader{responder: responder{s: newStrictServer(t, 0)}, batch: newBatch()}
 	m := new(dns.Msg).SetQuestion("h-1.example.test.", dns.TypeA)
 	for i := range 2 {
 		msg, err := m.PackBuffer(r.batch.in[i][:])
@@ -200,21 +208,21 @@ func TestReaderHoldsNoZones(t *testing.T) {
 	}
 	r.batch.count, r.batch.received[1].hdr.Flags = 2, unix.MSG_TRUNC
 	zones := weak.Make(r.s.set.Load())
-	r.answer(t.Context())
+	r.answerBatch(t.Context())
 	if r.batch.queued != 2 || r.s.Stats().Positive != 1 {
-		t.Errorf("%d answers", r.batch.queued)
+		t.Errorf("%d answers, want 2 with one of them positive", r.batch.queued)
 	}
 	r.s.set.Store(nil)
 	runtime.GC()
 	if zones.Value() != nil {
-		t.Error("the zones of before are still held")
+		t.Error("the old zones were not garbage collected")
 	}
 	runtime.KeepAlive(&r)
 }
 
-// TestSigningIsLimited: who is no known source has only so many answers signed, also where it is where it says.
+// Online signing is rate limited for an unknown source, even over TCP, where its address cannot be spoofed.
 func TestSigningIsLimited(t *testing.T) {
-	s := strict(t, 3)
+	s := newStrictServer(t, 3)
 	z, err := zone.Build(zone.Config{Origin: "signed.test", Serial: 1, TTL: 30, Mode: zone.Online, NS: []zone.NameServer{{Name: "ns.other.test"}}})
 	if err == nil {
 		err = s.Set([]*zone.Zone{z})
@@ -244,15 +252,15 @@ func TestSigningIsLimited(t *testing.T) {
 			}
 		}
 		if want := map[bool]int{false: 3, true: 6}[known]; signed != want || failed != 6-want {
-			t.Errorf("known %v: %d signed, %d failed", known, signed, failed)
+			t.Errorf("known %v: %d signed, %d failed; want %d, %d", known, signed, failed, want, 6-want)
 		}
 	}
 }
 
-// TestSourcesInTurn: what one source may get is not what the next in a batch may, nor what a query of its own with a cookie may.
-func TestSourcesInTurn(t *testing.T) {
+// A responder is reused for all queries of a batch. Trust in a known source or a valid cookie must not carry over to the next query.
+func TestTrustIsDecidedPerQuery(t *testing.T) {
 	const limit = 5
-	s := strict(t, limit)
+	s := newStrictServer(t, limit)
 	known, unknown := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("198.51.100.1")
 	s.cfg.Known = func(a netip.Addr) bool { return a == known }
 	r := responder{s: s}
@@ -267,7 +275,7 @@ func TestSourcesInTurn(t *testing.T) {
 		return msg
 	}
 	client := []byte("12345678")
-	cookie := r.secrets.appendCookie(nil, client, unknown, r.unix)
+	cookie := r.secrets.appendCookie(nil, client, unknown, r.unixTime)
 	for round := range 2 * limit {
 		for i, c := range []struct {
 			from    netip.Addr
@@ -276,9 +284,11 @@ func TestSourcesInTurn(t *testing.T) {
 		}{{known, client, true}, {unknown, client, false}, {unknown, cookie, true}, {known, cookie, true}, {unknown, cookie, true}} {
 			msg := pack(c.cookie)
 			answer, next := r.respond(nil, msg, false, c.from)
-			whole := len(answer) > 12 && answer[7] == 1
-			if next != stepDone || r.trusted != c.trusted || whole != (c.trusted || round < limit) {
-				t.Errorf("round %d, query %d from %s: trusted %v, whole %v", round, i, c.from, r.trusted, whole)
+			complete := len(answer) > 12 && answer[7] == 1 // ANCOUNT is 1.
+			wantComplete := c.trusted || round < limit
+			if next != stepDone || r.trusted != c.trusted || complete != wantComplete {
+				t.Errorf("round %d, query %d from %s: trusted %v, complete %v; want %v, %v",
+					round, i, c.from, r.trusted, complete, c.trusted, wantComplete)
 			}
 		}
 	}
@@ -292,7 +302,7 @@ func TestWithOptions(t *testing.T) {
 	}
 	options := appendError(nil, dns.ExtendedErrorCodeProhibited)
 	if got := zone.WithOptions(plain, options); !bytes.Equal(got, plain) {
-		t.Errorf("without OPT: % x", got)
+		t.Errorf("without OPT: % x, want the message unchanged", got)
 	}
 	m.SetEdns0(1232, true)
 	msg, err := m.Pack()
@@ -304,6 +314,6 @@ func TestWithOptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	if e, ok := got.IsEdns0().Option[0].(*dns.EDNS0_EDE); !ok || e.InfoCode != dns.ExtendedErrorCodeProhibited {
-		t.Errorf("%v", got)
+		t.Errorf("want the extended error Prohibited, got %v", got)
 	}
 }

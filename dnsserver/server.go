@@ -19,22 +19,22 @@ const maxID = 64
 // ErrTooLarge means that a UDP answer exceeds the size limit for its client.
 var ErrTooLarge = errors.New("dnsserver: the answer is too large for udp")
 
-// Config of a Server.
+// Config configures a [Server]. Only Logger and either Addrs or Sockets are required.
 type Config struct {
-	// Addrs are the addresses to listen on, each for UDP and TCP. Port 0 takes a free one. At least one, unless there are Sockets.
+	// Addrs are the addresses to listen on, each for both UDP and TCP. Port 0 selects a free port.
 	Addrs []netip.AddrPort
 	// Sockets are already open, for example by systemd. Run serves them too, and closes them.
 	Sockets []Sockets
 	// Logger is required.
 	Logger *slog.Logger
-	// MaxConns bounds the TCP connections; further ones are closed at once. Zero means 256. One unknown IPv4 /24 or IPv6
-	// /56 may have a quarter of them, and all unknown sources together three quarters.
+	// MaxConns limits the number of TCP connections. Further connections are closed immediately. Zero means 256. Sources that Known
+	// rejects may use three quarters of the limit in total, and one quarter per IPv4 /24 or IPv6 /56.
 	MaxConns int
-	// IdleTimeout closes a TCP connection without a complete query, or whose client does not read. Zero means 10 s
-	// (RFC 7766 section 6.2.3). When three quarters of the connections are taken it is a quarter of that.
+	// IdleTimeout is how long the server waits for a TCP client to send a complete query or to read a response before it closes the
+	// connection. Zero means 10 s (RFC 7766 section 6.2.3). When three quarters of MaxConns are in use, the wait for a query drops to a
+	// quarter of IdleTimeout.
 	IdleTimeout time.Duration
-	// Readers is the number of goroutines that read UDP, each from a socket of its own, per address. Zero means one per
-	// processor.
+	// Readers is the number of goroutines per address that read UDP queries. Each has its own socket. Zero means GOMAXPROCS.
 	Readers int
 	// ID is the server's NSID (RFC 5001), at most 64 octets. If empty, none is sent.
 	ID string
@@ -43,44 +43,49 @@ type Config struct {
 	// without a cookie, get UDP answers of at most three times the query's size. It is called concurrently, for every query. Nil
 	// trusts all sources.
 	Known func(netip.Addr) bool
-	// RateLimit is the number of UDP answers per second of one kind (positive, NODATA, NXDOMAIN, errors, expensive) for an unknown
-	// IPv4 /24 or IPv6 /56. Excess answers are alternately truncated and dropped. With a cookie or over TCP, only answers signed by
-	// Online count, and excess queries get SERVFAIL. Zero means no limit.
+	// RateLimit is the number of UDP answers per second for each IPv4 /24 or IPv6 /56 that Known rejects. It applies separately to
+	// positive answers, NODATA, NXDOMAIN, errors, and queries for the callbacks below. Excess answers are alternately truncated and
+	// dropped. Zero means no limit.
+	//
+	// For clients that use a valid cookie or TCP, only the queries passed to Online are limited, and the excess gets SERVFAIL.
 	RateLimit int
 	// Cookies returns the current server cookie secret (RFC 7873, RFC 9018) and the previous one, which is still accepted. All servers
 	// of a zone should share them. It is called for every batch of queries. Nil, or zero secrets, disable cookies.
 	Cookies func() [2][16]byte
 
-	// Fallback answers well-formed questions that no zone answers. It returns a complete message, or nothing to stay
-	// silent; ctx ends with the server. Nil means REFUSED.
+	// Fallback answers well-formed queries that no zone covers. It returns a complete DNS message, or nil to send no response. ctx is
+	// canceled when the server stops. If Fallback is nil, such queries get REFUSED.
 	Fallback func(ctx context.Context, query []byte, tcp bool) []byte
-	// Special handles AXFR, IXFR, NOTIFY and TSIG-signed messages. It calls send for each response message, and puts options in the
-	// first one's OPT record, if any. UDP allows one message, and send returns [ErrTooLarge] if it exceeds the source's size limit.
-	// Over TCP, send fails if the client does not read, and an error from Special closes the connection. Nil means REFUSED, or NOTIMP
-	// for NOTIFY.
+	// Special handles AXFR, IXFR, NOTIFY and TSIG-signed messages. It must call send for each response message. If the first message
+	// has an OPT record, it must include options, the server's encoded EDNS options.
+	//
+	// UDP allows one message, and send returns [ErrTooLarge] if it exceeds the client's size limit. Over TCP, send fails if the client
+	// does not read, and an error from Special closes the connection. If Special is nil, NOTIFY gets NOTIMP and the other messages get
+	// REFUSED.
 	Special func(ctx context.Context, from netip.AddrPort, query []byte, tcp bool, options []byte, send func(msg []byte) error) error
-	// Online answers questions about zones that are signed as they are asked. It returns a message that ends in an OPT
-	// record without options, to which the server adds its own, or nothing to stay silent. Nil means SERVFAIL.
+	// Online answers queries for zones that use DNSSEC online signing, where signatures are made at query time. It returns a message
+	// that ends in an OPT record without options, to which the server adds its own options, or nil to send no response. If Online is
+	// nil, such queries get SERVFAIL.
 	Online func(ctx context.Context, set *zone.Set, query []byte, tcp bool) []byte
 	// MaxFallback bounds the UDP queries waiting for Fallback, Special or Online; further ones are dropped. Zero means 256.
 	MaxFallback int
 }
 
-// Server answers DNS queries.
+// Server is an authoritative DNS server. Create it with [New], give it zones with [Server.Set], and start it with [Server.Run].
 type Server struct {
-	cfg     Config
-	set     atomic.Pointer[zone.Set]
-	limiter *limiter
-	ready   chan struct{}
-	addrs   []netip.AddrPort
-	slow    chan struct{}
-	conns   conns
+	cfg           Config
+	set           atomic.Pointer[zone.Set]
+	limiter       *limiter
+	ready         chan struct{}
+	addrs         []netip.AddrPort
+	slowSemaphore chan struct{}
+	conns         connLimiter
 
 	mu    sync.Mutex
 	stats Stats
 }
 
-// New makes a server without zones. It opens nothing; Run does.
+// New returns a server without zones. It does not open any sockets until [Server.Run] is called.
 func New(cfg Config) (*Server, error) {
 	switch {
 	case len(cfg.Addrs) == 0 && len(cfg.Sockets) == 0:
@@ -100,8 +105,8 @@ func New(cfg Config) (*Server, error) {
 	setDefault(&cfg.MaxFallback, 256)
 	setDefault(&cfg.Readers, runtime.GOMAXPROCS(0))
 	s := &Server{
-		cfg: cfg, ready: make(chan struct{}), slow: make(chan struct{}, cfg.MaxFallback),
-		conns: conns{max: cfg.MaxConns, of: map[netip.Prefix]int{}},
+		cfg: cfg, ready: make(chan struct{}), slowSemaphore: make(chan struct{}, cfg.MaxFallback),
+		conns: connLimiter{max: cfg.MaxConns, perNetwork: map[netip.Prefix]int{}},
 	}
 	if cfg.Known != nil {
 		s.limiter = newLimiter(cfg.RateLimit)
@@ -132,20 +137,20 @@ func (s *Server) Use(set *zone.Set) { s.set.Store(set) }
 // Current returns the zones being served, or nil before the first Set.
 func (s *Server) Current() *zone.Set { return s.set.Load() }
 
-// sourceOf returns a peer's address as the configuration's functions get it: IPv4 unmapped, and without a zone.
+// sourceOf normalizes a peer's address for the callbacks in Config: it unmaps IPv4-mapped addresses and removes the IPv6 zone.
 func sourceOf(peer netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(peer.Addr().Unmap().WithZone(""), peer.Port())
 }
 
 func (s *Server) known(source netip.Addr) bool { return s.cfg.Known == nil || s.cfg.Known(source) }
 
-// Ready is closed when all listeners are open.
+// Ready returns a channel that is closed when all listeners are open.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 // Addr returns the first address that is listened on. It is valid once Ready is closed.
 func (s *Server) Addr() netip.AddrPort { return s.addrs[0] }
 
-// Run listens and answers until ctx ends, which is not an error. It can run once.
+// Run opens the sockets and serves queries until ctx ends, and then returns nil. It must be called only once.
 func (s *Server) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()

@@ -23,6 +23,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// zoneWith returns the zone example.test with the hosts h-0, h-1 and so on, and the name "all" with all their addresses.
 func zoneWith(t testing.TB, serial uint32, hosts int) *zone.Zone {
 	t.Helper()
 	cfg := zone.Config{Origin: "example.test", Serial: serial, TTL: 30, NS: []zone.NameServer{{Name: "ns.example.test", Addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}}}
@@ -40,15 +41,15 @@ func zoneWith(t testing.TB, serial uint32, hosts int) *zone.Zone {
 // start runs a server with zones until the test ends.
 func start(t testing.TB, cfg dnsserver.Config, zones ...*zone.Zone) *dnsserver.Server {
 	t.Helper()
-	s := listening(t, cfg)
+	s := startEmpty(t, cfg)
 	if err := s.Set(zones); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-// listening runs a server without zones until the test ends.
-func listening(t testing.TB, cfg dnsserver.Config) *dnsserver.Server {
+// startEmpty runs a server without zones until the test ends.
+func startEmpty(t testing.TB, cfg dnsserver.Config) *dnsserver.Server {
 	t.Helper()
 	if cfg.Addrs == nil {
 		cfg.Addrs = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}
@@ -91,24 +92,24 @@ func TestBothTransports(t *testing.T) {
 	addr := s.Addr().String()
 	for _, network := range []string{"udp", "tcp"} {
 		if r := exchange(t, network, addr, "h-3.example.test", dns.TypeA); len(r.Answer) != 1 || !r.Authoritative || r.RecursionAvailable {
-			t.Errorf("%s: %v", network, r)
+			t.Errorf("%s: want one record with AA and without RA, got %v", network, r)
 		}
 		if r := exchange(t, network, addr, "nope.example.test", dns.TypeA); r.Rcode != dns.RcodeNameError || len(r.Ns) != 1 {
-			t.Errorf("%s: %v", network, r)
+			t.Errorf("%s: want NXDOMAIN with one authority record, got %v", network, r)
 		}
 		if r := exchange(t, network, addr, "example.com", dns.TypeA); r.Rcode != dns.RcodeRefused {
-			t.Errorf("%s: %v", network, r)
+			t.Errorf("%s: want REFUSED, got %v", network, r)
 		}
 	}
 	if r := exchange(t, "udp", addr, "all.example.test", dns.TypeA); !r.Truncated || len(r.Answer) != 0 {
-		t.Errorf("over udp: %v", r.MsgHdr)
+		t.Errorf("over udp: want an empty truncated answer, got %v", r.MsgHdr)
 	}
 	if r := exchange(t, "tcp", addr, "all.example.test", dns.TypeA); r.Truncated || len(r.Answer) != 200 {
-		t.Errorf("over tcp: %d answers", len(r.Answer))
+		t.Errorf("over tcp: %d answers, want 200", len(r.Answer))
 	}
 }
 
-// TestSwap: every answer is of one set of zones while they are replaced.
+// Queries keep getting complete answers while Set replaces the zones concurrently.
 func TestSwap(t *testing.T) {
 	s := start(t, dnsserver.Config{}, zoneWith(t, 1, 1))
 	old, fresh := zoneWith(t, 1, 1), zoneWith(t, 2, 1)
@@ -118,7 +119,7 @@ func TestSwap(t *testing.T) {
 			for range 100 {
 				r, err := dns.Exchange(new(dns.Msg).SetQuestion("h-0.example.test.", dns.TypeA), s.Addr().String())
 				if err != nil || len(r.Answer) != 1 {
-					t.Errorf("%v %v", err, r)
+					t.Errorf("want one record, got %v %v", err, r)
 					return
 				}
 			}
@@ -134,10 +135,10 @@ func TestSwap(t *testing.T) {
 	group.Wait()
 	r := exchange(t, "udp", s.Addr().String(), "example.test", dns.TypeSOA)
 	if got := r.Answer[0].(*dns.SOA).Serial; got != 2 {
-		t.Errorf("serial %d", got)
+		t.Errorf("serial = %d, want 2", got)
 	}
 	if err := s.Set([]*zone.Zone{old, old}); err == nil {
-		t.Error("two zones of one origin")
+		t.Error("Set accepted two zones with the same origin")
 	}
 }
 
@@ -165,7 +166,7 @@ func TestPipelining(t *testing.T) {
 	for id := range uint16(20) {
 		r, err := c.ReadMsg()
 		if err != nil || r.Id != id || len(r.Answer) != 1 {
-			t.Fatalf("query %d: %v %v", id, r, err)
+			t.Fatalf("query %d: want its ID and one record, got %v %v", id, r, err)
 		}
 	}
 }
@@ -195,18 +196,18 @@ func TestConnectionBounds(t *testing.T) {
 		}
 		var timeout net.Error
 		if _, err := conn.Read(make([]byte, 1)); err == nil || errors.As(err, &timeout) && timeout.Timeout() {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Read = %v, want a closed connection", name, err)
 		}
 	}
 }
 
-// TestWildcard: the answer comes from the address that was asked, also where the socket is bound to none.
+// A server on a wildcard address must answer from the address to which the query was sent, or the client would ignore the answer.
 func TestWildcard(t *testing.T) {
 	for _, addr := range []string{"0.0.0.0:0", "[::]:0"} {
 		s := start(t, dnsserver.Config{Addrs: []netip.AddrPort{netip.MustParseAddrPort(addr)}}, zoneWith(t, 1, 1))
 		at := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.9"), s.Addr().Port())
 		if r := exchange(t, "udp", at.String(), "h-0.example.test", dns.TypeA); len(r.Answer) != 1 {
-			t.Errorf("%s: %v", addr, r)
+			t.Errorf("%s: want one record, got %v", addr, r)
 		}
 	}
 }
@@ -217,15 +218,15 @@ func TestFallback(t *testing.T) {
 	}}, zoneWith(t, 1, 1))
 	for _, network := range []string{"udp", "tcp"} {
 		if r := exchange(t, network, s.Addr().String(), "example.com", dns.TypeA); r.Rcode != dns.RcodeServerFailure {
-			t.Errorf("%s: %v", network, r)
+			t.Errorf("%s: want the fallback's SERVFAIL, got %v", network, r)
 		}
 		if r := exchange(t, network, s.Addr().String(), "h-0.example.test", dns.TypeA); len(r.Answer) != 1 {
-			t.Errorf("%s: %v", network, r)
+			t.Errorf("%s: want one record from the zone, got %v", network, r)
 		}
 	}
 }
 
-// TestRandomBytes: whatever arrives, the server lives and answers the next query.
+// After receiving random bytes over UDP and TCP, the server still answers a valid query.
 func TestRandomBytes(t *testing.T) {
 	s := start(t, dnsserver.Config{}, zoneWith(t, 1, 1))
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -253,7 +254,7 @@ func TestRandomBytes(t *testing.T) {
 		_, _ = io.Copy(io.Discard, tcp)
 		_ = tcp.Close()
 	}
-	// The burst may have filled the socket's buffer, and then a datagram is lost: a resolver asks again.
+	// The burst may have filled the socket's buffer, so retry a lost query as a resolver would.
 	query := new(dns.Msg).SetQuestion("h-0.example.test.", dns.TypeA)
 	client := dns.Client{Net: "udp", Timeout: time.Second}
 	var r *dns.Msg
@@ -263,7 +264,7 @@ func TestRandomBytes(t *testing.T) {
 		}
 	}
 	if err != nil || len(r.Answer) != 1 {
-		t.Errorf("%v, %v", r, err)
+		t.Errorf("want one record, got %v, %v", r, err)
 	}
 }
 
@@ -287,6 +288,6 @@ func TestAddressInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := second.Run(t.Context()); err == nil {
-		t.Error("two servers on one address")
+		t.Error("a second server started on the same address, want an error")
 	}
 }

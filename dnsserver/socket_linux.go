@@ -13,8 +13,9 @@ const sysRecvmmsg, sysSendmmsg = unix.SYS_RECVMMSG, unix.SYS_SENDMMSG
 // CAP_NET_ADMIN the kernel caps it at net.core.rmem_max.
 const socketBuffer = 2 << 20
 
-// tune sets the options of a UDP socket before it is bound. Answers of a wildcard socket must name their source address.
-func tune(fd int, shared, wildcard bool) error {
+// configureUDPSocket sets the options of a UDP socket before it is bound. shared lets several sockets use the same port. For a wildcard socket it
+// requests each packet's destination address, which the answer must use as its source.
+func configureUDPSocket(fd int, shared, wildcard bool) error {
 	if shared {
 		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {
 			return err
@@ -22,7 +23,7 @@ func tune(fd int, shared, wildcard bool) error {
 	}
 	for _, o := range []struct{ force, plain int }{{unix.SO_RCVBUFFORCE, unix.SO_RCVBUF}, {unix.SO_SNDBUFFORCE, unix.SO_SNDBUF}} {
 		if unix.SetsockoptInt(fd, unix.SOL_SOCKET, o.force, socketBuffer) != nil {
-			// Smaller buffers only lose more packets in bursts.
+			// The error is ignored, because smaller buffers only lose more packets in bursts.
 			_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, o.plain, socketBuffer)
 		}
 	}

@@ -1,10 +1,10 @@
 package dnsserver
 
-// Stats counts what a server did since it was made.
+// Stats contains a server's counters since it was created.
 type Stats struct {
 	// Queries counts all messages received, and TCP those received over TCP.
 	Queries, TCP uint64
-	// Positive, NoData and NameError are complete answers from the zones; Truncated those that were cut.
+	// Positive, NoData and NameError count complete answers from the zones. Truncated counts answers that exceeded the size limit.
 	Positive, NoData, NameError, Truncated uint64
 	// Refused counts REFUSED answers (names outside the zones, disallowed requests), and Failed all other error codes.
 	Refused, Failed uint64
@@ -14,16 +14,16 @@ type Stats struct {
 	Limited, Slipped uint64
 	// Deferred counts queries passed to Fallback, Online or Special, and Overflowed those dropped because too many were waiting.
 	Deferred, Overflowed uint64
-	// Cookies are queries with a valid server cookie.
+	// Cookies counts queries with a valid server cookie.
 	Cookies uint64
-	// Unsent are answers that the kernel did not take.
+	// Unsent counts UDP answers that could not be sent.
 	Unsent uint64
 	// Connections counts accepted TCP connections, and Rejected those closed because of a limit.
 	Connections, Rejected uint64
 }
 
-// count adds a tally, which one goroutine keeps without synchronisation, to the server's counters and clears it.
-func (s *Server) count(t *Stats) {
+// addStats adds t to the server's counters and resets t. This lets each goroutine count in its own Stats without locking.
+func (s *Server) addStats(t *Stats) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sums := s.stats.counters()

@@ -15,20 +15,20 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// piped runs f with the client's end of a connection, in time that passes only when all wait, and returns how long the
-// server kept it.
-func piped(t *testing.T, taken int, f func(conn net.Conn, query []byte)) (kept time.Duration) {
+// connectionLifetime returns how long the server keeps a connection open, in synctest's virtual time. f plays the client, and gets its end of an
+// in-memory connection and a valid query. openConns of the server's 16 connections are already in use.
+func connectionLifetime(t *testing.T, openConns int, f func(conn net.Conn, query []byte)) (lifetime time.Duration) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		s, err := New(Config{Addrs: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}, Logger: slog.New(slog.DiscardHandler), MaxConns: 16})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Set([]*zone.Zone{build(t, 3)}); err != nil {
+		if err := s.Set([]*zone.Zone{buildZone(t, 3)}); err != nil {
 			t.Fatal(err)
 		}
 		from := netip.MustParseAddrPort("192.0.2.1:53")
-		for range taken {
+		for range openConns {
 			s.conns.add(from.Addr(), true)
 		}
 		msg, err := new(dns.Msg).SetQuestion("all.example.test.", dns.TypeA).Pack()
@@ -41,17 +41,17 @@ func piped(t *testing.T, taken int, f func(conn net.Conn, query []byte)) (kept t
 		go func() {
 			defer close(done)
 			s.serveConn(t.Context(), server, from)
-			kept = time.Since(began)
+			lifetime = time.Since(began)
 		}()
 		f(client, append(binary.BigEndian.AppendUint16(nil, uint16(len(msg))), msg...))
 		<-done
 		_ = client.Close()
 	})
-	return kept
+	return lifetime
 }
 
-// read reads one answer.
-func read(t *testing.T, conn net.Conn) {
+// readAnswer reads one answer.
+func readAnswer(t *testing.T, conn net.Conn) {
 	t.Helper()
 	var size [2]byte
 	if _, err := io.ReadFull(conn, size[:]); err != nil {
@@ -62,17 +62,17 @@ func read(t *testing.T, conn net.Conn) {
 	}
 }
 
-// TestPatience: how long the server waits for clients.
-func TestPatience(t *testing.T) {
+// The server closes the connection of an idle or slow client after the idle timeout, which defaults to 10 seconds.
+func TestSlowClientsTimeOut(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		taken int
-		f     func(conn net.Conn, query []byte)
-		want  time.Duration
+		name      string
+		openConns int
+		client    func(conn net.Conn, query []byte)
+		want      time.Duration
 	}{
-		{name: "says nothing", f: func(net.Conn, []byte) {}, want: 10 * time.Second},
-		{name: "says nothing when connections are scarce", taken: 13, f: func(net.Conn, []byte) {}, want: 2500 * time.Millisecond},
-		{name: "sends an octet a second", f: func(conn net.Conn, query []byte) {
+		{name: "says nothing", client: func(net.Conn, []byte) {}, want: 10 * time.Second},
+		{name: "says nothing when connections are scarce", openConns: 13, client: func(net.Conn, []byte) {}, want: 2500 * time.Millisecond},
+		{name: "sends an octet a second", client: func(conn net.Conn, query []byte) {
 			for i := range query {
 				if _, err := conn.Write(query[i : i+1]); err != nil {
 					return
@@ -80,21 +80,21 @@ func TestPatience(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}, want: 10 * time.Second},
-		{name: "asks every nine seconds", f: func(conn net.Conn, query []byte) {
+		{name: "asks every nine seconds", client: func(conn net.Conn, query []byte) {
 			for range 5 {
 				time.Sleep(9 * time.Second)
 				if _, err := conn.Write(query); err != nil {
 					t.Error(err)
 				}
-				read(t, conn)
+				readAnswer(t, conn)
 			}
 		}, want: 55 * time.Second},
-		{name: "does not read", f: func(conn net.Conn, query []byte) {
+		{name: "does not read", client: func(conn net.Conn, query []byte) {
 			if _, err := conn.Write(query); err != nil {
 				t.Error(err)
 			}
 		}, want: 10 * time.Second},
-		{name: "reads an octet a second", f: func(conn net.Conn, query []byte) {
+		{name: "reads an octet a second", client: func(conn net.Conn, query []byte) {
 			if _, err := conn.Write(query); err != nil {
 				t.Error(err)
 			}
@@ -106,7 +106,7 @@ func TestPatience(t *testing.T) {
 			}
 		}, want: 10 * time.Second},
 	} {
-		if got := piped(t, c.taken, c.f); got != c.want {
+		if got := connectionLifetime(t, c.openConns, c.client); got != c.want {
 			t.Errorf("a client that %s is kept for %s, want %s", c.name, got, c.want)
 		}
 	}

@@ -18,12 +18,13 @@ import (
 const (
 	// maxStreamQuery bounds a TCP query, in octets. Longer ones get FORMERR.
 	maxStreamQuery = 4096
-	// maxPending is how many octets of answers to pipelined queries are gathered before they are written.
+	// maxPending is how many bytes of answers to pipelined queries are buffered before they are written.
 	maxPending = 16 << 10
+	// lengthSize is the size of the length prefix of a DNS message over TCP.
 	lengthSize = 2
 )
 
-// serveTCP accepts until the listener is closed, and waits for the connections, which end with ctx.
+// serveTCP accepts connections until the listener is closed. It then waits for the open connections, which close when ctx ends.
 func (s *Server) serveTCP(ctx context.Context, l *net.TCPListener) {
 	var open sync.WaitGroup
 	defer open.Wait()
@@ -33,17 +34,17 @@ func (s *Server) serveTCP(ctx context.Context, l *net.TCPListener) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			pause(ctx)
+			pauseAfterError(ctx)
 			continue
 		}
 		from := sourceOf(conn.RemoteAddr().(*net.TCPAddr).AddrPort())
 		known := s.known(from.Addr())
 		if !s.conns.add(from.Addr(), known) {
-			s.count(&Stats{Rejected: 1})
+			s.addStats(&Stats{Rejected: 1})
 			_ = conn.Close()
 			continue
 		}
-		s.count(&Stats{Connections: 1})
+		s.addStats(&Stats{Connections: 1})
 		open.Go(func() {
 			defer s.conns.remove(from.Addr(), known)
 			s.serveConn(ctx, conn, from)
@@ -58,9 +59,9 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, from netip.AddrPo
 	defer stop()
 	defer func() { _ = conn.Close() }()
 	st := stream{responder: responder{s: s, tcp: true}, conn: conn, from: from, r: bufio.NewReaderSize(conn, 1024)}
-	for st.next(ctx) == nil {
+	for st.serveNextQuery(ctx) == nil {
 	}
-	_ = st.flush() // The queries before a bad one keep their answers.
+	_ = st.flush() // Send the answers that were buffered before the error.
 }
 
 // stream is one TCP connection.
@@ -69,37 +70,38 @@ type stream struct {
 	conn net.Conn
 	from netip.AddrPort
 	r    *bufio.Reader
-	// in is the query. out holds the unwritten answers, each prefixed by its length.
+	// in is the query. out contains the unwritten answers, each prefixed by its length.
 	in, out []byte
 }
 
-// errSilent ends a connection whose client does not speak DNS.
-var errSilent = errors.New("not a query")
+// errNoResponse closes a connection after a message that gets no response, for example because it is not a DNS query.
+var errNoResponse = errors.New("not a query")
 
-// next reads one query and answers it. Answers are gathered while there are complete queries to read.
-func (st *stream) next(ctx context.Context) error {
-	if !st.pending() {
+// serveNextQuery reads one query and answers it. Answers are buffered as long as more complete queries are waiting to be read.
+func (st *stream) serveNextQuery(ctx context.Context) error {
+	if !st.hasPendingQuery() {
 		if err := st.flush(); err != nil {
 			return err
 		}
 	}
-	cut, err := st.read()
+	oversized, err := st.read()
 	if err != nil {
 		return err
 	}
-	st.tally.TCP++
+	st.stats.TCP++
 	st.refresh(time.Now())
 	start := len(st.out)
-	out, next := st.respond(append(st.out, 0, 0), st.in, cut, st.from.Addr())
+	// The two zero bytes reserve space for the length prefix.
+	out, next := st.respond(append(st.out, 0, 0), st.in, oversized, st.from.Addr())
 	st.set = nil // An idle connection must not keep old zones in memory.
-	st.s.count(&st.tally)
+	st.s.addStats(&st.stats)
 	if n := len(out) - start - lengthSize; n > 0 {
 		binary.BigEndian.PutUint16(out[start:], uint16(n))
 		st.out = out
 		return nil
 	}
 	if next == stepDone || st.flush() != nil {
-		return errSilent
+		return errNoResponse
 	}
 	switch s := st.s; next {
 	case stepFallback:
@@ -111,8 +113,8 @@ func (st *stream) next(ctx context.Context) error {
 	}
 }
 
-// pending reports whether the next query has arrived and there is room for its answer.
-func (st *stream) pending() bool {
+// hasPendingQuery reports whether the next query has arrived and there is room for its answer.
+func (st *stream) hasPendingQuery() bool {
 	if len(st.out) >= maxPending || st.r.Buffered() < lengthSize {
 		return false
 	}
@@ -120,11 +122,11 @@ func (st *stream) pending() bool {
 	return err == nil && st.r.Buffered() >= lengthSize+int(binary.BigEndian.Uint16(head))
 }
 
-// read reads a query, which must arrive within the idle timeout. It reports whether the query was truncated.
-func (st *stream) read() (cut bool, err error) {
-	if !st.pending() {
+// read reads a query into st.in. The query must arrive within the idle timeout. read reports whether it was cut off at maxStreamQuery.
+func (st *stream) read() (oversized bool, err error) {
+	if !st.hasPendingQuery() {
 		idle := st.s.cfg.IdleTimeout
-		if st.s.conns.scarce() {
+		if st.s.conns.nearlyFull() {
 			idle /= 4
 		}
 		if err := st.conn.SetReadDeadline(time.Now().Add(idle)); err != nil {
@@ -149,7 +151,7 @@ func (st *stream) read() (cut bool, err error) {
 func (st *stream) send(msg []byte) error {
 	switch {
 	case len(msg) == 0:
-		return errSilent
+		return errNoResponse
 	case len(msg) > zone.MaxMessage:
 		return ErrTooLarge
 	}
@@ -167,7 +169,7 @@ func (st *stream) flush() error {
 	}
 	_, err := st.conn.Write(st.out)
 	if st.out = st.out[:0]; cap(st.out) > 2*maxPending {
-		st.out = nil // A connection that had one large answer does not keep its memory.
+		st.out = nil // Release the buffer after an unusually large answer.
 	}
 	return err
 }

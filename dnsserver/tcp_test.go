@@ -31,7 +31,7 @@ func dialTCP(t *testing.T, s *dnsserver.Server) *net.TCPConn {
 	return conn.(*net.TCPConn)
 }
 
-// framed is a message behind its length.
+// framed packs m with the two-byte length prefix of DNS over TCP.
 func framed(t *testing.T, m *dns.Msg) []byte {
 	t.Helper()
 	msg, err := m.Pack()
@@ -41,7 +41,7 @@ func framed(t *testing.T, m *dns.Msg) []byte {
 	return append(binary.BigEndian.AppendUint16(nil, uint16(len(msg))), msg...)
 }
 
-// TestKeepalive: whoever speaks EDNS learns how long an idle connection is kept (RFC 7828).
+// A client that uses EDNS over TCP receives the idle timeout in a keepalive option (RFC 7828).
 func TestKeepalive(t *testing.T) {
 	s := start(t, dnsserver.Config{IdleTimeout: 7300 * time.Millisecond}, zoneWith(t, 1, 1))
 	c := dns.Conn{Conn: dialTCP(t, s)}
@@ -53,15 +53,15 @@ func TestKeepalive(t *testing.T) {
 		t.Fatal(err)
 	}
 	if k := option[*dns.EDNS0_TCP_KEEPALIVE](r); k == nil || k.Timeout != 73 {
-		t.Error(r)
+		t.Errorf("want a keepalive of 73 tenths of a second, got %v", r)
 	}
-	if r := ask(t, s, question("h-0.example.test", dns.TypeA)); option[*dns.EDNS0_TCP_KEEPALIVE](r) != nil {
-		t.Errorf("over udp: %v", r)
+	if r := queryUDP(t, s, question("h-0.example.test", dns.TypeA)); option[*dns.EDNS0_TCP_KEEPALIVE](r) != nil {
+		t.Errorf("over udp: want no keepalive, got %v", r)
 	}
 }
 
-// TestPipelinedLarge: answers of far more octets than are gathered come whole and in order, whatever pieces the queries
-// come in.
+// Pipelined answers arrive complete and in order, even if they far exceed the server's write buffer and the queries arrive in
+// fragments.
 func TestPipelinedLarge(t *testing.T) {
 	s := start(t, dnsserver.Config{}, zoneWith(t, 1, 250))
 	conn := dialTCP(t, s)
@@ -83,12 +83,12 @@ func TestPipelinedLarge(t *testing.T) {
 	for id := range uint16(n) {
 		r, err := c.ReadMsg()
 		if err != nil || r.Id != id || len(r.Answer) != 250 {
-			t.Fatalf("query %d: %v %v", id, r, err)
+			t.Fatalf("query %d: want its ID and 250 records, got %v %v", id, r, err)
 		}
 	}
 }
 
-// TestSlowReader: a client that asks and never reads is let go, and holds up nobody.
+// A client that sends queries but never reads is disconnected, and does not block other clients.
 func TestSlowReader(t *testing.T) {
 	s := start(t, dnsserver.Config{IdleTimeout: 300 * time.Millisecond}, zoneWith(t, 1, 250))
 	conn := dialTCP(t, s)
@@ -104,11 +104,11 @@ func TestSlowReader(t *testing.T) {
 		t.Error("the connection is still open")
 	}
 	if r := exchange(t, "tcp", s.Addr().String(), "h-0.example.test", dns.TypeA); len(r.Answer) != 1 {
-		t.Error(r)
+		t.Errorf("want one record, got %v", r)
 	}
 }
 
-// TestHalfClose: what was asked before the client closed its side is answered.
+// Queries that the client sent before closing its write side are still answered.
 func TestHalfClose(t *testing.T) {
 	s := start(t, dnsserver.Config{}, zoneWith(t, 1, 1))
 	conn := dialTCP(t, s)
@@ -129,13 +129,13 @@ func TestHalfClose(t *testing.T) {
 		all = all[2+int(binary.BigEndian.Uint16(all)):]
 	}
 	if n != 3 {
-		t.Errorf("%d answers", n)
+		t.Errorf("%d answers, want 3", n)
 	}
 }
 
-// TestConnectionsOfOneSource: an unknown network may have a quarter of the connections, a known source all.
+// An untrusted network may use a quarter of MaxConns, and a known (trusted) source may use all of them.
 func TestConnectionsOfOneSource(t *testing.T) {
-	s := start(t, dnsserver.Config{MaxConns: 12, Known: nobody}, zoneWith(t, 1, 1))
+	s := start(t, dnsserver.Config{MaxConns: 12, Known: trustNobody}, zoneWith(t, 1, 1))
 	query := framed(t, question("h-0.example.test", dns.TypeA))
 	answered := func(conn net.Conn) bool {
 		if _, err := conn.Write(query); err != nil {
@@ -150,7 +150,7 @@ func TestConnectionsOfOneSource(t *testing.T) {
 	}
 	for i := range 5 {
 		if got := answered(dialTCP(t, s)); got != (i < 3) {
-			t.Errorf("connection %d: answered %v", i, got)
+			t.Errorf("connection %d: answered %v, want %v", i, got, i < 3)
 		}
 	}
 	other, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 1, 1)}}).Dial("tcp", s.Addr().String())
@@ -162,17 +162,17 @@ func TestConnectionsOfOneSource(t *testing.T) {
 		t.Error("another source is not answered")
 	}
 	if got := s.Stats(); got.Connections != 4 || got.Rejected != 2 {
-		t.Errorf("counted %+v", got)
+		t.Errorf("stats = %+v, want Connections 4 and Rejected 2", got)
 	}
 	known := start(t, dnsserver.Config{MaxConns: 12}, zoneWith(t, 1, 1))
 	for i := range 12 {
 		if !answered(dialTCP(t, known)) {
-			t.Errorf("connection %d of a known source", i)
+			t.Errorf("connection %d of a known source was not answered", i)
 		}
 	}
 }
 
-// TestOnline: the server adds its options to answers that are signed as they are asked for, and cuts what is too large.
+// The server adds its EDNS options to the answers of the Config.Online callback, and truncates answers that are too large for UDP.
 func TestOnline(t *testing.T) {
 	cfg := zone.Config{Origin: "signed.test", Serial: 1, TTL: 30, Mode: zone.Online, NS: []zone.NameServer{{Name: "ns.other.test"}}}
 	z, err := zone.Build(cfg)
@@ -190,7 +190,8 @@ func TestOnline(t *testing.T) {
 			texts = 20
 		}
 		for range texts {
-			r.Answer = append(r.Answer, &dns.TXT{Hdr: dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeTXT, Class: 1}, Txt: []string{"some text that takes room"}})
+			header := dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeTXT, Class: dns.ClassINET}
+			r.Answer = append(r.Answer, &dns.TXT{Hdr: header, Txt: []string{"some text that takes room"}})
 		}
 		r.SetEdns0(1232, true)
 		out, err := r.Pack()
@@ -199,27 +200,28 @@ func TestOnline(t *testing.T) {
 		}
 		return out
 	}
-	s := start(t, dnsserver.Config{Known: nobody, Cookies: twoSecrets, Online: online, ID: "me"}, z)
+	s := start(t, dnsserver.Config{Known: trustNobody, Cookies: twoSecrets, Online: online, ID: "me"}, z)
 	signed := func(name string, options ...dns.EDNS0) *dns.Msg {
 		m := question(name, dns.TypeTXT, options...)
 		m.IsEdns0().SetDo()
 		return m
 	}
 	nsid := &dns.EDNS0_NSID{Code: dns.EDNS0NSID}
-	r := ask(t, s, signed("small.signed.test", nsid, cookie("0011223344556677")))
+	r := queryUDP(t, s, signed("small.signed.test", nsid, cookie("0011223344556677")))
 	if len(r.Answer) != 1 || option[*dns.EDNS0_NSID](r) == nil || option[*dns.EDNS0_COOKIE](r) == nil {
-		t.Error(r)
+		t.Errorf("want one record, an NSID and a cookie, got %v", r)
 	}
-	if r := ask(t, s, signed("large.signed.test")); !r.Truncated || len(r.Answer) != 0 || r.IsEdns0() == nil {
-		t.Error(r)
+	if r := queryUDP(t, s, signed("large.signed.test")); !r.Truncated || len(r.Answer) != 0 || r.IsEdns0() == nil {
+		t.Errorf("want an empty truncated answer with EDNS, got %v", r)
 	}
 	tcp := dns.Client{Net: "tcp", Timeout: 5 * time.Second}
-	if r, _, err := tcp.Exchange(signed("large.signed.test"), s.Addr().String()); err != nil || len(r.Answer) != 20 || option[*dns.EDNS0_TCP_KEEPALIVE](r) == nil {
-		t.Errorf("%v %v", r, err)
+	r, _, err = tcp.Exchange(signed("large.signed.test"), s.Addr().String())
+	if err != nil || len(r.Answer) != 20 || option[*dns.EDNS0_TCP_KEEPALIVE](r) == nil {
+		t.Errorf("over tcp: want 20 records and a keepalive, got %v %v", r, err)
 	}
-	without := start(t, dnsserver.Config{}, z)
-	if r := ask(t, without, signed("small.signed.test")); r.Rcode != dns.RcodeServerFailure {
-		t.Error(r)
+	noCallback := start(t, dnsserver.Config{}, z)
+	if r := queryUDP(t, noCallback, signed("small.signed.test")); r.Rcode != dns.RcodeServerFailure {
+		t.Errorf("without the callback: want SERVFAIL, got %v", r)
 	}
 }
 
@@ -233,11 +235,11 @@ func TestManyReaders(t *testing.T) {
 		}
 		for range 32 {
 			if r := exchange(t, "udp", to.String(), "h-0.example.test", dns.TypeA); len(r.Answer) != 1 {
-				t.Fatalf("%s: %v", at, r)
+				t.Fatalf("%s: want one record, got %v", at, r)
 			}
 		}
 		if got := s.Stats(); got.Queries != 32 || got.Positive != 32 {
-			t.Errorf("%s: counted %+v", at, got)
+			t.Errorf("%s: stats = %+v, want 32 queries, all positive", at, got)
 		}
 	}
 }

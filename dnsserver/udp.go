@@ -22,7 +22,7 @@ const (
 	errorPause = 50 * time.Millisecond
 )
 
-// reader answers the queries of one socket.
+// reader receives and answers the queries of one UDP socket, in batches.
 type reader struct {
 	responder
 	conn  *net.UDPConn
@@ -36,50 +36,51 @@ func (r *reader) run(ctx context.Context) {
 	defer r.waiting.Wait()
 	raw, _ := r.conn.SyscallConn() // It fails only for nil.
 	read, write := r.batch.read, r.batch.write
-	for turn := 1; ctx.Err() == nil; turn++ {
+	for batches := 1; ctx.Err() == nil; batches++ {
 		if raw.Read(read) != nil || r.batch.count == 0 {
-			pause(ctx)
+			pauseAfterError(ctx)
 			continue
 		}
-		r.answer(ctx)
+		r.answerBatch(ctx)
 		_ = raw.Write(write) // It fails only once the socket is closed.
 		if r.batch.unsent > 0 {
-			r.s.count(&Stats{Unsent: r.batch.unsent})
+			r.s.addStats(&Stats{Unsent: r.batch.unsent})
 		}
-		if turn%yieldEvery == 0 {
+		if batches%yieldEvery == 0 {
 			runtime.Gosched()
 		}
 	}
 }
 
-func pause(ctx context.Context) {
+func pauseAfterError(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(errorPause):
 	}
 }
 
-// answer queues the answers to the batch, except those that need a slow step.
-func (r *reader) answer(ctx context.Context) {
+// answerBatch queues an answer for each query in the batch. Queries that need a slow callback from Config are answered asynchronously
+// instead.
+func (r *reader) answerBatch(ctx context.Context) {
 	r.refresh(time.Now())
 	for i := range r.batch.count {
-		query, control, cut := r.batch.query(i)
-		anyInterface(control)
+		query, control, oversized := r.batch.query(i)
+		clearInterfaceIndex(control)
 		peer := r.batch.peer(i)
-		switch answer, next := r.respond(r.batch.room(), query, cut, sourceOf(peer).Addr()); {
+		switch answer, next := r.respond(r.batch.answerBuffer(), query, oversized, sourceOf(peer).Addr()); {
 		case next != stepDone:
 			r.answerAsync(ctx, slices.Clone(query), slices.Clone(control), peer, next)
 		case len(answer) > 0:
-			r.batch.answer(i, answer)
+			r.batch.queueAnswer(i, answer)
 		}
 	}
 	r.set = nil // An idle reader must not keep old zones in memory.
-	r.s.count(&r.tally)
+	r.s.addStats(&r.stats)
 }
 
-// anyInterface clears the interface index in received control messages (ip(7) IP_PKTINFO, RFC 3542 section 6.1), so that they select only
+// clearInterfaceIndex clears the interface index in received control messages (ip(7) IP_PKTINFO, RFC 3542 section 6.1), so that they select only
 // the answer's source address and routing selects the interface. Link-local addresses keep their interface.
-func anyInterface(control []byte) {
+func clearInterfaceIndex(control []byte) {
 	for len(control) >= unix.SizeofCmsghdr {
 		h, data, rest, err := unix.ParseOneSocketControlMessage(control)
 		switch {
@@ -96,13 +97,14 @@ func anyInterface(control []byte) {
 	}
 }
 
-// answerAsync answers the latest query in a goroutine, or drops it if too many are pending.
+// answerAsync runs the Config callback that next selects in a goroutine, and sends its answer. It drops the query if Config.MaxFallback
+// queries are already pending.
 func (r *reader) answerAsync(ctx context.Context, query, control []byte, to netip.AddrPort, next step) {
 	s, reply := r.s, zone.Reply{Max: r.reply.Max, Options: slices.Clone(r.reply.Options)}
 	select {
-	case s.slow <- struct{}{}:
+	case s.slowSemaphore <- struct{}{}:
 	default:
-		r.tally.Overflowed++
+		r.stats.Overflowed++
 		return
 	}
 	send := func(msg []byte) (err error) {
@@ -115,7 +117,7 @@ func (r *reader) answerAsync(ctx context.Context, query, control []byte, to neti
 		return err
 	}
 	r.waiting.Go(func() {
-		defer func() { <-s.slow }()
+		defer func() { <-s.slowSemaphore }()
 		// Send errors are ignored, because UDP clients retry.
 		switch next {
 		case stepFallback:
@@ -123,13 +125,14 @@ func (r *reader) answerAsync(ctx context.Context, query, control []byte, to neti
 			_ = send(s.cfg.Fallback(ctx, query, false))
 		case stepSpecial:
 			if s.cfg.Special(ctx, sourceOf(to), query, false, reply.Options, send) != nil {
-				s.count(&Stats{Unsent: 1})
+				s.addStats(&Stats{Unsent: 1})
 			}
 		case stepOnline:
-			if errors.Is(send(zone.WithOptions(s.cfg.Online(ctx, s.set.Load(), query, false), reply.Options)), ErrTooLarge) {
+			signed := s.cfg.Online(ctx, s.set.Load(), query, false)
+			if err := send(zone.WithOptions(signed, reply.Options)); errors.Is(err, ErrTooLarge) {
 				var q zone.Query
 				zone.Parse(query, &q)
-				_ = send(truncated(nil, &q, &reply))
+				_ = send(appendTruncated(nil, &q, &reply))
 			}
 		}
 	})

@@ -14,10 +14,14 @@ import (
 	"github.com/provisionr/provisionr/dnsserver"
 )
 
-// busy is a server with all features on and limits above any load, and a socket that asks it without allocating.
-func busy(t testing.TB, at string) (ask func(queries [][]byte)) {
+// startLoadTarget starts a server with cookies, an NSID and a rate limit that is never reached. It returns a function that sends queries and reads
+// their answers without allocating.
+func startLoadTarget(t testing.TB, at string) (ask func(queries [][]byte)) {
 	t.Helper()
-	s := start(t, dnsserver.Config{Addrs: []netip.AddrPort{netip.MustParseAddrPort(at)}, Readers: 1, Known: nobody, RateLimit: 100_000_000, Cookies: twoSecrets, ID: "bench"}, zoneWith(t, 1, 200))
+	s := start(t, dnsserver.Config{
+		Addrs: []netip.AddrPort{netip.MustParseAddrPort(at)}, Readers: 1,
+		Known: trustNobody, RateLimit: 100_000_000, Cookies: twoSecrets, ID: "bench",
+	}, zoneWith(t, 1, 200))
 	conn, err := net.DialUDP("udp4", nil, &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: int(s.Addr().Port())})
 	if err != nil {
 		t.Fatal(err)
@@ -41,8 +45,8 @@ func busy(t testing.TB, at string) (ask func(queries [][]byte)) {
 	}
 }
 
-// burst is queries of several outcomes, with EDNS, cookies and without.
-func burst(t testing.TB) (queries [][]byte) {
+// mixedQueries returns packed queries with a variety of outcomes, with and without EDNS and cookies.
+func mixedQueries(t testing.TB) (queries [][]byte) {
 	t.Helper()
 	for _, m := range []*dns.Msg{
 		question("h-0.example.test", dns.TypeA), question("h-199.example.test", dns.TypeA, cookie("0011223344556677")),
@@ -58,20 +62,20 @@ func burst(t testing.TB) (queries [][]byte) {
 	return queries
 }
 
-// TestUDPAllocatesNothing: neither reading nor answering nor writing does, once the server runs.
+// A running server does not allocate while it reads, answers and writes UDP messages.
 func TestUDPAllocatesNothing(t *testing.T) {
 	for _, at := range []string{"127.0.0.1:0", "[::]:0"} {
-		ask, queries := busy(t, at), burst(t)
+		ask, queries := startLoadTarget(t, at), mixedQueries(t)
 		if n := testing.AllocsPerRun(200, func() { ask(queries) }); n != 0 {
-			t.Errorf("%s: %v allocations for %d queries", at, n, len(queries))
+			t.Errorf("%s: %v allocations for %d queries, want 0", at, n, len(queries))
 		}
 	}
 }
 
-// TestBursts: whatever many clients send, less and more than is read at once and with pauses in between, is answered.
+// Every query is answered when concurrent clients send bursts, both smaller and larger than the server's batch size.
 func TestBursts(t *testing.T) {
 	s := start(t, dnsserver.Config{Readers: 2}, zoneWith(t, 1, 200))
-	queries := burst(t)
+	queries := mixedQueries(t)
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	for seed := range uint64(8) {
@@ -106,13 +110,13 @@ func TestBursts(t *testing.T) {
 	}
 }
 
-// TestStopsUnderLoad: a server whose readers always find more to read ends when it is told to.
+// A server stops promptly even if queries never stop arriving. The subtest's cleanup stops the server while the load continues.
 func TestStopsUnderLoad(t *testing.T) {
 	var load sync.WaitGroup
 	defer load.Wait()
 	ended := make(chan struct{})
 	defer close(ended)
-	var told time.Time
+	var stopRequested time.Time
 	t.Run("server", func(t *testing.T) {
 		s := start(t, dnsserver.Config{Readers: 1}, zoneWith(t, 1, 200))
 		query, err := question("h-0.example.test", dns.TypeA).Pack()
@@ -131,7 +135,7 @@ func TestStopsUnderLoad(t *testing.T) {
 					case <-ended:
 						return
 					default:
-						_, _ = conn.Write(query) // Nobody listens in the end.
+						_, _ = conn.Write(query) // Writes fail once the server has stopped.
 					}
 				}
 			})
@@ -139,15 +143,15 @@ func TestStopsUnderLoad(t *testing.T) {
 		for s.Stats().Queries < 1000 {
 			runtime.Gosched()
 		}
-		told = time.Now()
+		stopRequested = time.Now()
 	})
-	if took := time.Since(told); took > 5*time.Second {
-		t.Errorf("it took %s", took)
+	if took := time.Since(stopRequested); took > 5*time.Second {
+		t.Errorf("stopping took %s, want at most 5s", took)
 	}
 }
 
 func BenchmarkUDP(b *testing.B) {
-	ask, queries := busy(b, "127.0.0.1:0"), burst(b)
+	ask, queries := startLoadTarget(b, "127.0.0.1:0"), mixedQueries(b)
 	b.ReportAllocs()
 	for b.Loop() {
 		ask(queries)

@@ -4,7 +4,7 @@ package dnsserver
 
 import "errors"
 
-// These system calls are never made, because tune lets no socket be opened.
+// These system calls are never made, because configureUDPSocket fails before a socket is opened.
 const sysRecvmmsg, sysSendmmsg = 0, 0
 
-func tune(int, bool, bool) error { return errors.New("the server runs only on Linux") }
+func configureUDPSocket(int, bool, bool) error { return errors.New("the server runs only on Linux") }

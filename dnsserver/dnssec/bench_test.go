@@ -23,7 +23,7 @@ func hosts(n int) []zone.Record {
 	return records
 }
 
-// BenchmarkSignature is one signature.
+// BenchmarkSignature measures the computation of one signature.
 func BenchmarkSignature(b *testing.B) {
 	k := generate(b, testOrigin)
 	owner := "web-1." + testOrigin
@@ -36,7 +36,7 @@ func BenchmarkSignature(b *testing.B) {
 	}
 }
 
-// BenchmarkZone signs a zone of 100,000 machines: all of it, and what follows.
+// BenchmarkZone measures signing a zone of 100,000 machines: from scratch, reusing all signatures, and incrementally.
 func BenchmarkZone(b *testing.B) {
 	const n = 100_000
 	s := newSigner(b, testSigned, KeyState{generate(b, testOrigin), Active})
@@ -54,7 +54,7 @@ func BenchmarkZone(b *testing.B) {
 			signAll(b, s, base, z)
 		}
 	})
-	// One machine comes or goes, changes, or none does; a tick passes.
+	// Sign a new version in which one machine is alternately added and removed, or in which nothing changes.
 	for name, records := range map[string][]zone.Record{
 		"come-or-go": {address("new-1."+testOrigin, "192.0.2.1")},
 		"none":       nil,
@@ -74,6 +74,7 @@ func BenchmarkZone(b *testing.B) {
 			}
 		})
 	}
+	// Advance the signing time by one tick, which renews a share of the signatures.
 	b.Run("tick", func(b *testing.B) {
 		z, serial := z, uint32(2)
 		for b.Loop() {
@@ -84,7 +85,7 @@ func BenchmarkZone(b *testing.B) {
 	})
 }
 
-// BenchmarkOnline answers with DO: with remembered signatures, and with a new one each time.
+// BenchmarkOnline measures online signing, with cached signatures and with a new signature for each query.
 func BenchmarkOnline(b *testing.B) {
 	k := generate(b, testOrigin)
 	set, o := onlineZones(b, KeyState{k, Active})

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// tester is what the checks need of a test, a benchmark or a property.
+// tester is the subset of testing.TB that the helpers need. Property tests with rapid.T implement it too.
 type tester interface {
 	Helper()
 	Fatal(...any)
@@ -44,7 +44,7 @@ func newSigner(t tester, signed time.Time, keys ...KeyState) *Signer {
 	return s
 }
 
-// build makes a zone of plain records.
+// build returns an unsigned zone with the given records.
 func build(t tester, mode zone.Signing, serial uint32, records ...zone.Record) *zone.Zone {
 	t.Helper()
 	z, err := zone.Build(zone.Config{
@@ -83,7 +83,7 @@ func sign(t tester, s *Signer, base *zone.Zone, serial uint32, plain ...zone.Cha
 	return z
 }
 
-// toRR makes the record of the reference library.
+// toRR converts a record for miekg/dns, which these tests use as the reference implementation.
 func toRR(t tester, r zone.Record) dns.RR {
 	t.Helper()
 	wire, err := zone.AppendName(nil, r.Name)
@@ -101,8 +101,8 @@ func toRR(t tester, r zone.Record) dns.RR {
 	return rr
 }
 
-// contents returns the records of a zone in an order of its own.
-func contents(z *zone.Zone) []zone.Record {
+// sortedRecords returns the records of a zone, sorted by name, type and data.
+func sortedRecords(z *zone.Zone) []zone.Record {
 	return slices.SortedFunc(z.All(), func(a, b zone.Record) int {
 		if n := strings.Compare(a.Name, b.Name); n != 0 {
 			return n
@@ -116,12 +116,13 @@ func contents(z *zone.Zone) []zone.Record {
 
 func equalZones(t tester, got, want *zone.Zone) {
 	t.Helper()
-	if diff := cmp.Diff(contents(want), contents(got)); diff != "" {
+	if diff := cmp.Diff(sortedRecords(want), sortedRecords(got)); diff != "" {
 		t.Fatalf("zones differ (-want +got):\n%s", diff)
 	}
 }
 
-// checkZone checks a signed zone against the reference library, and its chain against the RFC, at a time.
+// checkZone verifies with miekg/dns that every record set has signatures from the right keys that are valid at now. It also checks the
+// NSEC chain.
 func checkZone(t tester, z *zone.Zone, now time.Time, active *Key, others ...*Key) {
 	t.Helper()
 	sets := map[string]map[uint16][]dns.RR{}
@@ -146,15 +147,15 @@ func checkZone(t tester, z *zone.Zone, now time.Time, active *Key, others ...*Ke
 	}
 	for owner, types := range sets {
 		for typ, set := range types {
-			var by []uint16
+			var signerTags []uint16
 			for _, sig := range sigs[owner][typ] {
 				if err := sig.Verify(keys[sig.KeyTag], set); err != nil || !sig.ValidityPeriod(now) {
-					t.Errorf("%s %s: signature of %d does not hold: %v", owner, dns.TypeToString[typ], sig.KeyTag, err)
+					t.Errorf("%s %s: signature of key %d is invalid: %v", owner, dns.TypeToString[typ], sig.KeyTag, err)
 				}
 				if sig.Hdr.Ttl != set[0].Header().Ttl || sig.OrigTtl != sig.Hdr.Ttl {
-					t.Errorf("%s %s: TTLs %d, %d and %d", owner, dns.TypeToString[typ], set[0].Header().Ttl, sig.Hdr.Ttl, sig.OrigTtl)
+					t.Errorf("%s %s: TTLs %d, %d and %d differ", owner, dns.TypeToString[typ], set[0].Header().Ttl, sig.Hdr.Ttl, sig.OrigTtl)
 				}
-				by = append(by, sig.KeyTag)
+				signerTags = append(signerTags, sig.KeyTag)
 			}
 			want := []uint16{active.Tag()}
 			if isKeyType(zone.Type(typ)) {
@@ -162,10 +163,10 @@ func checkZone(t tester, z *zone.Zone, now time.Time, active *Key, others ...*Ke
 					want = append(want, k.Tag())
 				}
 			}
-			slices.Sort(by)
+			slices.Sort(signerTags)
 			slices.Sort(want)
-			if !slices.Equal(by, want) {
-				t.Errorf("%s %s: signed by %v, want %v", owner, dns.TypeToString[typ], by, want)
+			if !slices.Equal(signerTags, want) {
+				t.Errorf("%s %s: signed by %v, want %v", owner, dns.TypeToString[typ], signerTags, want)
 			}
 		}
 	}
@@ -179,14 +180,14 @@ func checkChain(t tester, origin string, sets map[string]map[uint16][]dns.RR) {
 	for name := range sets {
 		names = append(names, name)
 	}
-	slices.SortFunc(names, canonical)
+	slices.SortFunc(names, compareCanonical)
 	if names[0] != origin {
-		t.Fatalf("the first name is %s", names[0])
+		t.Fatalf("the first name is %s, want the origin %s", names[0], origin)
 	}
 	for i, name := range names {
 		set := sets[name][dns.TypeNSEC]
 		if len(set) != 1 {
-			t.Errorf("%s has %d NSEC records", name, len(set))
+			t.Errorf("%s has %d NSEC records, want 1", name, len(set))
 			continue
 		}
 		nsec := set[0].(*dns.NSEC)
@@ -199,16 +200,16 @@ func checkChain(t tester, origin string, sets map[string]map[uint16][]dns.RR) {
 		}
 		slices.Sort(types)
 		if !slices.Equal(types, nsec.TypeBitMap) {
-			t.Errorf("%s has types %v, says %v", name, types, nsec.TypeBitMap)
+			t.Errorf("%s has types %v, but its NSEC record lists %v", name, types, nsec.TypeBitMap)
 		}
 		if soa := sets[origin][dns.TypeSOA][0].(*dns.SOA); nsec.Hdr.Ttl != min(soa.Minttl, soa.Hdr.Ttl) {
-			t.Errorf("%s: TTL of NSEC is %d", name, nsec.Hdr.Ttl)
+			t.Errorf("%s: TTL of NSEC is %d, want the zone's negative TTL", name, nsec.Hdr.Ttl)
 		}
 	}
 }
 
-// canonical compares names as RFC 4034 section 6.1 says, label by label from the last.
-func canonical(a, b string) int {
+// compareCanonical compares names as RFC 4034 section 6.1 says, label by label from the last.
+func compareCanonical(a, b string) int {
 	x, y := dns.SplitDomainName(a), dns.SplitDomainName(b)
 	slices.Reverse(x)
 	slices.Reverse(y)

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// maxChain bounds the aliases that one answer follows.
+// maxChain limits the number of CNAME records that one answer follows.
 const maxChain = 8
 
 // typeNXNAME marks a name that does not exist (RFC 9824 section 9), and errorInvalidType rejects a query for it (RFC 8914).
@@ -23,7 +23,8 @@ const (
 	errorInvalidType = dns.ExtendedErrorCodeInvalidQueryType
 )
 
-// reply is a response under construction.
+// reply builds the response to one query for a zone that is signed online, at query time. Negative answers use compact denial of
+// existence (RFC 9824).
 type reply struct {
 	*Online
 	q     *zone.Query
@@ -31,9 +32,10 @@ type reply struct {
 	valid validity
 }
 
-// pack returns the answer, with TC and no records where they do not fit.
+// pack returns the response in wire format. If it exceeds the client's size limit, it is sent without records and with the TC flag.
 func (r *reply) pack(ctx context.Context, set *zone.Set, tcp bool) ([]byte, error) {
 	m := &r.m
+	// Start from an empty NOERROR response that repeats the question.
 	if err := m.Unpack(r.q.Refuse(nil, zone.Success, &zone.Reply{Max: zone.MaxMessage})); err != nil {
 		return nil, err
 	}
@@ -49,7 +51,8 @@ func (r *reply) pack(ctx context.Context, set *zone.Set, tcp bool) ([]byte, erro
 		return nil, err
 	}
 	msg, err := m.Pack()
-	if len(msg) > zone.MaxMessage || !tcp && len(msg) > min(r.q.Size(), zone.MaxUDP) {
+	tooLargeForUDP := !tcp && len(msg) > min(r.q.Size(), zone.MaxUDP)
+	if tooLargeForUDP || len(msg) > zone.MaxMessage {
 		m.Truncated, m.Answer, m.Ns = true, nil, nil
 		return m.Pack()
 	}
@@ -60,15 +63,15 @@ func (r *reply) pack(ctx context.Context, set *zone.Set, tcp bool) ([]byte, erro
 type lookup struct {
 	zone *zone.Zone
 	keys onlineKeys
-	// name is in wire form and lower case, owner in presentation form and spelled as it was asked.
+	// name is in wire format and lower case. owner is the same name as text, with the letter case of the query.
 	name  []byte
 	owner string
 	// Only a presigned zone has signatures.
-	signed
+	signedRecords
 	exists bool
 }
 
-// answer fills in the records and the code.
+// answer fills in the records and the response code, following CNAME records within the zone.
 func (r *reply) answer(ctx context.Context, set *zone.Set) error {
 	typ, name, owner := r.q.Type(), r.q.Name(), r.m.Question[0].Name
 	var first *zone.Zone
@@ -81,21 +84,21 @@ func (r *reply) answer(ctx context.Context, set *zone.Set) error {
 		case first == nil:
 			return errors.New("no zone has the name")
 		case l.zone != first:
-			return nil // The resolver asks the other zone by itself.
+			return nil // The CNAME leaves the zone, so the resolver follows it.
 		}
 		found, alias := l.find(typ), l.find(zone.TypeCNAME)
 		switch online := l.zone.Mode() == zone.Online; {
 		case found != nil:
-			return r.put(ctx, &r.m.Answer, l, owner, *found)
+			return r.appendSigned(ctx, &r.m.Answer, l, owner, *found)
 		case online && len(l.sets) > 0 && typ == zone.TypeANY: // RFC 8482 section 4.2
-			return r.put(ctx, &r.m.Answer, l, owner, rrset{zone.TypeHINFO, l.zone.SOA().TTL, [][]byte{wire.Data(&dns.HINFO{Cpu: "RFC8482"})}})
+			return r.appendSigned(ctx, &r.m.Answer, l, owner, rrset{zone.TypeHINFO, l.zone.SOA().TTL, [][]byte{wire.Data(&dns.HINFO{Cpu: "RFC8482"})}})
 		case alias != nil && typ != zone.TypeNSEC && typ != zone.TypeRRSIG:
-			if err := r.put(ctx, &r.m.Answer, l, owner, *alias); err != nil {
+			if err := r.appendSigned(ctx, &r.m.Answer, l, owner, *alias); err != nil {
 				return err
 			}
-			name, owner = alias.data[0], textOf(alias.data[0])
+			name, owner = alias.data[0], nameText(alias.data[0])
 		case online:
-			return r.deny(ctx, l)
+			return r.addDenial(ctx, l)
 		default:
 			return fmt.Errorf("zone %s is not signed online", l.zone.Origin())
 		}
@@ -103,14 +106,15 @@ func (r *reply) answer(ctx context.Context, set *zone.Set) error {
 	return nil
 }
 
-// textOf returns the presentation form, with escapes, of a valid wire name.
-func textOf(name []byte) string {
+// nameText returns the presentation form, with escapes, of a valid wire name.
+func nameText(name []byte) string {
 	text, _, _ := dns.UnpackDomainName(name, 0)
 	return text
 }
 
+// lookup finds the zone, records and signing keys of a name. The result's zone is nil if no zone contains the name.
 func (r *reply) lookup(set *zone.Set, name []byte, owner string) (*lookup, error) {
-	// The set is asked for a type that no name has: the outcome says whether the name exists.
+	// Build a query for a type that no name has. Its outcome, NODATA or NXDOMAIN, shows whether the name exists.
 	probe, err := (&dns.Msg{Question: []dns.Question{{Name: owner, Qtype: dns.TypeNXNAME, Qclass: dns.ClassINET}}}).Pack()
 	var q zone.Query
 	if err != nil || zone.Parse(probe, &q) != zone.Ask {
@@ -120,10 +124,11 @@ func (r *reply) lookup(set *zone.Set, name []byte, owner string) (*lookup, error
 	if l.zone == nil {
 		return l, nil
 	}
-	// A name that needs escapes is in no zone, although its text may be another's.
+	// Zones contain no names that need escapes. Skip such a name, because its unescaped text could match a different name: the single
+	// label "a.b" would read as two labels.
 	text := zone.TextName(name)
 	if again, _ := zone.AppendName(nil, text); bytes.Equal(again, name) {
-		l.signed = signedOf(l.zone, text)
+		l.signedRecords = signedRecordsOf(l.zone, text)
 	}
 	if origin := l.zone.Origin(); l.zone.Mode() == zone.Online {
 		if l.keys = (*r.keys.Load())[origin]; l.keys.active == nil {
@@ -131,7 +136,7 @@ func (r *reply) lookup(set *zone.Set, name []byte, owner string) (*lookup, error
 		}
 		l.sets = slices.DeleteFunc(l.sets, func(s rrset) bool { return isKeyType(s.typ) })
 		if len(l.sets) > 0 && text == origin {
-			l.sets = append(l.sets, group(l.keys.records, l.zone.SOA().TTL)...)
+			l.sets = append(l.sets, groupByType(l.keys.records, l.zone.SOA().TTL)...)
 		}
 	}
 	if l.exists = len(l.sets) > 0; !l.exists {
@@ -148,13 +153,14 @@ func (l *lookup) find(typ zone.Type) *rrset {
 	return nil
 }
 
-// put adds a set with its signatures to a section.
-func (r *reply) put(ctx context.Context, section *[]dns.RR, l *lookup, owner string, set rrset) error {
+// appendSigned adds a set with its signatures to a section.
+func (r *reply) appendSigned(ctx context.Context, section *[]dns.RR, l *lookup, owner string, set rrset) error {
 	var signatures [][]byte
 	keys := []*Key{l.keys.active}
 	switch {
-	case l.keys.active == nil:
-		keys, signatures = nil, slices.DeleteFunc(slices.Clone(l.signatures), func(s []byte) bool { return coveredBy(s) != set.typ })
+	case l.keys.active == nil: // The zone is not signed online, so use its stored signatures.
+		keys = nil
+		signatures = slices.DeleteFunc(slices.Clone(l.signatures), func(s []byte) bool { return typeCovered(s) != set.typ })
 	case isKeyType(set.typ):
 		keys = l.keys.all
 	}
@@ -174,17 +180,19 @@ func (r *reply) put(ctx context.Context, section *[]dns.RR, l *lookup, owner str
 	return nil
 }
 
-// deny adds a negative answer. A nonexistent name is shown as having only the type NXNAME (RFC 9824 section 3.1), which takes one NSEC
+// addDenial adds a negative answer. A nonexistent name is shown as having only the type NXNAME (RFC 9824 section 3.1), which takes one NSEC
 // record and reveals no other name.
-func (r *reply) deny(ctx context.Context, l *lookup) error {
-	m, soa, origin, sets := &r.m, l.zone.SOA(), l.keys.active.owner, l.sets
+func (r *reply) addDenial(ctx context.Context, l *lookup) error {
+	m := &r.m
+	soa, origin := l.zone.SOA(), l.keys.active.owner
+	sets := l.sets
 	if !l.exists {
 		sets = []rrset{{typ: typeNXNAME}}
 	}
-	proof := nsec(textOf(successor(l.name, origin)), sets, negativeTTL(soa))
+	nsecSet := nsec(nameText(successor(l.name, origin)), sets, negativeTTL(soa))
 	if typ := r.q.Type(); typ == zone.TypeNSEC || typ == zone.TypeRRSIG {
-		// Only the NSEC signature can be produced for every name.
-		err := r.put(ctx, &m.Answer, l, l.owner, proof)
+		// An RRSIG query is answered with the signature of the NSEC record, the only signature that exists for every name.
+		err := r.appendSigned(ctx, &m.Answer, l, l.owner, nsecSet)
 		m.Answer = slices.DeleteFunc(m.Answer, func(rr dns.RR) bool { return typ == zone.TypeRRSIG && rr.Header().Rrtype == dns.TypeNSEC })
 		return err
 	}
@@ -192,13 +200,13 @@ func (r *reply) deny(ctx context.Context, l *lookup) error {
 		m.Rcode = dns.RcodeNameError
 	}
 	start, _ := dns.PrevLabel(l.owner, zone.Labels(origin))
-	if err := r.put(ctx, &m.Ns, l, dns.Fqdn(l.owner[start:]), rrset{zone.TypeSOA, soa.TTL, [][]byte{soa.Data}}); err != nil {
+	if err := r.appendSigned(ctx, &m.Ns, l, dns.Fqdn(l.owner[start:]), rrset{zone.TypeSOA, soa.TTL, [][]byte{soa.Data}}); err != nil {
 		return err
 	}
 	for _, rr := range m.Ns {
-		rr.Header().Ttl = proof.ttl // RFC 2308 section 3
+		rr.Header().Ttl = nsecSet.ttl // RFC 2308 section 3
 	}
-	return r.put(ctx, &m.Ns, l, l.owner, proof)
+	return r.appendSigned(ctx, &m.Ns, l, l.owner, nsecSet)
 }
 
 // successor returns the next name in canonical order, by prepending a label of one zero octet (RFC 9824 section 3.1). If that is too long,
@@ -209,10 +217,10 @@ func successor(name, origin []byte) []byte {
 	}
 	rest := name
 	for len(rest) > len(origin) {
-		label, below := rest[1:1+rest[0]], rest[1+rest[0]:]
+		label, parent := rest[1:1+rest[0]], rest[1+rest[0]:]
 		if len(label) < wire.MaxLabel && len(rest) < wire.MaxName {
 			next := append([]byte{byte(len(label) + 1)}, label...)
-			return append(append(next, 0), below...)
+			return append(append(next, 0), parent...)
 		}
 		// Drop octets that cannot be incremented, and skip upper case, which is not canonical.
 		label = bytes.TrimRight(label, "\xff")
@@ -221,9 +229,9 @@ func successor(name, origin []byte) []byte {
 			if next[n]++; next[n] == 'A' {
 				next[n] = 'Z' + 1
 			}
-			return append(next, below...)
+			return append(next, parent...)
 		}
-		rest = below
+		rest = parent
 	}
 	return bytes.Clone(origin)
 }

@@ -34,7 +34,7 @@ const (
 	keySize    = 2 + scalarSize
 )
 
-// Key is a key of one zone. It is immutable.
+// Key is a DNSSEC signing key of one zone. It is immutable.
 type Key struct {
 	origin string
 	owner  []byte
@@ -78,7 +78,8 @@ func Parse(origin string, marshalled []byte) (*Key, error) {
 	return newKey(origin, private)
 }
 
-// Public makes a key that has only its public part, in the form of [Key.Public]. It can be shown but does not sign.
+// Public returns a key without a private part, from the bytes that [Key.Public] returns. Such a key can produce DNSKEY and DS records,
+// but cannot sign.
 func Public(origin string, public []byte) (*Key, error) {
 	if len(public) != PublicSize {
 		return nil, fmt.Errorf("cannot read the public key of zone %s: %d octets, not %d", origin, len(public), PublicSize)
@@ -87,7 +88,7 @@ func Public(origin string, public []byte) (*Key, error) {
 	if _, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), append([]byte{4}, public...)); err != nil {
 		return nil, fmt.Errorf("cannot read the public key of zone %s: not a point of P-256", origin)
 	}
-	return assemble(origin, public, nil)
+	return keyFromParts(origin, public, nil)
 }
 
 func newKey(origin string, private *ecdsa.PrivateKey) (*Key, error) {
@@ -95,10 +96,10 @@ func newKey(origin string, private *ecdsa.PrivateKey) (*Key, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the key of zone %s: %w", origin, err)
 	}
-	return assemble(origin, point[1:], private)
+	return keyFromParts(origin, point[1:], private)
 }
 
-func assemble(origin string, public []byte, private *ecdsa.PrivateKey) (*Key, error) {
+func keyFromParts(origin string, public []byte, private *ecdsa.PrivateKey) (*Key, error) {
 	owner, err := zone.AppendName(nil, origin)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make a key for zone %q: %w", origin, err)
@@ -130,21 +131,21 @@ func (k *Key) Origin() string { return k.origin }
 // Tag returns the key tag (RFC 4034 appendix B).
 func (k *Key) Tag() uint16 { return k.tag }
 
-// Public returns the public key as DNSKEY records have it: 64 octets (RFC 6605 section 4).
+// Public returns the public key in the format of a DNSKEY record: 64 octets (RFC 6605 section 4).
 func (k *Key) Public() []byte { return slices.Clone(k.dnskey[len(k.dnskey)-PublicSize:]) }
 
-// String returns zone and tag, never the key.
+// String returns the zone and key tag, such as "example.net./55648". It never includes key material.
 func (k *Key) String() string { return fmt.Sprintf("%s/%d", k.origin, k.tag) }
 
 // GoString keeps the private part out of %#v.
 func (k *Key) GoString() string { return k.String() }
 
-// DNSKEY returns the key's record, with the zone's TTL.
+// DNSKEY returns the key's DNSKEY record. Its TTL is 0, which selects the zone's default TTL.
 func (k *Key) DNSKEY() zone.Record {
 	return zone.Record{Name: k.origin, Type: zone.TypeDNSKEY, Data: slices.Clone(k.dnskey)}
 }
 
-// DS returns the record that the parent zone needs (RFC 4034 section 5), with the parent's TTL.
+// DS returns the DS record that the parent zone needs (RFC 4034 section 5). Its TTL is 0, which selects the parent's default TTL.
 func (k *Key) DS() zone.Record {
 	return zone.Record{Name: k.origin, Type: zone.TypeDS, Data: slices.Clone(k.ds)}
 }
@@ -155,7 +156,7 @@ func (k *Key) DNSKEYText() string {
 		base64.StdEncoding.EncodeToString(k.Public()))
 }
 
-// DSText returns the parent's record in presentation form.
+// DSText returns the DS record for the parent zone in presentation form.
 func (k *Key) DSText() string {
 	return fmt.Sprintf("%s IN DS %d %d %d %X", k.origin, k.tag, Algorithm, dns.SHA256, k.ds[len(k.ds)-sha256.Size:])
 }

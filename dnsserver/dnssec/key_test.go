@@ -54,7 +54,7 @@ func TestKeyOfRFC6605(t *testing.T) {
 		t.Error("a public key is marshalled as a private one")
 	}
 	if again, err := k.Marshal(); err != nil || !bytes.Equal(again, rfcKey(t)) {
-		t.Errorf("marshalled to %x, %v", again, err)
+		t.Errorf("marshalled to %x, %v; want the parsed bytes", again, err)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestKeySecrecy(t *testing.T) {
 	}
 	for _, text := range []string{fmt.Sprint(k), fmt.Sprintf("%v %+v %#v %s", k, k, k, k)} {
 		if strings.Contains(text, "private") || strings.Contains(text, "0x") {
-			t.Errorf("printed as %s", text)
+			t.Errorf("printed as %s, want no key material", text)
 		}
 	}
 }
@@ -106,17 +106,17 @@ func TestParseRefuses(t *testing.T) {
 		"zero": zero, "beyond the order": large,
 	} {
 		if k, err := Parse("example.net", in); err == nil {
-			t.Errorf("%s: parsed as %s", name, k)
+			t.Errorf("%s: parsed as %s, want an error", name, k)
 		}
 	}
 	if _, err := Parse("a..b", good); err == nil {
-		t.Error("a malformed origin is taken")
+		t.Error("a malformed origin was accepted")
 	}
 	if _, err := Public("example.net", make([]byte, PublicSize)); err == nil {
-		t.Error("a point off the curve is taken")
+		t.Error("a point off the curve was accepted")
 	}
 	if _, err := Public("example.net", make([]byte, PublicSize-1)); err == nil {
-		t.Error("a short public key is taken")
+		t.Error("a short public key was accepted")
 	}
 }
 
@@ -132,7 +132,7 @@ func FuzzParse(f *testing.F) {
 		k, err := Parse(origin, in)
 		if err != nil {
 			if len(in) == keySize && strings.Contains(err.Error(), fmt.Sprintf("%x", in[2:])) {
-				t.Error("the error tells the key")
+				t.Error("the error contains the private key")
 			}
 			return
 		}

@@ -22,23 +22,23 @@ const (
 	onlineLifetime = 3 * 24 * time.Hour
 )
 
-// OnlineConfig of an Online.
+// OnlineConfig configures an [Online] signer. The zero value is valid.
 type OnlineConfig struct {
 	// CacheSize bounds the cached signatures, about 300 octets each. Zero means 32768.
 	CacheSize int
-	// Workers bounds the signatures that are made at a time; further answers wait. Zero means one per processor.
+	// Workers limits how many signatures are computed concurrently. Further answers wait. Zero means GOMAXPROCS.
 	Workers int
 }
 
 // Online signs the answers of [zone.Online] zones at query time. It is safe for concurrent use.
 type Online struct {
 	keys    atomic.Pointer[map[string]onlineKeys]
-	cache   *lru.Cache[digestOf, []byte]
+	cache   *lru.Cache[cacheKey, []byte]
 	workers chan struct{}
 }
 
-// digestOf is the cache key of a signature.
-type digestOf struct {
+// cacheKey is the cache key of a signature.
+type cacheKey struct {
 	sum [sha256.Size]byte
 	key *Key
 }
@@ -58,7 +58,7 @@ func NewOnline(cfg OnlineConfig) *Online {
 	if cfg.Workers <= 0 {
 		cfg.Workers = runtime.GOMAXPROCS(0)
 	}
-	cache, _ := lru.New[digestOf, []byte](cfg.CacheSize) // The size is positive.
+	cache, _ := lru.New[cacheKey, []byte](cfg.CacheSize) // The size is positive.
 	o := &Online{cache: cache, workers: make(chan struct{}, cfg.Workers)}
 	o.keys.Store(&map[string]onlineKeys{})
 	return o
@@ -92,9 +92,11 @@ func KeyRecords(origin string, keys []KeyState) []zone.Record {
 	return keyRecords(slices.DeleteFunc(slices.Clone(keys), func(k KeyState) bool { return k.Key.origin != origin }))
 }
 
-// Answer answers a DO query for an online-signed zone, one for which [zone.Set.Answer] returns [zone.Sign]. The answer ends in an
-// OPT record without options and fits the client's size limit, at most [zone.MaxUDP] octets over UDP. It is nil if ctx ended or the
-// message is not a well-formed question.
+// Answer returns the signed response to a query for which [zone.Set.Answer] returned [zone.Sign], that is, a query with the DNSSEC OK
+// (DO) bit for an online-signed zone. It can be used as the Online callback of a dnsserver.Config.
+//
+// The response ends in an OPT record without options. It fits the client's size limit, which over UDP is at most [zone.MaxUDP] octets.
+// Answer returns nil if ctx has ended or the message is not a well-formed query.
 func (o *Online) Answer(ctx context.Context, set *zone.Set, query []byte, tcp bool) []byte {
 	var q zone.Query
 	if zone.Parse(query, &q) != zone.Ask {
@@ -120,7 +122,7 @@ func onlineValidity(now time.Time) validity {
 // sign returns the data of the set's RRSIG, from the cache if possible.
 func (o *Online) sign(ctx context.Context, k *Key, owner string, set rrset, v validity) ([]byte, error) {
 	return k.sign(func(digest []byte) ([]byte, error) {
-		d := digestOf{sum: [sha256.Size]byte(digest), key: k}
+		d := cacheKey{sum: [sha256.Size]byte(digest), key: k}
 		if made, ok := o.cache.Get(d); ok {
 			return made, nil
 		}

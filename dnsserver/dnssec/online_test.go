@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// onlineZones returns a set with a zone that is signed online, one beside it, and who signs.
+// onlineZones returns a set of two zones, the online-signed test zone and the unsigned other.example, and a signer with the given keys.
 func onlineZones(t tester, keys ...KeyState) (*zone.Set, *Online) {
 	t.Helper()
 	away, err := zone.Named("away."+testOrigin, zone.TypeCNAME, "host.other.example.")
@@ -32,7 +32,7 @@ func onlineZones(t tester, keys ...KeyState) (*zone.Set, *Online) {
 		t.Fatal(err)
 	}
 	big := zone.Text("big."+testOrigin, strings.Repeat("x", 1500))
-	records := append(sample(t), append(KeyRecords(testOrigin, keys), away, loop, lost, big)...)
+	records := append(sampleRecords(t), append(KeyRecords(testOrigin, keys), away, loop, lost, big)...)
 	other, err := zone.Build(zone.Config{
 		Origin: "other.example", Serial: 1, TTL: 60, NS: []zone.NameServer{{Name: "ns.other.example"}},
 		Records: []zone.Record{address("host.other.example", "192.0.2.99")},
@@ -60,8 +60,9 @@ func question(name string, typ uint16, size uint16, compact bool) *dns.Msg {
 	return m
 }
 
-// ask returns the answer, checked for its form: every set of the answer and the authority has a signature that holds.
-func ask(t tester, o *Online, set *zone.Set, m *dns.Msg, tcp bool, keys ...*Key) *dns.Msg {
+// queryAndVerify returns o's response to m. It checks that the response is well formed, and that every record set in its answer and authority
+// sections has a valid signature.
+func queryAndVerify(t tester, o *Online, set *zone.Set, m *dns.Msg, tcp bool, keys ...*Key) *dns.Msg {
 	t.Helper()
 	query, err := m.Pack()
 	if err != nil {
@@ -70,7 +71,7 @@ func ask(t tester, o *Online, set *zone.Set, m *dns.Msg, tcp bool, keys ...*Key)
 	var q zone.Query
 	if zone.Parse(query, &q); m.Question[0].Qtype != uint16(typeNXNAME) {
 		if _, outcome := set.Answer(nil, &q, &zone.Reply{Max: zone.MaxMessage}); outcome != zone.Sign {
-			t.Fatalf("%s: outcome %d", m.Question[0].Name, outcome)
+			t.Fatalf("%s: outcome %d, want Sign", m.Question[0].Name, outcome)
 		}
 	}
 	out := o.Answer(testContext(t), set, query, tcp)
@@ -82,7 +83,9 @@ func ask(t tester, o *Online, set *zone.Set, m *dns.Msg, tcp bool, keys ...*Key)
 		t.Errorf("%d octets, want at most %d", len(out), limit)
 	}
 	opt := a.IsEdns0()
-	if a.Id != m.Id || !a.Response || opt == nil || !opt.Do() || a.Extra[len(a.Extra)-1] != dns.RR(opt) || a.Question[0] != m.Question[0] {
+	matchesQuery := a.Id == m.Id && a.Response && a.Question[0] == m.Question[0]
+	endsWithOPT := opt != nil && a.Extra[len(a.Extra)-1] == dns.RR(opt)
+	if !matchesQuery || !endsWithOPT || !opt.Do() {
 		t.Errorf("malformed answer:\n%s", a)
 	}
 	for _, section := range [][]dns.RR{a.Answer, a.Ns} {
@@ -91,6 +94,7 @@ func ask(t tester, o *Online, set *zone.Set, m *dns.Msg, tcp bool, keys ...*Key)
 	return a
 }
 
+// checkSection checks that every record set has a valid signature from one of the keys. Key records need a signature from every key.
 func checkSection(t tester, section []dns.RR, keys ...*Key) {
 	t.Helper()
 	for _, rr := range section {
@@ -119,14 +123,15 @@ func checkSection(t tester, section []dns.RR, keys ...*Key) {
 				}
 			}
 		}
-		if good == 0 || isKeyType(zone.Type(h.Rrtype)) && good != len(keys) {
-			t.Errorf("%s: %d signatures hold", h, good)
+		needsAllKeys := isKeyType(zone.Type(h.Rrtype))
+		if good == 0 || (needsAllKeys && good != len(keys)) {
+			t.Errorf("%s: %d valid signatures, want at least one, or one per key for key records", h, good)
 		}
 	}
 }
 
-// shape says what an answer is, in one line.
-func shape(a *dns.Msg) string {
+// summarize summarizes a response as "RCODE | answer types | authority types".
+func summarize(a *dns.Msg) string {
 	list := func(section []dns.RR) string {
 		var types []string
 		for _, rr := range section {
@@ -141,6 +146,7 @@ func shape(a *dns.Msg) string {
 	return fmt.Sprintf("%s | %s | %s", dns.RcodeToString[a.Rcode], list(a.Answer), list(a.Ns))
 }
 
+// denied is the summary of a negative answer.
 const denied = "NOERROR |  | SOA RRSIG(SOA) NSEC RRSIG(NSEC)"
 
 func TestOnline(t *testing.T) {
@@ -150,7 +156,7 @@ func TestOnline(t *testing.T) {
 		name string
 		typ  uint16
 		want string
-		// types are what the NSEC record says.
+		// types is the expected type bitmap of the NSEC record. Type 128 is NXNAME, which marks a name that does not exist.
 		types []uint16
 	}{
 		{"web-1", dns.TypeA, "NOERROR | A RRSIG(A) | ", nil},
@@ -165,7 +171,10 @@ func TestOnline(t *testing.T) {
 		{"b.c", dns.TypeA, denied, []uint16{dns.TypeRRSIG, dns.TypeNSEC}},
 		{"www", dns.TypeA, "NOERROR | CNAME RRSIG(CNAME) A RRSIG(A) | ", nil},
 		{"www", dns.TypeCNAME, "NOERROR | CNAME RRSIG(CNAME) | ", nil},
-		{"www", dns.TypeMX, "NOERROR | CNAME RRSIG(CNAME) | SOA RRSIG(SOA) NSEC RRSIG(NSEC)", []uint16{dns.TypeA, dns.TypeTXT, dns.TypeAAAA, dns.TypeSSHFP, dns.TypeRRSIG, dns.TypeNSEC}},
+		{
+			"www", dns.TypeMX, "NOERROR | CNAME RRSIG(CNAME) | SOA RRSIG(SOA) NSEC RRSIG(NSEC)",
+			[]uint16{dns.TypeA, dns.TypeTXT, dns.TypeAAAA, dns.TypeSSHFP, dns.TypeRRSIG, dns.TypeNSEC},
+		},
 		{"lost", dns.TypeA, "NOERROR | CNAME RRSIG(CNAME) | SOA RRSIG(SOA) NSEC RRSIG(NSEC)", []uint16{dns.TypeRRSIG, dns.TypeNSEC, 128}},
 		{"away", dns.TypeA, "NOERROR | CNAME RRSIG(CNAME) | ", nil},
 		{"_http._tcp.web", dns.TypeSRV, "NOERROR | SRV RRSIG(SRV) | ", nil},
@@ -178,11 +187,14 @@ func TestOnline(t *testing.T) {
 		{"", dns.TypeSOA, "NOERROR | SOA RRSIG(SOA) | ", nil},
 		{"", dns.TypeNS, "NOERROR | NS RRSIG(NS) | ", nil},
 		{"", dns.TypeDNSKEY, "NOERROR | DNSKEY RRSIG(DNSKEY) | ", nil},
-		{"", dns.TypeDS, denied, []uint16{dns.TypeNS, dns.TypeSOA, dns.TypeTXT, dns.TypeRRSIG, dns.TypeNSEC, dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY, dns.TypeCAA}},
+		{
+			"", dns.TypeDS, denied,
+			[]uint16{dns.TypeNS, dns.TypeSOA, dns.TypeTXT, dns.TypeRRSIG, dns.TypeNSEC, dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY, dns.TypeCAA},
+		},
 	} {
 		name := strings.TrimPrefix(c.name+"."+testOrigin, ".")
-		a := ask(t, o, set, question(name, c.typ, 1232, false), false, k)
-		if got := shape(a); got != c.want || a.Truncated != (c.name == "big") || !a.Authoritative {
+		a := queryAndVerify(t, o, set, question(name, c.typ, 1232, false), false, k)
+		if got := summarize(a); got != c.want || a.Truncated != (c.name == "big") || !a.Authoritative {
 			t.Errorf("%s %s: %s, want %s", name, dns.TypeToString[c.typ], got, c.want)
 		}
 		var types []uint16
@@ -198,102 +210,108 @@ func TestOnline(t *testing.T) {
 			t.Errorf("%s %s: types %v, want %v", name, dns.TypeToString[c.typ], types, c.types)
 		}
 	}
-	if got := shape(ask(t, o, set, question("big."+testOrigin, dns.TypeTXT, 512, false), true, k)); got != "NOERROR | TXT RRSIG(TXT) | " {
-		t.Errorf("over TCP: %s", got)
+	got := summarize(queryAndVerify(t, o, set, question("big."+testOrigin, dns.TypeTXT, 512, false), true, k))
+	if got != "NOERROR | TXT RRSIG(TXT) | " {
+		t.Errorf("over TCP: %s, want the signed TXT record", got)
 	}
-	if a := ask(t, o, set, question("loop."+testOrigin, dns.TypeA, 1232, false), true, k); len(a.Answer) == 0 || a.Rcode != 0 {
-		t.Errorf("an alias of itself: %s", shape(a))
+	if a := queryAndVerify(t, o, set, question("loop."+testOrigin, dns.TypeA, 1232, false), true, k); len(a.Answer) == 0 || a.Rcode != 0 {
+		t.Errorf("CNAME loop: %s, want NOERROR with records", summarize(a))
 	}
 }
 
+// A client that sets the Compact Answers OK flag (RFC 9824) gets NXDOMAIN for a missing name. A query for type NXNAME is rejected.
 func TestOnlineCompactAnswers(t *testing.T) {
 	k := generate(t, testOrigin)
 	set, o := onlineZones(t, KeyState{k, Active})
 	for name, want := range map[string]int{"nowhere.": dns.RcodeNameError, "lost.": dns.RcodeNameError, "b.c.": 0, "web-1.": 0} {
-		a := ask(t, o, set, question(name+testOrigin, dns.TypeMX, 1232, true), false, k)
+		a := queryAndVerify(t, o, set, question(name+testOrigin, dns.TypeMX, 1232, true), false, k)
 		if a.Rcode != want || !a.IsEdns0().Co() {
-			t.Errorf("%s: %s, flags %x", name, dns.RcodeToString[a.Rcode], a.IsEdns0().Hdr.Ttl)
+			t.Errorf("%s: %s, flags %x; want %s with CO", name, dns.RcodeToString[a.Rcode], a.IsEdns0().Hdr.Ttl, dns.RcodeToString[want])
 		}
 	}
-	a := ask(t, o, set, question("web-1."+testOrigin, uint16(typeNXNAME), 1232, false), false, k)
+	a := queryAndVerify(t, o, set, question("web-1."+testOrigin, uint16(typeNXNAME), 1232, false), false, k)
 	if ede, ok := a.IsEdns0().Option[0].(*dns.EDNS0_EDE); a.Rcode != dns.RcodeFormatError || !ok || ede.InfoCode != errorInvalidType {
-		t.Errorf("NXNAME is answered %s", a)
+		t.Errorf("NXNAME query: want FORMERR (Invalid Query Type), got %s", a)
 	}
 }
 
 func TestOnlineKeys(t *testing.T) {
 	keys := []*Key{generate(t, testOrigin), generate(t, testOrigin)}
 	set, o := onlineZones(t, KeyState{keys[0], Active})
+	// After a rollover, both keys are served and the new key signs.
 	if err := o.SetKeys([]KeyState{{keys[0], Retired}, {keys[1], Active}}); err != nil {
 		t.Fatal(err)
 	}
-	if a := ask(t, o, set, question(testOrigin, dns.TypeDNSKEY, 1232, false), false, keys...); len(a.Answer) != 4 {
-		t.Errorf("keys: %s", shape(a))
+	if a := queryAndVerify(t, o, set, question(testOrigin, dns.TypeDNSKEY, 1232, false), false, keys...); len(a.Answer) != 4 {
+		t.Errorf("keys: %s, want two keys and two signatures", summarize(a))
 	}
-	a := ask(t, o, set, question("web-1."+testOrigin, dns.TypeA, 1232, false), false, keys[1])
+	a := queryAndVerify(t, o, set, question("web-1."+testOrigin, dns.TypeA, 1232, false), false, keys[1])
 	if got := a.Answer[1].(*dns.RRSIG).KeyTag; got != keys[1].Tag() {
-		t.Errorf("signed by %d", got)
+		t.Errorf("signed by %d, want %d", got, keys[1].Tag())
 	}
+	// Invalid keys are rejected, and the previous keys stay in use.
 	for name, bad := range map[string][]KeyState{"none active": {{keys[0], Published}}, "nil": {{nil, Active}}} {
 		if err := o.SetKeys(bad); err == nil {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: SetKeys succeeded, want an error", name)
 		}
 	}
-	ask(t, o, set, question("web-1."+testOrigin, dns.TypeA, 1232, false), false, keys[1])
+	queryAndVerify(t, o, set, question("web-1."+testOrigin, dns.TypeA, 1232, false), false, keys[1])
 	if err := o.SetKeys(nil); err != nil {
 		t.Fatal(err)
 	}
 	query, _ := question("web-1."+testOrigin, dns.TypeA, 1232, false).Pack()
 	failed := new(dns.Msg)
 	if err := failed.Unpack(o.Answer(t.Context(), set, query, false)); err != nil || failed.Rcode != dns.RcodeServerFailure {
-		t.Errorf("without keys: %v, %s", err, failed)
+		t.Errorf("without keys: want SERVFAIL, got %v, %s", err, failed)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
+	// The signer's keys override the DNSKEY records that are stored in the zone.
 	if err := o.SetKeys([]KeyState{{keys[1], Active}}); err != nil {
 		t.Fatal(err)
 	}
-	if a := ask(t, o, set, question(testOrigin, dns.TypeDNSKEY, 1232, false), false, keys[1]); len(a.Answer) != 2 {
-		t.Errorf("keys beside those of the zone: %s", shape(a))
+	if a := queryAndVerify(t, o, set, question(testOrigin, dns.TypeDNSKEY, 1232, false), false, keys[1]); len(a.Answer) != 2 {
+		t.Errorf("keys: %s, want only the signer's key and its signature", summarize(a))
 	}
+	// With all workers busy, a canceled query returns without an answer.
 	query, _ = question("web-2."+testOrigin, dns.TypeA, 1232, false).Pack()
 	for range cap(o.workers) {
 		o.workers <- struct{}{}
 	}
 	if out := o.Answer(ctx, set, query, false); out != nil {
-		t.Errorf("after the end: %x", out)
+		t.Errorf("with a canceled context: %x, want nil", out)
 	}
 }
 
-// TestOnlineTime: signatures are remembered, bounded, and hold at any time.
+// As days pass, signatures are renewed and always valid, and the cache stays within its size.
 func TestOnlineTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := generate(t, testOrigin)
 		set, o := onlineZones(t, KeyState{k, Active})
-		first := ask(t, o, set, question("web-1."+testOrigin, dns.TypeA, 1232, false), false, k)
+		first := queryAndVerify(t, o, set, question("web-1."+testOrigin, dns.TypeA, 1232, false), false, k)
 		for i := range 200 {
-			ask(t, o, set, question(fmt.Sprintf("n%d.%s", i, testOrigin), dns.TypeA, 1232, false), false, k)
+			queryAndVerify(t, o, set, question(fmt.Sprintf("n%d.%s", i, testOrigin), dns.TypeA, 1232, false), false, k)
 			time.Sleep(37 * time.Minute)
 		}
 		if n := o.cache.Len(); n > 64 {
-			t.Errorf("%d signatures remembered", n)
+			t.Errorf("%d signatures cached, want at most 64", n)
 		}
-		last := ask(t, o, set, question("web-1."+testOrigin, dns.TypeA, 1232, false), false, k)
+		last := queryAndVerify(t, o, set, question("web-1."+testOrigin, dns.TypeA, 1232, false), false, k)
 		if first.Answer[1].(*dns.RRSIG).Inception == last.Answer[1].(*dns.RRSIG).Inception {
 			t.Error("the signature was not renewed")
 		}
 	})
 }
 
-// TestOnlineProves: whatever is asked, the answer proves itself: a set that is signed, or an NSEC record at the name asked
-// for, without the type.
+// Every response can be validated. It has either a signed record set, or an NSEC record at the queried name that lacks the queried
+// type.
 func TestOnlineProves(t *testing.T) {
 	k := generate(t, testOrigin)
 	set, o := onlineZones(t, KeyState{k, Active})
 	rapid.Check(t, func(t *rapid.T) {
-		name := strings.Join(labelsDrawn.Draw(t, "labels"), ".") + "." + testOrigin
+		name := strings.Join(labelsGenerator.Draw(t, "labels"), ".") + "." + testOrigin
 		typ := rapid.SampledFrom([]uint16{dns.TypeA, dns.TypeTXT, dns.TypeMX, dns.TypeCNAME, dns.TypeSRV, dns.TypeDS}).Draw(t, "type")
-		a := ask(t, o, set, question(name, typ, 1232, rapid.Bool().Draw(t, "compact")), false, k)
+		a := queryAndVerify(t, o, set, question(name, typ, 1232, rapid.Bool().Draw(t, "compact")), false, k)
 		if len(a.Answer) > 0 && len(a.Ns) == 0 {
 			return
 		}
@@ -307,7 +325,8 @@ func TestOnlineProves(t *testing.T) {
 	})
 }
 
-// TestSuccessor: no name lies between a name and its successor where there is room; elsewhere the successor still follows.
+// The successor of a name is the very next name if the length limit allows that. Otherwise it is a later name in the zone, or the
+// origin.
 func TestSuccessor(t *testing.T) {
 	origin, _ := zone.AppendName(nil, testOrigin)
 	rapid.Check(t, func(t *rapid.T) {
@@ -320,12 +339,12 @@ func TestSuccessor(t *testing.T) {
 			name = append(append([]byte{byte(len(label))}, label...), name...)
 		}
 		next := successor(name, origin)
-		end := string(next) == string(origin)
-		if len(next) > wire.MaxName || !end && wireCompare(name, next) >= 0 || !dns.IsSubDomain(textOf(origin), textOf(next)) {
-			t.Fatalf("%q is followed by %q", name, next)
+		inOrder := string(next) == string(origin) || wireCompare(name, next) < 0
+		if len(next) > wire.MaxName || !inOrder || !dns.IsSubDomain(nameText(origin), nameText(next)) {
+			t.Fatalf("successor(%q) = %q, want a valid later name in the zone, or the origin", name, next)
 		}
 		if len(name)+2 <= wire.MaxName && string(next) != "\x01\x00"+string(name) {
-			t.Fatalf("%q is followed by %q", name, next)
+			t.Fatalf("successor(%q) = %q, want the name with a zero label prepended", name, next)
 		}
 	})
 }

@@ -2,11 +2,11 @@ package dnssec
 
 import "github.com/provisionr/provisionr/dnsserver/zone"
 
-// keyRecords returns a DNSKEY record for every key, and both CDS and CDNSKEY records (RFC 7344 section 3, RFC 8078) for the keys whose DS
-// records the parent should have.
+// keyRecords returns a DNSKEY record for every key. For each key whose DS record the parent zone should have, it also returns CDS and
+// CDNSKEY records (RFC 7344 section 3, RFC 8078).
 //
-// That includes a published key: its DS record is harmless next to the active key's, and is needed before it can sign. It excludes a
-// retired key, because by then the parent has the active key's DS record.
+// The parent should have the DS record of a key that is published but not yet active: the record is harmless next to that of the active
+// key, and is needed before the new key can sign. A retired key needs no DS record, because by then the parent has the active key's.
 func keyRecords(keys []KeyState) []zone.Record {
 	var records []zone.Record
 	for _, k := range keys {

@@ -12,11 +12,12 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// asked are the parentSets that the versions of a rollover ask the parent for.
-var asked = [4]int{0, 1, 2, 2}
+// requestedDS gives, for each of the four versions of a zone in a key rollover, the DS set that its CDS records request from the parent zone.
+// The values index parentSets: 0 is the old key, 1 is both keys, and 2 is the new key.
+var requestedDS = [4]int{0, 1, 2, 2}
 
-// wanted returns the records of a type that ask for the DS records of keys, as the reference library makes them.
-func wanted(t *testing.T, typ uint16, keys ...*Key) (text []string) {
+// referenceRecords returns the CDS or CDNSKEY records for the keys, as miekg/dns generates them.
+func referenceRecords(t *testing.T, typ uint16, keys ...*Key) (text []string) {
 	t.Helper()
 	for _, k := range keys {
 		r := k.DNSKEY()
@@ -32,23 +33,23 @@ func wanted(t *testing.T, typ uint16, keys ...*Key) (text []string) {
 	return text
 }
 
-// TestAsksTheParent: at every step of a rollover the origin asks for the DS records that the parent should have, in both
-// forms, and every key signs that, since the parent may know either.
-func TestAsksTheParent(t *testing.T) {
+// At every step of a rollover, the zone's CDS and CDNSKEY records list the keys that the parent should have. Every key signs these
+// records, because the parent may trust either key.
+func TestCDSRecordsFollowTheRollover(t *testing.T) {
 	r := newRollover(t)
 	for i, states := range r.states {
-		var all, named []*Key
+		var all, requested []*Key
 		for j, k := range r.keys {
 			if rolloverStates[i][j] != 0 {
 				all = append(all, k)
 			}
-			if parentSets[asked[i]][j] {
-				named = append(named, k)
+			if parentSets[requestedDS[i]][j] {
+				requested = append(requested, k)
 			}
 		}
 		set, online := onlineZones(t, states...)
 		for _, typ := range []uint16{dns.TypeCDS, dns.TypeCDNSKEY} {
-			want := wanted(t, typ, named...)
+			want := referenceRecords(t, typ, requested...)
 			check := func(mode string, got []string) {
 				t.Helper()
 				if slices.Sort(got); !slices.Equal(got, want) {
@@ -63,7 +64,7 @@ func TestAsksTheParent(t *testing.T) {
 			}
 			check("presigned", presigned)
 			if by := signers(t, r.versions[i], r.versions[i], testOrigin, zone.Type(typ)); len(by) != len(all) {
-				t.Errorf("version %d: %s signed by %v", i, dns.TypeToString[typ], by)
+				t.Errorf("version %d: %s signed by %v, want all keys", i, dns.TypeToString[typ], by)
 			}
 			text := func(records []dns.RR) (out []string) {
 				for _, rr := range records {
@@ -73,25 +74,25 @@ func TestAsksTheParent(t *testing.T) {
 				}
 				return out
 			}
-			check("online", text(ask(t, online, set, question(testOrigin, typ, 1232, false), false, all...).Answer))
+			check("online", text(queryAndVerify(t, online, set, question(testOrigin, typ, 1232, false), false, all...).Answer))
 			check("without DO", text(plainAnswer(t, set, typ)))
 		}
 	}
 }
 
-// TestSignedSinceTheLastTick: a parent that checks whether what it is asked for is new (RFC 7344 section 6.2) sees that it is.
+// The key records are signed again at every tick, because a parent ignores CDS records with old signatures (RFC 7344 section 6.2).
 func TestSignedSinceTheLastTick(t *testing.T) {
 	active, retired := generate(t, testOrigin), generate(t, testOrigin)
-	z := build(t, zone.Presigned, 1, sample(t)...)
+	z := build(t, zone.Presigned, 1, sampleRecords(t)...)
 	for i := range 5 {
 		at := testSigned.Add(time.Duration(i) * Tick)
 		z = sign(t, newSigner(t, at, KeyState{active, Active}, KeyState{retired, Retired}), z, uint32(i+2))
 		n := 0
 		for r := range z.Records(testOrigin) {
-			if r.Type == zone.TypeRRSIG && isKeyType(coveredBy(r.Data)) {
+			if r.Type == zone.TypeRRSIG && isKeyType(typeCovered(r.Data)) {
 				n++
-				if inception := time.Unix(int64(validityIn(r.Data).inception), 0); inception.Add(Backdating + Tick).Before(at) {
-					t.Errorf("the signature of type %d begins at %s, at %s", coveredBy(r.Data), inception, at)
+				if inception := time.Unix(int64(validityOf(r.Data).inception), 0); inception.Add(Backdating + Tick).Before(at) {
+					t.Errorf("the signature of type %d begins at %s, want it renewed at %s", typeCovered(r.Data), inception, at)
 				}
 			}
 		}
@@ -101,7 +102,7 @@ func TestSignedSinceTheLastTick(t *testing.T) {
 	}
 }
 
-// plainAnswer asks for what the origin of a zone has, without DO.
+// plainAnswer queries the zone's origin without the DNSSEC OK bit and returns the answer section.
 func plainAnswer(t *testing.T, set *zone.Set, typ uint16) []dns.RR {
 	t.Helper()
 	query, err := new(dns.Msg).SetQuestion(testOrigin, typ).Pack()
@@ -118,29 +119,30 @@ func plainAnswer(t *testing.T, set *zone.Set, typ uint16) []dns.RR {
 	return answer.Answer
 }
 
-// TestScanningParent: a parent that looks now and then, at servers that may be late, and does at once what it is asked for has
-// no resolver fail at any moment of a rollover, where the new key signs only once the parent has its DS record.
+// TestScanningParent models a parent zone that polls for CDS records, possibly from lagging servers, and applies them immediately.
+// Resolvers must be able to validate throughout the rollover, provided that the new key is activated only after the parent has its DS
+// record.
 func TestScanningParent(t *testing.T) {
-	table := newRollover(t).trust(t)
+	table := newRollover(t).validateAll(t)
 	rapid.Check(t, func(t *rapid.T) {
 		seconds := func(name string, low, high int) time.Duration {
 			return time.Duration(rapid.IntRange(low, high).Draw(t, name)) * time.Second
 		}
 		timing := Timing{TTL: seconds("ttl", 1, 100), DS: seconds("ds", 1, 400), Propagation: seconds("propagation", 1, 50)}
-		// The moments at which the parent does what the second and the third version ask for, and those of the zone between.
+		// Draw the times at which the zone changes its keys and the parent changes its DS records.
 		publish := 1000 * time.Second
-		join := publish + seconds("join", 0, 300)
-		activate := max(publish+timing.Publish(), join) + seconds("activate", 0, 20)
-		drop := activate + seconds("drop", 0, 600)
+		addNewDS := publish + seconds("join", 0, 300)
+		activate := max(publish+timing.Publish(), addNewDS) + seconds("activate", 0, 20)
+		dropOldDS := activate + seconds("drop", 0, 600)
 		remove := activate + timing.Retire() + seconds("remove", 0, 20)
-		// A moment near one of those, and what is remembered then.
-		now := rapid.SampledFrom([]time.Duration{publish, join, activate, drop, remove}).Draw(t, "step") + seconds("now", -10, 600)
+		// Draw a time near one of the steps, and the versions that a resolver may have cached at that time.
+		now := rapid.SampledFrom([]time.Duration{publish, addNewDS, activate, dropOldDS, remove}).Draw(t, "step") + seconds("now", -10, 600)
 		ago := func(name string, ttl, late time.Duration) time.Duration {
 			return now - seconds(name, 0, int((ttl+late)/time.Second)-1)
 		}
-		ds := asked[passed(ago("ds seen", timing.DS, 0), join, drop)]
-		keyset := passed(ago("keys seen", timing.TTL, timing.Propagation), publish, activate, remove)
-		data := passed(ago("data seen", timing.TTL, timing.Propagation), publish, activate, remove)
+		ds := requestedDS[stepsPassed(ago("ds seen", timing.DS, 0), addNewDS, dropOldDS)]
+		keyset := stepsPassed(ago("keys seen", timing.TTL, timing.Propagation), publish, activate, remove)
+		data := stepsPassed(ago("data seen", timing.TTL, timing.Propagation), publish, activate, remove)
 		if !table[ds][keyset][data] {
 			t.Fatalf("at %v a resolver with DS set %v, keys of version %d and data of version %d does not validate", now, parentSets[ds], keyset, data)
 		}

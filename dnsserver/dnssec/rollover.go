@@ -11,15 +11,15 @@ import (
 type State uint8
 
 const (
-	// Published: the key is in the DNSKEY set, which it signs too.
+	// Published is the state of a new key. It is in the DNSKEY set and signs that set, but does not sign ordinary records yet.
 	Published State = iota + 1
-	// Active: the key signs the zone. Every zone has exactly one such key.
+	// Active is the state of the key that signs the zone. Every zone has exactly one active key.
 	Active
-	// Retired: the key is still in the DNSKEY set, which it signs too.
+	// Retired is the state of a replaced key. It stays in the DNSKEY set and signs that set, but does not sign ordinary records.
 	Retired
 )
 
-// String returns the state as resources spell it.
+// String returns "published", "active" or "retired".
 func (s State) String() string {
 	switch s {
 	case Published:
@@ -32,7 +32,7 @@ func (s State) String() string {
 	return fmt.Sprintf("state(%d)", uint8(s))
 }
 
-// ParseState reads what String wrote.
+// ParseState is the inverse of [State.String].
 func ParseState(text string) (State, error) {
 	for _, s := range []State{Published, Active, Retired} {
 		if s.String() == text {
@@ -44,9 +44,14 @@ func ParseState(text string) (State, error) {
 
 // Timing gives the delays between the steps of a rollover (RFC 7583 section 3.3.1), so that cached data stays valid. The steps are:
 //
-//  1. The new key is published. Its DS record joins the old one in the parent zone from then on, or replaces it Publish later.
-//  2. The new key becomes active and the old one retired: Publish after the first step, when the parent has the new DS.
-//  3. The retired key is removed: Retire after the second step, and DS after the parent has dropped its DS record.
+//  1. Publish the new key. Its DS record can be added to the parent zone immediately, but may replace the old DS record only after
+//     [Timing.Publish] has passed.
+//  2. Activate the new key and retire the old key. First wait until [Timing.Publish] has passed since step 1, and until the parent has
+//     the new DS record.
+//  3. Remove the retired key. First wait until [Timing.Retire] has passed since step 2, and until [Timing.DS] has passed since the
+//     parent dropped the old DS record.
+//
+// For example, with a TTL of 5 minutes and the other fields zero, Publish returns 1h5m and Retire returns 25h.
 type Timing struct {
 	// TTL is the zone's largest TTL.
 	TTL time.Duration
@@ -59,12 +64,12 @@ type Timing struct {
 
 func (t Timing) propagation() time.Duration { return cmp.Or(t.Propagation, time.Hour) }
 
-// Publish is how long DNSKEY sets without a new key may stay cached. Only then may the key become active, or its DS record be the parent's
-// only one.
+// Publish returns how long resolvers may cache a DNSKEY set that lacks a newly published key. Only after this time may the key become
+// active, or its DS record become the only one in the parent zone.
 func (t Timing) Publish() time.Duration { return t.TTL + t.propagation() }
 
-// Retire is how long a retired key must stay, until its signatures and DS sets that list only it have expired from caches. It assumes that
-// the parent had the new DS record when the key was retired.
+// Retire returns how long a retired key must stay in the zone. After this time, caches contain neither its signatures nor a DS set that
+// lists only this key. The result assumes that the parent had the new DS record when the key was retired.
 func (t Timing) Retire() time.Duration {
 	return max(t.TTL, cmp.Or(t.DS, 24*time.Hour)) + t.propagation()
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// rrset is the data of one name and type, in canonical order, each datum once (RFC 4034 section 6.3).
+// rrset contains the RDATA of all records with one name and type, in canonical order and without duplicates (RFC 4034 section 6.3).
 type rrset struct {
 	typ  zone.Type
 	ttl  uint32
@@ -27,8 +27,9 @@ func (a rrset) equal(b rrset) bool {
 	return a.typ == b.typ && a.ttl == b.ttl && slices.EqualFunc(a.data, b.data, bytes.Equal)
 }
 
-// group sorts one name's records into sets by type. A TTL of 0 means ttl. As in package zone, a set gets its smallest TTL.
-func group(records []zone.Record, ttl uint32) []rrset {
+// groupByType sorts one name's records into sets by type. Records with a TTL of 0 get the given ttl. As in package zone, a set's TTL is the
+// smallest TTL of its records.
+func groupByType(records []zone.Record, ttl uint32) []rrset {
 	var sets []rrset
 	for _, r := range records {
 		if r.TTL == 0 {
@@ -57,13 +58,13 @@ func nsec(next string, sets []rrset, ttl uint32) rrset {
 	return rrset{typ: zone.TypeNSEC, ttl: ttl, data: [][]byte{wire.Data(&dns.NSEC{NextDomain: next, TypeBitMap: types})}}
 }
 
-// signed is what a zone has for one name: its record sets, and the data of its RRSIG records.
-type signed struct {
+// signedRecords contains the record sets of one name and the RDATA of its RRSIG records.
+type signedRecords struct {
 	sets       []rrset
 	signatures [][]byte
 }
 
-func signedOf(z *zone.Zone, name string) (s signed) {
+func signedRecordsOf(z *zone.Zone, name string) (s signedRecords) {
 	var plain []zone.Record
 	for r := range z.Records(name) {
 		if r.Type == zone.TypeRRSIG {
@@ -72,7 +73,7 @@ func signedOf(z *zone.Zone, name string) (s signed) {
 			plain = append(plain, r)
 		}
 	}
-	s.sets = group(plain, 0)
+	s.sets = groupByType(plain, 0)
 	return s
 }
 
@@ -102,15 +103,16 @@ const (
 	rrsigTag        = 16
 )
 
-func coveredBy(rrsig []byte) zone.Type { return zone.Type(binary.BigEndian.Uint16(rrsig)) }
+func typeCovered(rrsig []byte) zone.Type { return zone.Type(binary.BigEndian.Uint16(rrsig)) }
 
-func tagIn(rrsig []byte) uint16 { return binary.BigEndian.Uint16(rrsig[rrsigTag:]) }
+func keyTagOf(rrsig []byte) uint16 { return binary.BigEndian.Uint16(rrsig[rrsigTag:]) }
 
-func validityIn(rrsig []byte) validity {
+func validityOf(rrsig []byte) validity {
 	return validity{binary.BigEndian.Uint32(rrsig[rrsigInception:]), binary.BigEndian.Uint32(rrsig[rrsigExpiration:])}
 }
 
-// digestSigner is a [crypto.Signer] that gets none of the library's randomness.
+// digestSigner adapts a function to [crypto.Signer]. It ignores the random source that package dns passes, to keep signatures
+// deterministic.
 type digestSigner func(digest []byte) (der []byte, err error)
 
 func (digestSigner) Public() crypto.PublicKey { return nil }
@@ -128,7 +130,7 @@ func (k *Key) signDigest(digest []byte) ([]byte, error) {
 func (k *Key) sign(signer digestSigner, owner string, set rrset, v validity) ([]byte, error) {
 	owner = dns.CanonicalName(owner)
 	if owner[0] == '*' && owner[1] != '.' {
-		owner = `\042` + owner[1:] // The library would take it for a wildcard.
+		owner = `\042` + owner[1:] // Escape the asterisk, or package dns would treat the name as a wildcard.
 	}
 	var records []dns.RR
 	for _, data := range set.data {
@@ -139,7 +141,8 @@ func (k *Key) sign(signer digestSigner, owner string, set rrset, v validity) ([]
 		if k.tag != 0 {
 			return signer(digest)
 		}
-		// The library refuses this tag, which one key in 65,536 has. So its digest is replaced (RFC 4034 section 3.1.8.1).
+		// Package dns refuses to sign with key tag 0, which one key in 65,536 has, so it was given tag 1 above. Restore the real tag
+		// and recompute the digest (RFC 4034 section 3.1.8.1).
 		sig.KeyTag = 0
 		data := wire.Data(sig)
 		for _, rr := range records {

@@ -11,72 +11,76 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// run is one signing of one version of a zone.
-type run struct {
+// signingRun is the state needed to sign one version of a zone.
+type signingRun struct {
 	*Signer
-	// draft is the new version with stale signatures and NSEC records. former, if not nil, has signatures that may be reused.
+	// draft is the new version, whose signatures and NSEC records are still stale. former, if not nil, is an earlier version whose
+	// signatures may be reused.
 	draft, former *zone.Zone
 }
 
-// isDerived reports whether a signer makes the records of a type.
-func isDerived(typ zone.Type) bool {
+// isSignerGenerated reports whether the signer generates the records of this type.
+func isSignerGenerated(typ zone.Type) bool {
 	return typ == zone.TypeRRSIG || typ == zone.TypeNSEC || isKeyType(typ)
 }
 
-// sign returns the changes that sign the origin, the changed names, their predecessors in the NSEC chain, and the names of base for
-// which due is true. With a nil due, base is not searched.
-func (s *Signer) sign(ctx context.Context, base, former *zone.Zone, serial uint32, changes []zone.Change, due func(name string) bool) ([]zone.Change, error) {
+// sign returns the given changes to base together with the signatures and NSEC records they need. It signs the origin, the changed
+// names, their predecessors in the NSEC chain, and every name of base for which due returns true. If due is nil, base is not scanned.
+func (s *Signer) sign(
+	ctx context.Context, base, former *zone.Zone, serial uint32, changes []zone.Change, due func(name string) bool,
+) ([]zone.Change, error) {
 	if base.Origin() != s.Origin() || base.Mode() != zone.Presigned {
 		return nil, fmt.Errorf("cannot sign zone %s with the keys of %s", base.Origin(), s.Origin())
 	}
-	// names are those to sign, and whether base has data for them.
+	// The keys of names are the names to sign. The value is false if a name has only generated records left. Such a name is deleted.
 	names := map[string]bool{s.Origin(): true}
 	if due != nil {
 		for r := range base.All() {
 			if !names[r.Name] && due(r.Name) {
-				names[r.Name] = !isDerived(r.Type)
+				names[r.Name] = !isSignerGenerated(r.Type)
 			}
 		}
 	}
-	var plain []zone.Change
+	var unsigned []zone.Change
 	for name, hasData := range names {
 		if !hasData {
-			plain = append(plain, zone.Change{Name: name})
+			unsigned = append(unsigned, zone.Change{Name: name})
 		}
 	}
 	for _, c := range changes {
-		plain = append(plain, s.plain(c))
+		unsigned = append(unsigned, s.stripGenerated(c))
 	}
-	draft, err := base.With(serial, plain)
+	draft, err := base.With(serial, unsigned)
 	if err != nil {
 		return nil, fmt.Errorf("cannot sign zone %s: %w", s.Origin(), err)
 	}
-	for _, c := range plain {
+	for _, c := range unsigned {
 		names[c.Name] = true
-		if had := len(signedOf(base, c.Name).sets) > 0; had != (len(c.Records) > 0) {
+		// Adding or removing a name changes the NSEC record of its predecessor.
+		if had := len(signedRecordsOf(base, c.Name).sets) > 0; had != (len(c.Records) > 0) {
 			before, _ := draft.Neighbours(c.Name)
 			names[before] = true
 		}
 	}
-	r := run{Signer: s, draft: draft}
+	r := signingRun{Signer: s, draft: draft}
 	if former != nil && s.hasActiveKey(former) {
 		r.former = former
 	}
 	return r.signAll(ctx, slices.Sorted(maps.Keys(names)))
 }
 
-// plain returns a change with its name in lower case, and without the records that the signer or the zone makes.
-func (s *Signer) plain(c zone.Change) zone.Change {
+// stripGenerated returns c with its name in lower case, and without the records that the signer or package zone generates.
+func (s *Signer) stripGenerated(c zone.Change) zone.Change {
 	plain := zone.Change{Name: dns.CanonicalName(c.Name)}
 	for _, r := range c.Records {
-		if r.Name = plain.Name; !isDerived(r.Type) && !s.isZones(r) {
+		if r.Name = plain.Name; !isSignerGenerated(r.Type) && !s.isZoneGenerated(r) {
 			plain.Records = append(plain.Records, r)
 		}
 	}
 	return plain
 }
 
-// isZones reports whether a zone makes a record itself.
-func (s *Signer) isZones(r zone.Record) bool {
-	return r.Type == zone.TypeSOA || r.Type == zone.TypeNS && r.Name == s.Origin()
+// isZoneGenerated reports whether package zone generates r itself, as it does the SOA record and the origin's NS records.
+func (s *Signer) isZoneGenerated(r zone.Record) bool {
+	return r.Type == zone.TypeSOA || (r.Type == zone.TypeNS && r.Name == s.Origin())
 }

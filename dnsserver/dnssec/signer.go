@@ -18,9 +18,9 @@ type KeyState struct {
 	State State
 }
 
-// Config of a Signer.
+// Config configures a [Signer].
 type Config struct {
-	// Keys of the zone, all with their private part: exactly one is active.
+	// Keys are the zone's keys. All must have their private part, and exactly one must be active.
 	Keys []KeyState
 	// Signed is the signing time that all servers have agreed on. See [Tick].
 	Signed time.Time
@@ -29,7 +29,8 @@ type Config struct {
 	Progress func(done, total int)
 }
 
-// Signer signs the versions of one zone. It is immutable and safe for concurrent use.
+// Signer adds DNSSEC signatures and NSEC records to successive versions of one zone. It is immutable and safe for concurrent use.
+// Create a new Signer when the keys or the signing time change.
 type Signer struct {
 	active *Key
 	keys   []*Key
@@ -58,7 +59,7 @@ func New(cfg Config) (*Signer, error) {
 	return s, nil
 }
 
-// checkKeys returns the keys in order of tag, and which is active.
+// checkKeys validates the keys of one zone. It returns them sorted by tag, and the active key.
 func checkKeys(states []KeyState) (keys []*Key, active *Key, err error) {
 	for _, ks := range states {
 		switch {
@@ -102,15 +103,15 @@ func (s *Signer) Sign(ctx context.Context, base *zone.Zone, serial uint32, chang
 	if tick, ok := s.signedAt(base); !ok {
 		due = always
 	} else if tick != s.schedule.tick {
-		due = func(name string) bool { return schedule{tick}.turn(name) != s.schedule.turn(name) }
+		due = func(name string) bool { return schedule{tick}.lastDueTick(name) != s.schedule.lastDueTick(name) }
 	}
 	return s.sign(ctx, base, base, serial, changes, due)
 }
 
 func always(string) bool { return true }
 
-// SignAll returns the changes that sign an unsigned zone. Pass them to base.With with the zone's serial. Matching signatures of former,
-// which may be nil, are reused.
+// SignAll returns the changes that sign the unsigned zone base. Pass them to base.With with the zone's serial. former is an earlier
+// signed version whose signatures are reused where they still match. It may be nil.
 func (s *Signer) SignAll(ctx context.Context, base, former *zone.Zone) ([]zone.Change, error) {
 	return s.sign(ctx, base, former, base.Serial(), nil, always)
 }
@@ -127,20 +128,20 @@ func (s *Signer) hasActiveKey(former *zone.Zone) bool {
 
 // signedAt returns the tick at which a zone was last signed, and whether that was with the same keys in the same roles.
 func (s *Signer) signedAt(base *zone.Zone) (tick int64, ok bool) {
-	own := 0
+	matchingKeys := 0
 	for r := range base.Records(base.Origin()) {
 		switch {
 		case r.Type == zone.TypeDNSKEY:
 			if !slices.ContainsFunc(s.keys, func(k *Key) bool { return bytes.Equal(k.dnskey, r.Data) }) {
 				return 0, false
 			}
-			own++
-		case r.Type == zone.TypeRRSIG && coveredBy(r.Data) == zone.TypeSOA:
-			if tagIn(r.Data) != s.active.tag {
+			matchingKeys++
+		case r.Type == zone.TypeRRSIG && typeCovered(r.Data) == zone.TypeSOA:
+			if keyTagOf(r.Data) != s.active.tag {
 				return 0, false
 			}
-			tick, ok = validityIn(r.Data).tick(), true
+			tick, ok = validityOf(r.Data).tick(), true
 		}
 	}
-	return tick, ok && own == len(s.keys)
+	return tick, ok && matchingKeys == len(s.keys)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// testContext returns the context of a test; properties have none.
+// testContext returns t's context, or the background context if t has none.
 func testContext(t tester) context.Context {
 	if c, ok := t.(interface{ Context() context.Context }); ok {
 		return c.Context()
@@ -26,8 +26,8 @@ func testContext(t tester) context.Context {
 
 func address(name, addr string) zone.Record { return zone.Address(name, netip.MustParseAddr(addr)) }
 
-// sample is a zone with every kind of name: empty non-terminals, an alias, several types and TTLs.
-func sample(t tester) []zone.Record {
+// sampleRecords returns records that cover every kind of name: empty non-terminals, a CNAME, and several types and TTLs.
+func sampleRecords(t tester) []zone.Record {
 	t.Helper()
 	alias, err := zone.Named("www."+testOrigin, zone.TypeCNAME, "web-1."+testOrigin)
 	if err != nil {
@@ -51,10 +51,10 @@ func sample(t tester) []zone.Record {
 func TestSignAll(t *testing.T) {
 	k := generate(t, testOrigin)
 	s := newSigner(t, testSigned, KeyState{k, Active})
-	z := signAll(t, s, build(t, zone.Presigned, 7, sample(t)...), nil)
+	z := signAll(t, s, build(t, zone.Presigned, 7, sampleRecords(t)...), nil)
 	checkZone(t, z, testSigned, k)
 	checkZone(t, z, testSigned.Add(Lifetime-Interval-Tick), k)
-	equalZones(t, signAll(t, s, build(t, zone.Presigned, 7, sample(t)...), nil), z)
+	equalZones(t, signAll(t, s, build(t, zone.Presigned, 7, sampleRecords(t)...), nil), z)
 }
 
 func TestSignSmallestZone(t *testing.T) {
@@ -66,21 +66,21 @@ func TestSignSmallestZone(t *testing.T) {
 	s := newSigner(t, testSigned, KeyState{k, Active})
 	z := signAll(t, s, base, nil)
 	checkZone(t, z, testSigned, k)
-	// A name comes and goes.
+	// Add a name and remove it again.
 	z = sign(t, s, z, 2, zone.Change{Name: "x.example", Records: []zone.Record{address("x.example", "192.0.2.1")}})
 	checkZone(t, z, testSigned, k)
 	checkZone(t, sign(t, s, z, 3, zone.Change{Name: "x.example"}), testSigned, k)
 }
 
-func TestSignTakesOver(t *testing.T) {
+func TestReusingSignaturesGivesTheSameZone(t *testing.T) {
 	k := generate(t, testOrigin)
 	s := newSigner(t, testSigned, KeyState{k, Active})
-	former := signAll(t, s, build(t, zone.Presigned, 7, sample(t)...), nil)
-	base := build(t, zone.Presigned, 8, append(sample(t), address("new."+testOrigin, "192.0.2.30"))...)
+	former := signAll(t, s, build(t, zone.Presigned, 7, sampleRecords(t)...), nil)
+	base := build(t, zone.Presigned, 8, append(sampleRecords(t), address("new."+testOrigin, "192.0.2.30"))...)
 	equalZones(t, signAll(t, s, base, former), signAll(t, s, base, nil))
 }
 
-// TestSignSameTag: tags are not unique in time. Signatures of a former key are not taken for those of a new one.
+// A new key can have the same tag as a former key. The former key's signatures must not be reused for it.
 func TestSignSameTag(t *testing.T) {
 	seen := map[uint16]*Key{}
 	k := generate(t, testOrigin)
@@ -88,10 +88,10 @@ func TestSignSameTag(t *testing.T) {
 		seen[k.Tag()] = k
 	}
 	former := seen[k.Tag()]
-	z := signAll(t, newSigner(t, testSigned, KeyState{former, Active}), build(t, zone.Presigned, 7, sample(t)...), nil)
+	z := signAll(t, newSigner(t, testSigned, KeyState{former, Active}), build(t, zone.Presigned, 7, sampleRecords(t)...), nil)
 	s := newSigner(t, testSigned, KeyState{k, Active})
 	checkZone(t, sign(t, s, z, 8), testSigned, k)
-	checkZone(t, signAll(t, s, build(t, zone.Presigned, 8, sample(t)...), z), testSigned, k)
+	checkZone(t, signAll(t, s, build(t, zone.Presigned, 8, sampleRecords(t)...), z), testSigned, k)
 }
 
 func TestSignRefuses(t *testing.T) {
@@ -106,23 +106,23 @@ func TestSignRefuses(t *testing.T) {
 		"public": {{public, Active}}, "nil": {{nil, Active}},
 	} {
 		if _, err := New(Config{Keys: keys, Signed: testSigned}); err == nil {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: New succeeded, want an error", name)
 		}
 	}
 	if _, err := New(Config{Keys: []KeyState{{k, Active}}}); err == nil {
-		t.Error("no signing time: taken")
+		t.Error("no signing time: New succeeded, want an error")
 	}
 	s := newSigner(t, testSigned, KeyState{k, Active})
 	if _, err := s.SignAll(t.Context(), build(t, zone.Unsigned, 1), nil); err == nil {
-		t.Error("an unsigned zone is signed")
+		t.Error("SignAll accepted a zone in Unsigned mode")
 	}
 	if _, err := s.Sign(t.Context(), build(t, zone.Presigned, 1), 2, []zone.Change{{Name: "x.example."}}); err == nil {
-		t.Error("a foreign name is signed")
+		t.Error("Sign accepted a name outside the zone")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := s.SignAll(ctx, build(t, zone.Presigned, 1), nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("with a canceled context: %v, want context.Canceled", err)
 	}
 }
 
@@ -134,7 +134,7 @@ func TestProgress(t *testing.T) {
 	var last, calls atomic.Int64
 	s, err := New(Config{Keys: []KeyState{{generate(t, testOrigin), Active}}, Signed: testSigned, Progress: func(done, total int) {
 		if total != 5002 {
-			t.Errorf("total %d", total)
+			t.Errorf("total = %d, want 5002: the hosts, the origin and the name server", total)
 		}
 		calls.Add(1)
 		last.Store(max(last.Load(), int64(done)))
@@ -144,17 +144,16 @@ func TestProgress(t *testing.T) {
 	}
 	signAll(t, s, build(t, zone.Presigned, 1, records...), nil)
 	if calls.Load() != 3 || last.Load() != 5002 {
-		t.Errorf("%d calls, the last at %d", calls.Load(), last.Load())
+		t.Errorf("%d calls, the last at %d; want 3, the last at 5002", calls.Load(), last.Load())
 	}
 }
 
-// TestIncremental: signing one change after another makes the zone that signing all of it at once makes, octet for octet,
-// whatever happens to names, keys and time between.
+// Signing incrementally gives exactly the same zone as signing from scratch, for any sequence of changes to names, keys and time.
 func TestIncremental(t *testing.T) {
 	pool := []*Key{generate(t, testOrigin), generate(t, testOrigin), generate(t, testOrigin)}
 	rapid.Check(t, func(t *rapid.T) {
 		model := map[string][]zone.Record{}
-		for _, r := range sample(t) {
+		for _, r := range sampleRecords(t) {
 			name := lowerText(r.Name)
 			model[name] = append(model[name], r)
 		}
@@ -188,15 +187,15 @@ func TestIncremental(t *testing.T) {
 	})
 }
 
-// labelsDrawn makes names that lie close together, above and below each other.
-var labelsDrawn = rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "c", "web", "web-1", "_tcp", "0"}), 1, 3)
+// labelsGenerator generates labels from a small set, so that names are often siblings, parents or children of each other.
+var labelsGenerator = rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "c", "web", "web-1", "_tcp", "0"}), 1, 3)
 
-// drawChanges changes the model and says how.
+// drawChanges applies random changes to model, the expected records by name, and returns them.
 func drawChanges(t *rapid.T, model map[string][]zone.Record) (changes []zone.Change) {
 	drawn := map[string]bool{}
 	for range rapid.IntRange(0, 8).Draw(t, "changes") {
 		var name string
-		for _, label := range labelsDrawn.Draw(t, "name") {
+		for _, label := range labelsGenerator.Draw(t, "name") {
 			name += label + "."
 		}
 		name += testOrigin
@@ -236,8 +235,8 @@ func lowerText(name string) string {
 
 func TestWorkers(t *testing.T) {
 	all := runtime.GOMAXPROCS(0)
-	for names, want := range map[int]int{1: 1, perWorker * 1000: max(1, all/2), progressStep: min(all, 1+progressStep/perWorker)} {
-		if got := workers(names); got != want {
+	for names, want := range map[int]int{1: 1, namesPerWorker * 1000: max(1, all/2), progressStep: min(all, 1+progressStep/namesPerWorker)} {
+		if got := workerCount(names); got != want {
 			t.Errorf("%d names: %d workers, want %d", names, got, want)
 		}
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// reply is what can be told apart in an answer, by field.
+// reply describes a DNS response as text, keyed by the names in fields, so that our response can be compared with that of a peer (NSD
+// or Knot).
 type reply map[string]string
 
 // The fields of a reply, in the order in which they are compared.
@@ -19,11 +20,12 @@ var fields = []string{
 	"reply", "code", "connection", "tc", "flags", "question", "answer", "authority", "additional", "spelling", "opt", "keepalive", "extended error", "options",
 }
 
-// decisive fields make the ones behind them follow.
-const decisive = 2
+// decisiveFields is the number of leading fields in which a difference ends the comparison, because the later fields would differ as a
+// result.
+const decisiveFields = 2
 
-// read takes an outcome apart.
-func read(p probe, o outcome, tcp bool) reply {
+// parseReply converts the outcome of sending a probe (a test query) to a reply.
+func parseReply(p probe, o outcome, tcp bool) reply {
 	r := reply{"reply": "an answer"}
 	if tcp {
 		r["connection"] = "open"
@@ -36,7 +38,8 @@ func read(p probe, o outcome, tcp bool) reply {
 		return r
 	}
 	m := new(dns.Msg)
-	if err := m.Unpack(o.answer); err != nil || !m.Response || len(p.msg) >= 2 && !bytes.Equal(p.msg[:2], o.answer[:2]) {
+	wrongID := len(p.msg) >= 2 && !bytes.HasPrefix(o.answer, p.msg[:2])
+	if err := m.Unpack(o.answer); err != nil || !m.Response || wrongID {
 		r["reply"] = fmt.Sprintf("no answer: %x: %v", o.answer, err)
 		return r
 	}
@@ -72,9 +75,9 @@ func read(p probe, o outcome, tcp bool) reply {
 		r["options"] = strings.Join(options, ", ")
 	}
 	if m.Truncated {
-		return r // What else it has is not for use (RFC 2181 section 9).
+		return r // The records of a truncated response must be ignored (RFC 2181 section 9).
 	}
-	r["answer"], r["authority"], r["additional"] = records(m.Answer), records(m.Ns), records(m.Extra)
+	r["answer"], r["authority"], r["additional"] = formatRecords(m.Answer), formatRecords(m.Ns), formatRecords(m.Extra)
 	r["spelling"] = spelling(m)
 	return r
 }
@@ -87,7 +90,10 @@ func flagsOf(m *dns.Msg) string {
 	for _, f := range []struct {
 		set  bool
 		name string
-	}{{m.Authoritative, "aa"}, {m.RecursionDesired, "rd"}, {m.RecursionAvailable, "ra"}, {m.Zero, "z"}, {m.AuthenticatedData, "ad"}, {m.CheckingDisabled, "cd"}} {
+	}{
+		{m.Authoritative, "aa"}, {m.RecursionDesired, "rd"}, {m.RecursionAvailable, "ra"},
+		{m.Zero, "z"}, {m.AuthenticatedData, "ad"}, {m.CheckingDisabled, "cd"},
+	} {
 		if f.set {
 			flags = append(flags, f.name)
 		}
@@ -95,7 +101,8 @@ func flagsOf(m *dns.Msg) string {
 	return strings.Join(flags, " ")
 }
 
-// questionOf says whether an answer repeats the question octet by octet.
+// questionOf describes the question section of an answer: "repeated" if it equals the query's byte for byte, "another" if it differs,
+// "none", or the count if there are several questions.
 func questionOf(query, answer []byte, count int) string {
 	end := len(answer)
 	switch {
@@ -115,8 +122,8 @@ func questionOf(query, answer []byte, count int) string {
 	return "another"
 }
 
-// records returns a set of records, without OPT and TSIG, in an order of its own.
-func records(rrs []dns.RR) string {
+// formatRecords formats records as sorted lines. It omits OPT records, and shows only the error code of a TSIG record.
+func formatRecords(rrs []dns.RR) string {
 	var texts []string
 	for _, rr := range rrs {
 		switch rr.Header().Rrtype {
@@ -132,7 +139,7 @@ func records(rrs []dns.RR) string {
 	return strings.Join(texts, "\n")
 }
 
-// canonical returns a record with its names in lower case: compression spells them as the question does.
+// canonical formats a record with its names in lower case, because name compression copies the letter case of the question.
 func canonical(rr dns.RR) string {
 	h := rr.Header()
 	data := strings.TrimPrefix(rr.String(), h.Name)
@@ -143,7 +150,7 @@ func canonical(rr dns.RR) string {
 	return strings.ToLower(h.Name) + data
 }
 
-// spelling says whether the records of the name that was asked for spell it as the question did.
+// spelling returns "as asked" if the answer preserves the letter case of the queried name, and otherwise the name as the answer has it.
 func spelling(m *dns.Msg) string {
 	for _, rr := range m.Answer {
 		if name := rr.Header().Name; len(m.Question) == 1 && name != m.Question[0].Name && strings.EqualFold(name, m.Question[0].Name) {
@@ -153,10 +160,10 @@ func spelling(m *dns.Msg) string {
 	return "as asked"
 }
 
-// difference is one field in which a peer's answer is not ours.
+// difference is one field in which a peer's response differs from ours.
 type difference struct {
 	probe probe
-	// shape is the probe's.
+	// shape describes the structure of the probe's message.
 	shape shape
 	tcp   bool
 	peer  string
@@ -165,7 +172,7 @@ type difference struct {
 	ours, theirs reply
 }
 
-// compare returns where a peer's reply to a probe is another than ours.
+// compare returns the differences between our reply and a peer's reply to a probe. It skips fields that only one reply has.
 func compare(p probe, tcp bool, peer string, ours, theirs reply) []difference {
 	var found []difference
 	for i, field := range fields {
@@ -175,7 +182,7 @@ func compare(p probe, tcp bool, peer string, ours, theirs reply) []difference {
 			continue
 		}
 		found = append(found, difference{probe: p, shape: shapeOf(p.msg), tcp: tcp, peer: peer, field: field, ours: ours, theirs: theirs})
-		if i < decisive {
+		if i < decisiveFields {
 			break
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// TestCookies has each server take the cookies of the others, as they have the same secret (RFC 9018).
+// Our server, NSD and Knot must accept each other's DNS cookies when they share a secret (RFC 9018).
 func TestCookies(t *testing.T) {
 	zones := []*zone.Zone{build(t, plainOrigin, zone.Unsigned, forwardRecords(t, plainOrigin, hosts))}
 	us := serve(t, zones, func(c *dnsserver.Config) {
@@ -20,30 +20,33 @@ func TestCookies(t *testing.T) {
 	})
 	servers := []server{{name: "ours", addr: us.addr}, {name: "nsd", addr: nsd(t, zones).addr}, {name: "knot", addr: knot(t, zones).addr}}
 	const client = "0123456789abcdef"
-	for _, giver := range servers {
-		_, given := askWith(t, giver.addr, client)
+	for _, issuer := range servers {
+		_, given := queryWithCookie(t, issuer.addr, client)
 		if len(given) != len(client)+32 || given[:len(client)] != client {
-			t.Fatalf("%s gives the cookie %q", giver.name, given)
+			t.Fatalf("%s issued the cookie %q, want the client cookie and 16 more bytes", issuer.name, given)
 		}
-		for _, taker := range servers {
-			// What shows that a cookie is good: ours gives a stranger a large answer, Knot any at all, NSD the same cookie.
-			answer, again := askWith(t, taker.addr, given)
+		for _, verifier := range servers {
+			// Each server shows acceptance differently: ours sends an untrusted client a large answer, Knot answers at all, and NSD
+			// returns the same cookie.
+			answer, again := queryWithCookie(t, verifier.addr, given)
 			if answer.Rcode != dns.RcodeSuccess || answer.Truncated || len(answer.Answer) == 0 || again != given {
-				t.Errorf("%s does not take the cookie of %s:\n%s", taker.name, giver.name, answer)
+				t.Errorf("%s does not accept the cookie of %s:\n%s", verifier.name, issuer.name, answer)
 			}
 		}
 	}
-	// None of them takes what nobody gave.
-	for _, taker := range servers {
+	// No server accepts a forged cookie.
+	for _, verifier := range servers {
 		forged := client + "0100000000000000ffffffffffffffff"
-		if answer, again := askWith(t, taker.addr, forged); again == forged || taker.name == "ours" && !answer.Truncated {
-			t.Errorf("%s takes a forged cookie:\n%s", taker.name, answer)
+		answer, again := queryWithCookie(t, verifier.addr, forged)
+		trustedByUs := verifier.name == "ours" && !answer.Truncated
+		if again == forged || trustedByUs {
+			t.Errorf("%s accepts a forged cookie:\n%s", verifier.name, answer)
 		}
 	}
 }
 
-// askWith asks for a large answer with a cookie, and returns the answer and the cookie that it has.
-func askWith(t *testing.T, addr netip.AddrPort, cookie string) (*dns.Msg, string) {
+// queryWithCookie queries a large TXT record with the given cookie. It returns the response and the response's cookie.
+func queryWithCookie(t *testing.T, addr netip.AddrPort, cookie string) (*dns.Msg, string) {
 	t.Helper()
 	m := new(dns.Msg)
 	m.SetQuestion("long."+plainOrigin, dns.TypeTXT)

@@ -21,18 +21,18 @@ import (
 )
 
 const (
-	// startWithin and stopWithin bound how long a daemon takes to answer, and to end.
-	startWithin = 30 * time.Second
-	stopWithin  = 10 * time.Second
-	// often is how often what takes its time is looked at.
-	often = 20 * time.Millisecond
+	// startTimeout and stopTimeout limit how long a daemon may take to start answering and to exit.
+	startTimeout = 30 * time.Second
+	stopTimeout  = 10 * time.Second
+	pollInterval = 20 * time.Millisecond
 )
 
 // loopback is where everything listens.
 var loopback = netip.MustParseAddr("127.0.0.1")
 
-// program returns a copy of a program: those that Debian confines to directories of its own are told by their path.
-func program(t *testing.T, name string) string {
+// copyProgram copies an installed program to a temporary directory and returns the copy's path. Debian confines some daemons to their own
+// directories based on the executable's path, so only a copy can use the test's files.
+func copyProgram(t *testing.T, name string) string {
 	t.Helper()
 	for _, dir := range []string{"/usr/sbin", "/usr/bin"} {
 		from, err := os.Open(filepath.Join(dir, name))
@@ -58,8 +58,8 @@ func program(t *testing.T, name string) string {
 	return ""
 }
 
-// write writes a file of a test and returns its path.
-func write(t *testing.T, dir, name, content string) string {
+// writeFile writes a file in dir and returns its path.
+func writeFile(t *testing.T, dir, name, content string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -68,7 +68,7 @@ func write(t *testing.T, dir, name, content string) string {
 	return path
 }
 
-// daemon is a server of somebody else's.
+// daemon is a running third-party DNS server, such as NSD, Knot or BIND.
 type daemon struct {
 	name  string
 	addr  netip.AddrPort
@@ -111,33 +111,33 @@ func launch(t *testing.T, name string, addr netip.AddrPort, argv ...string) *dae
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		select {
 		case <-d.ended:
-		case <-time.After(stopWithin):
-			t.Errorf("%s did not end in %s", name, stopWithin)
+		case <-time.After(stopTimeout):
+			t.Errorf("%s did not end in %s", name, stopTimeout)
 		}
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // What it may have left of its group.
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // Kill any children left in its process group.
 		if t.Failed() {
-			t.Logf("%s said:\n%s", name, d.said())
+			t.Logf("%s said:\n%s", name, d.logTail())
 		}
 		_ = log.Close()
 	})
 	return d
 }
 
-// wait waits until a daemon does something.
-func (d *daemon) wait(t *testing.T, does func() error) {
+// wait polls until check returns nil. It fails the test if the daemon exits or startTimeout passes first.
+func (d *daemon) wait(t *testing.T, check func() error) {
 	t.Helper()
-	until(t, startWithin, func() error {
+	eventually(t, startTimeout, func() error {
 		select {
 		case err := <-d.ended:
-			t.Fatalf("%s ended: %v\n%s", d.name, err, d.said())
+			t.Fatalf("%s ended: %v\n%s", d.name, err, d.logTail())
 		default:
 		}
-		return does()
+		return check()
 	})
 }
 
-// said returns the end of what a daemon wrote.
-func (d *daemon) said() string {
+// logTail returns the last 60 lines of the daemon's output.
+func (d *daemon) logTail() string {
 	text, err := os.ReadFile(d.log.Name())
 	if err != nil {
 		return err.Error()
@@ -146,21 +146,21 @@ func (d *daemon) said() string {
 	return string(bytes.Join(lines[max(0, len(lines)-60):], []byte("\n")))
 }
 
-// until looks often until there is no error, and fails the test when that takes too long.
-func until(t *testing.T, within time.Duration, look func() error) {
+// eventually polls until check returns nil, and fails the test after the timeout.
+func eventually(t *testing.T, timeout time.Duration, check func() error) {
 	t.Helper()
-	deadline := time.NewTimer(within)
+	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
-	again := time.NewTicker(often)
+	again := time.NewTicker(pollInterval)
 	defer again.Stop()
 	for {
-		err := look()
+		err := check()
 		if err == nil {
 			return
 		}
 		select {
 		case <-deadline.C:
-			t.Fatalf("after %s: %v", within, err)
+			t.Fatalf("after %s: %v", timeout, err)
 		case <-t.Context().Done():
 			t.Fatal(err)
 		case <-again.C:
@@ -168,7 +168,7 @@ func until(t *testing.T, within time.Duration, look func() error) {
 	}
 }
 
-// serialOf asks a server for the serial of a zone that it answers for.
+// serialOf returns a zone's SOA serial from the server at addr, which must be authoritative for the zone.
 func serialOf(ctx context.Context, addr netip.AddrPort, origin string) (uint32, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -189,14 +189,14 @@ func serialOf(ctx context.Context, addr netip.AddrPort, origin string) (uint32, 
 	return soa.Serial, nil
 }
 
-// output runs a tool to its end and returns what it wrote.
-func output(t *testing.T, name string, args ...string) (string, error) {
+// runTool runs a command and returns its combined output.
+func runTool(t *testing.T, name string, args ...string) (string, error) {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
 		t.Fatalf("%s is not installed: make test-prerequisites installs it", name)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), startWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, path, args...).CombinedOutput()
 	if err != nil {

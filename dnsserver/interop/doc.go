@@ -1,8 +1,8 @@
 // Package interop tests the DNS server against other implementations, as packaged by Debian. It contains only tests.
 //
-//   - The differential test has our server, NSD and Knot serve the same zones, asks all three the same thousands of
-//     questions, well-formed and not, and compares what they answer. Every difference is explained by an entry of a
-//     table, which docs/reference/dns-differences.md shows.
+//   - The differential test loads the same zones into our server, NSD and Knot, sends each the same thousands of valid and malformed
+//     queries, and compares the responses. Every difference must be explained by an entry in a table, from which
+//     docs/reference/dns-differences.md is generated.
 //   - All three accept each other's cookies.
 //   - BIND, NSD and Knot run as secondaries and must converge on the contents of our zones.
 //   - Third-party tools verify our signed zones, a validating resolver resolves names in them, and the records that BIND derives

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write the document of the differences anew")
+var update = flag.Bool("update", false, "regenerate dns-differences.md")
 
 const documentPath = "../../docs/reference/dns-differences.md"
 
@@ -31,10 +31,10 @@ var tables = []struct {
 	{"Malformed queries", malformedExplanations},
 	{"Other opcodes, classes and EDNS versions", refusedExplanations},
 	{"Answers", answerExplanations},
-	{"Optional data", courtesyExplanations},
+	{"Optional data", optionalDataExplanations},
 }
 
-// TestDocument has the document show the table.
+// TestDocument checks that the reference page on differences from NSD and Knot matches the tables that the differential test uses.
 func TestDocument(t *testing.T) {
 	want := document()
 	if *update {
@@ -47,11 +47,11 @@ func TestDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Errorf("%s is not what the table says: run this test with -update", documentPath)
+		t.Errorf("%s is out of date: run this test with -update", documentPath)
 	}
 }
 
-// document renders the table.
+// document renders the tables as the Markdown page.
 func document() string {
 	var text strings.Builder
 	fmt.Fprintf(&text, documentHead, "4.6", "3.2")
@@ -59,7 +59,7 @@ func document() string {
 	for _, part := range tables {
 		fmt.Fprintf(&text, "\n## %s\n\n| Query | Differs from | Our response | Their response | Assessment | Source |\n|---|---|---|---|---|---|\n", part.title)
 		for _, e := range part.entries {
-			fmt.Fprintf(&text, "| %s | %s | %s | %s | %s | %s |\n", e.asked, names.Replace(strings.Join(e.peers, ", ")), e.ours, e.theirs, e.why, e.rfc)
+			fmt.Fprintf(&text, "| %s | %s | %s | %s | %s | %s |\n", e.query, names.Replace(strings.Join(e.peers, ", ")), e.ours, e.theirs, e.why, e.rfc)
 		}
 	}
 	return text.String()

@@ -17,28 +17,28 @@ import (
 )
 
 const (
-	// patience is how long the answer to the question that follows a probe is waited for, and tries how often.
-	patience = 5 * time.Second
-	tries    = 3
-	// workers ask one server at a time.
+	// responseTimeout limits one exchange with a server. A failed exchange is tried up to maxAttempts times.
+	responseTimeout = 5 * time.Second
+	maxAttempts     = 3
+	// workers is the number of concurrent exchanges with one server.
 	workers = 12
 )
 
-// outcome is what came back for a probe.
+// outcome is a server's reaction to a probe, a test query that may be malformed.
 type outcome struct {
-	// answer is nil where there was none.
+	// answer is nil if the server did not respond.
 	answer []byte
-	// closed says that the connection was, before the next question was answered.
+	// closed is true if the server closed the TCP connection before it answered the sentinel query.
 	closed bool
 	err    error
 }
 
-// server is one that is asked.
+// server is a DNS server under comparison.
 type server struct {
 	name string
 	addr netip.AddrPort
-	// grace is how long a probe's answer may come after the one to the question that followed it: ours answers over UDP in
-	// another order where the answer takes longer.
+	// grace is how long to wait for a probe's answer after the sentinel's answer has arrived. Over UDP, our server sends slow answers
+	// out of order.
 	grace time.Duration
 }
 
@@ -55,7 +55,7 @@ func askAll(t *testing.T, s server, probes []probe, tcp bool) []outcome {
 	for range workers {
 		group.Go(func() {
 			for i := range next {
-				for range tries {
+				for range maxAttempts {
 					if outcomes[i] = ask(s, probes[i].msg); outcomes[i].err == nil {
 						break
 					}
@@ -83,9 +83,9 @@ func network(tcp bool) string {
 	return "UDP"
 }
 
-// marker returns the question that follows a probe and its id: servers answer in order, so that who answers it, and not
-// the probe, is silent about the probe.
-func marker(msg []byte) ([]byte, uint16) {
+// sentinelQuery returns a valid query to send after the probe msg, and its ID. Servers answer in order, so a server that answers only the
+// sentinel has ignored the probe. This avoids waiting for a timeout.
+func sentinelQuery(msg []byte) ([]byte, uint16) {
 	id := uint16(0x5aa5)
 	if len(msg) >= 2 {
 		id ^= binary.BigEndian.Uint16(msg)
@@ -106,13 +106,13 @@ func askUDP(s server, msg []byte) (o outcome) {
 		return outcome{err: err}
 	}
 	defer func() { _ = conn.Close() }()
-	after, id := marker(msg)
-	for _, m := range [][]byte{msg, after} {
+	sentinel, id := sentinelQuery(msg)
+	for _, m := range [][]byte{msg, sentinel} {
 		if _, err := conn.Write(m); err != nil {
 			return outcome{err: err}
 		}
 	}
-	deadline, marked := time.Now().Add(patience), false
+	deadline, sentinelAnswered := time.Now().Add(responseTimeout), false
 	buf := make([]byte, dns.MaxMsgSize)
 	for {
 		if err := conn.SetReadDeadline(deadline); err != nil {
@@ -120,7 +120,7 @@ func askUDP(s server, msg []byte) (o outcome) {
 		}
 		n, err := conn.Read(buf)
 		switch {
-		case errors.Is(err, os.ErrDeadlineExceeded) && marked:
+		case errors.Is(err, os.ErrDeadlineExceeded) && sentinelAnswered:
 			return o
 		case err != nil:
 			return outcome{err: err}
@@ -128,9 +128,9 @@ func askUDP(s server, msg []byte) (o outcome) {
 			if o.answer != nil {
 				return o
 			}
-			marked, deadline = true, time.Now().Add(s.grace)
+			sentinelAnswered, deadline = true, time.Now().Add(s.grace)
 		default:
-			if o.answer = append([]byte(nil), buf[:n]...); marked {
+			if o.answer = append([]byte(nil), buf[:n]...); sentinelAnswered {
 				return o
 			}
 		}
@@ -143,15 +143,15 @@ func askTCP(s server, msg []byte) (o outcome) {
 		return outcome{err: err}
 	}
 	defer func() { _ = conn.Close() }()
-	after, id := marker(msg)
+	sentinel, id := sentinelQuery(msg)
 	var stream []byte
-	for _, m := range [][]byte{msg, after} {
+	for _, m := range [][]byte{msg, sentinel} {
 		stream = append(binary.BigEndian.AppendUint16(stream, uint16(len(m))), m...)
 	}
 	if _, err := conn.Write(stream); err != nil {
 		return outcome{err: err}
 	}
-	if err := conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(responseTimeout)); err != nil {
 		return outcome{err: err}
 	}
 	for {
@@ -160,7 +160,7 @@ func askTCP(s server, msg []byte) (o outcome) {
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return outcome{err: err}
-		case err != nil: // An end, or a reset where there was more to read.
+		case err != nil: // EOF, or a reset if the server closed with unread data.
 			o.closed = true
 			return o
 		}
@@ -171,7 +171,7 @@ func askTCP(s server, msg []byte) (o outcome) {
 		if len(m) >= 2 && binary.BigEndian.Uint16(m) == id {
 			return o
 		}
-		if o.answer == nil { // Of a transfer, the first message.
+		if o.answer == nil { // Keep only the first message of a zone transfer.
 			o.answer = m
 		}
 	}

@@ -15,15 +15,15 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// parentTypes are what a parent that scans asks a zone for (RFC 7344).
+// parentTypes are the record types that a parent zone polls to update its DS records (RFC 7344).
 var parentTypes = []uint16{dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY}
 
-// TestParent has what BIND gives to parent zones follow the exchange of a key, in a zone of each kind. That takes nothing whose
-// signature is older than the DS records that it has: here two hours.
+// TestParent runs dnssec-cds, BIND's tool for parent zones, at each step of a key rollover, for a presigned and an online-signed zone.
+// The tool must derive the expected DS records from our CDS records.
 func TestParent(t *testing.T) {
 	for origin, child := range map[string]func(*testing.T, []dnssec.KeyState) string{signedOrigin: presignedChild, onlineOrigin: onlineChild} {
 		first, second := newKey(t, origin), newKey(t, origin)
-		has := []*dnssec.Key{first}
+		parentKeys := []*dnssec.Key{first}
 		for _, step := range []struct {
 			keys  []dnssec.KeyState
 			wants []*dnssec.Key
@@ -34,26 +34,27 @@ func TestParent(t *testing.T) {
 			{[]dnssec.KeyState{{Key: second, State: dnssec.Active}}, []*dnssec.Key{second}},
 		} {
 			dir := t.TempDir()
-			present := write(t, dir, "present", strings.Join(dsTexts(has), "\n")+"\n")
+			present := writeFile(t, dir, "present", strings.Join(dsTexts(parentKeys), "\n")+"\n")
+			// dnssec-cds rejects signatures that are older than the file with the current DS records, so backdate the file.
 			before := time.Now().Add(-2 * time.Hour)
 			if err := os.Chtimes(present, before, before); err != nil {
 				t.Fatal(err)
 			}
-			file := write(t, dir, "child", child(t, step.keys))
-			out, err := output(t, "dnssec-cds", "-a", "SHA-256", "-f", file, "-d", present, strings.TrimSuffix(origin, "."))
+			file := writeFile(t, dir, "child", child(t, step.keys))
+			out, err := runTool(t, "dnssec-cds", "-a", "SHA-256", "-f", file, "-d", present, strings.TrimSuffix(origin, "."))
 			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
-			if got, want := parsed(t, strings.Split(out, "\n")), parsed(t, dsTexts(step.wants)); !slices.Equal(got, want) {
-				t.Errorf("the parent takes\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+			if got, want := sortedDSData(t, strings.Split(out, "\n")), sortedDSData(t, dsTexts(step.wants)); !slices.Equal(got, want) {
+				t.Errorf("dnssec-cds produced\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 			}
-			has = step.wants
+			parentKeys = step.wants
 		}
-		// What the zone says is not taken from a key that the parent does not know.
-		file := write(t, t.TempDir(), "child", child(t, []dnssec.KeyState{{Key: second, State: dnssec.Active}}))
-		strange := write(t, t.TempDir(), "present", newKey(t, origin).DSText()+"\n")
-		if out, err := output(t, "dnssec-cds", "-f", file, "-d", strange, "-s", "-7200", strings.TrimSuffix(origin, ".")); err == nil {
-			t.Errorf("taken from a strange key\n%s", out)
+		// The tool must reject CDS records signed by a key that the parent does not know.
+		file := writeFile(t, t.TempDir(), "child", child(t, []dnssec.KeyState{{Key: second, State: dnssec.Active}}))
+		unrelatedDS := writeFile(t, t.TempDir(), "present", newKey(t, origin).DSText()+"\n")
+		if out, err := runTool(t, "dnssec-cds", "-f", file, "-d", unrelatedDS, "-s", "-7200", strings.TrimSuffix(origin, ".")); err == nil {
+			t.Errorf("dnssec-cds accepted records signed by an unknown key\n%s", out)
 		}
 	}
 }
@@ -65,8 +66,8 @@ func dsTexts(keys []*dnssec.Key) (texts []string) {
 	return texts
 }
 
-// parsed returns the data of DS records in order.
-func parsed(t *testing.T, lines []string) (out []string) {
+// sortedDSData parses DS records and returns their data, sorted.
+func sortedDSData(t *testing.T, lines []string) (out []string) {
 	t.Helper()
 	for _, line := range lines {
 		rr, err := dns.NewRR(line)
@@ -81,7 +82,7 @@ func parsed(t *testing.T, lines []string) (out []string) {
 	return out
 }
 
-// presignedChild returns what a zone that is signed beforehand has of its keys.
+// presignedChild returns the key records of a presigned zone and their signatures, in zone file format.
 func presignedChild(t *testing.T, keys []dnssec.KeyState) string {
 	t.Helper()
 	s, err := dnssec.New(dnssec.Config{Keys: keys, Signed: time.Now()})
@@ -91,7 +92,7 @@ func presignedChild(t *testing.T, keys []dnssec.KeyState) string {
 	z := presign(t, s, build(t, signedOrigin, zone.Presigned, nil))
 	var text strings.Builder
 	for r := range z.Records(signedOrigin) {
-		rr := parse(t, r)
+		rr := toRR(t, r)
 		typ := rr.Header().Rrtype
 		if sig, ok := rr.(*dns.RRSIG); ok {
 			typ = sig.TypeCovered
@@ -103,7 +104,7 @@ func presignedChild(t *testing.T, keys []dnssec.KeyState) string {
 	return text.String()
 }
 
-// onlineChild returns what a server answers about the keys of a zone whose answers it signs.
+// onlineChild queries a server for the key records of an online-signed zone, and returns them and their signatures in zone file format.
 func onlineChild(t *testing.T, keys []dnssec.KeyState) string {
 	t.Helper()
 	p := serve(t, []*zone.Zone{build(t, onlineOrigin, zone.Online, dnssec.KeyRecords(onlineOrigin, keys))}, nil)

@@ -13,8 +13,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
-// identity is what the servers say of themselves, and cookieSecret what makes their cookies, in hexadecimal: all have the
-// same.
+// All servers share the same NSID (identity) and the same DNS cookie secret, which is in hexadecimal.
 const (
 	identity     = "interop"
 	cookieSecret = "000102030405060708090a0b0c0d0e0f"
@@ -27,10 +26,10 @@ func nsd(t *testing.T, zones []*zone.Zone) *daemon {
 	var conf strings.Builder
 	fmt.Fprintf(&conf, nsdServer, dir, addr.Addr(), addr.Port(), identity, cookieSecret)
 	for i, z := range zones {
-		file := write(t, dir, fmt.Sprintf("zone%d", i), zoneFile(t, z))
+		file := writeFile(t, dir, fmt.Sprintf("zone%d", i), zoneFile(t, z))
 		fmt.Fprintf(&conf, "zone:\n  name: %q\n  zonefile: %q\n", z.Origin(), file)
 	}
-	return start(t, "nsd", addr, origins(zones), program(t, "nsd"), "-d", "-c", write(t, dir, "nsd.conf", conf.String()))
+	return start(t, "nsd", addr, origins(zones), copyProgram(t, "nsd"), "-d", "-c", writeFile(t, dir, "nsd.conf", conf.String()))
 }
 
 const nsdServer = `server:
@@ -65,10 +64,10 @@ func knot(t *testing.T, zones []*zone.Zone) *daemon {
 	fmt.Fprintf(&conf, knotServer, dir, addr.Addr(), addr.Port(), identity, cookieSecret)
 	conf.WriteString("zone:\n")
 	for i, z := range zones {
-		file := write(t, dir, fmt.Sprintf("zone%d", i), zoneFile(t, z))
+		file := writeFile(t, dir, fmt.Sprintf("zone%d", i), zoneFile(t, z))
 		fmt.Fprintf(&conf, "  - domain: %q\n    file: %q\n    zonefile-sync: -1\n    journal-content: none\n", z.Origin(), file)
 	}
-	return start(t, "knot", addr, origins(zones), program(t, "knotd"), "-c", write(t, dir, "knot.conf", conf.String()))
+	return start(t, "knot", addr, origins(zones), copyProgram(t, "knotd"), "-c", writeFile(t, dir, "knot.conf", conf.String()))
 }
 
 const knotServer = `server:
@@ -98,12 +97,12 @@ template:
     global-module: mod-cookies/default
 `
 
-// bind runs a BIND with the zones that its configuration has.
+// bind starts BIND with the zone configuration in conf, and waits until it serves the zones.
 func bind(t *testing.T, addr netip.AddrPort, zones []string, conf string) *daemon {
 	t.Helper()
 	dir := t.TempDir()
 	conf = fmt.Sprintf(bindOptions, dir, addr.Addr(), addr.Port()) + conf
-	return start(t, "bind", addr, zones, program(t, "named"), "-g", "-n", "1", "-c", write(t, dir, "named.conf", conf))
+	return start(t, "bind", addr, zones, copyProgram(t, "named"), "-g", "-n", "1", "-c", writeFile(t, dir, "named.conf", conf))
 }
 
 const bindOptions = `options {
@@ -135,15 +134,15 @@ func zoneFile(t *testing.T, z *zone.Zone) string {
 	t.Helper()
 	var text strings.Builder
 	for r := range z.All() {
-		text.WriteString(parse(t, r).String())
+		text.WriteString(toRR(t, r).String())
 		text.WriteByte('\n')
 	}
 	return text.String()
 }
 
-// zonePath writes a zone's file.
+// zonePath writes z to a temporary zone file and returns its path.
 func zonePath(t *testing.T, z *zone.Zone) string {
 	t.Helper()
 	dir := t.TempDir()
-	return filepath.Clean(write(t, dir, "zone", zoneFile(t, z)))
+	return filepath.Clean(writeFile(t, dir, "zone", zoneFile(t, z)))
 }

@@ -16,23 +16,23 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// primary is our server, composed as the program has it.
+// primary is our DNS server with zone transfers and online signing, wired together as in production.
 type primary struct {
 	*dnsserver.Server
-	addr   netip.AddrPort
-	copies *transfer.Server
-	online *dnssec.Online
-	policy atomic.Pointer[map[string]transfer.Policy]
-	log    *transfers
+	addr      netip.AddrPort
+	transfers *transfer.Server
+	online    *dnssec.Online
+	policy    atomic.Pointer[map[string]transfer.Policy]
+	log       *transferCounter
 }
 
-// serve runs our server with the zones until the test ends. More may change its configuration.
-func serve(t *testing.T, zones []*zone.Zone, more func(*dnsserver.Config)) *primary {
+// serve runs our server with the zones until the test ends. configure, if not nil, can change the configuration first.
+func serve(t *testing.T, zones []*zone.Zone, configure func(*dnsserver.Config)) *primary {
 	t.Helper()
-	p := &primary{online: dnssec.NewOnline(dnssec.OnlineConfig{}), log: &transfers{sent: map[sent]int{}}}
+	p := &primary{online: dnssec.NewOnline(dnssec.OnlineConfig{}), log: &transferCounter{sent: map[transferID]int{}}}
 	p.policy.Store(&map[string]transfer.Policy{})
 	var err error
-	p.copies, err = transfer.New(transfer.Config{
+	p.transfers, err = transfer.New(transfer.Config{
 		Set: func() *zone.Set { return p.Current() }, Online: p.online.Answer, Logger: slog.New(p.log),
 		Policy: func(origin string) transfer.Policy { return (*p.policy.Load())[origin] },
 	})
@@ -41,10 +41,10 @@ func serve(t *testing.T, zones []*zone.Zone, more func(*dnsserver.Config)) *prim
 	}
 	cfg := dnsserver.Config{
 		Addrs: []netip.AddrPort{netip.AddrPortFrom(loopback, 0)}, Logger: slog.New(slog.DiscardHandler), ID: identity,
-		Special: p.copies.Special, Online: p.online.Answer,
+		Special: p.transfers.Special, Online: p.online.Answer,
 	}
-	if more != nil {
-		more(&cfg)
+	if configure != nil {
+		configure(&cfg)
 	}
 	if p.Server, err = dnsserver.New(cfg); err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func serve(t *testing.T, zones []*zone.Zone, more func(*dnsserver.Config)) *prim
 		cancel()
 		running.Wait()
 	})
-	for _, run := range []func(context.Context) error{p.Run, p.copies.Run} {
+	for _, run := range []func(context.Context) error{p.Run, p.transfers.Run} {
 		running.Go(func() {
 			if err := run(ctx); err != nil && ctx.Err() == nil {
 				t.Error(err)
@@ -68,7 +68,7 @@ func serve(t *testing.T, zones []*zone.Zone, more func(*dnsserver.Config)) *prim
 	return p
 }
 
-// publish has the zones answered from.
+// publish replaces the zones that the server answers from.
 func (p *primary) publish(t *testing.T, zones ...*zone.Zone) {
 	t.Helper()
 	if err := p.Set(zones); err != nil {
@@ -76,33 +76,34 @@ func (p *primary) publish(t *testing.T, zones ...*zone.Zone) {
 	}
 }
 
-// sent tells transfers apart: to whom, by their key, of which zone, and AXFR or IXFR.
-type sent struct{ key, zone, kind string }
+// transferID identifies the transfers to count: by the secondary's TSIG key, the zone, and the kind (AXFR or IXFR).
+type transferID struct{ key, zone, kind string }
 
-// transfers counts the transfers that our server logs.
-type transfers struct {
-	mu   sync.Mutex
-	sent map[sent]int
-	attr []slog.Attr
-	of   *transfers
+// transferCounter is a slog.Handler that counts the transfers that our server logs. Handlers derived by WithAttrs count in their root
+// handler.
+type transferCounter struct {
+	mu          sync.Mutex
+	sent        map[transferID]int
+	attr        []slog.Attr
+	rootHandler *transferCounter
 }
 
-func (c *transfers) Enabled(context.Context, slog.Level) bool { return true }
-func (c *transfers) WithGroup(string) slog.Handler            { return c }
+func (c *transferCounter) Enabled(context.Context, slog.Level) bool { return true }
+func (c *transferCounter) WithGroup(string) slog.Handler            { return c }
 
-func (c *transfers) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &transfers{attr: append(c.attr[:len(c.attr):len(c.attr)], attrs...), of: c.root()}
+func (c *transferCounter) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return &transferCounter{attr: append(c.attr[:len(c.attr):len(c.attr)], attrs...), rootHandler: c.root()}
 }
 
-func (c *transfers) root() *transfers {
-	if c.of != nil {
-		return c.of
+func (c *transferCounter) root() *transferCounter {
+	if c.rootHandler != nil {
+		return c.rootHandler
 	}
 	return c
 }
 
-func (c *transfers) Handle(_ context.Context, r slog.Record) error {
-	var s sent
+func (c *transferCounter) Handle(_ context.Context, r slog.Record) error {
+	var s transferID
 	for _, a := range c.attr {
 		switch a.Key {
 		case "key":
@@ -123,7 +124,7 @@ func (c *transfers) Handle(_ context.Context, r slog.Record) error {
 }
 
 // count returns how many transfers there were.
-func (c *transfers) count(s sent) int {
+func (c *transferCounter) count(s transferID) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.sent[s]

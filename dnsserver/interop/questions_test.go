@@ -10,9 +10,9 @@ import (
 	"github.com/miekg/dns"
 )
 
-// probe is a message that all servers get.
+// probe is a test query. The differential test sends it to our server, NSD and Knot and compares the responses.
 type probe struct {
-	// kind says what is special about it.
+	// kind labels the probe's category in failure messages.
 	kind string
 	msg  []byte
 }
@@ -30,7 +30,7 @@ func (p probe) String() string {
 	return fmt.Sprintf("%s [%x]", text, p.msg)
 }
 
-// generator makes probes, the same ones each time.
+// generator accumulates pseudo-random probes. The same seed gives the same probes.
 type generator struct {
 	*rand.Rand
 	probes []probe
@@ -40,12 +40,12 @@ func (g *generator) add(kind string, msg []byte) { g.probes = append(g.probes, p
 
 func pick[T any](g *generator, of ...T) T { return of[g.IntN(len(of))] }
 
-// origin returns one of the zones, the plain one more often.
+// origin returns a random zone. Forward zones are twice as likely as reverse zones.
 func (g *generator) origin() string {
 	return pick(g, plainOrigin, plainOrigin, signedOrigin, signedOrigin, reverseOrigin, nibbleOrigin)
 }
 
-// name returns a name to ask for.
+// name returns a random query name: a host, an origin, an edge case, or a name outside all zones.
 func (g *generator) name() string {
 	origin := g.origin()
 	if origin == reverseOrigin || origin == nibbleOrigin {
@@ -58,7 +58,10 @@ func (g *generator) name() string {
 		"_http._tcp.web", "_ssh._tcp.web", "_far._tcp.web", "_tcp.web", "_udp.web", "*", "*.web", "web-1.web-1", "x.alias", "x.dangling",
 		"0", "zzz", "web-1000", "\\000", "\\255", "a\\.b", strings.Repeat("a.", 60) + "b", strings.Repeat("m", 63) + "." + strings.Repeat("n", 63),
 	}
-	outside := []string{".", "example.", "net.", "other.example.", "x.other.example.", "www.elsewhere.test.", "version.bind.", "192.in-addr.arpa.", "arpa.", "x" + origin}
+	outside := []string{
+		".", "example.", "net.", "other.example.", "x.other.example.", "www.elsewhere.test.", "version.bind.",
+		"192.in-addr.arpa.", "arpa.", "x" + origin,
+	}
 	switch n := g.IntN(20); {
 	case n < 8:
 		return host
@@ -83,7 +86,7 @@ func (g *generator) reverseName(origin string) string {
 		return origin
 	case 1:
 		return "x." + name
-	case 2: // An empty non-terminal, or nothing.
+	case 2: // A suffix of the name, which may be an empty non-terminal or outside the zone.
 		labels := dns.SplitDomainName(name)
 		return dns.Fqdn(strings.Join(labels[g.IntN(len(labels)):], "."))
 	}
@@ -103,8 +106,8 @@ func (g *generator) qtype() uint16 {
 	return pick(g, rare...)
 }
 
-// spell changes the case of letters at random (as 0x20 does).
-func (g *generator) spell(name string) string {
+// randomizeCase randomizes the letter case of half of the names, as resolvers that use "0x20 encoding" do.
+func (g *generator) randomizeCase(name string) string {
 	if g.IntN(2) == 0 {
 		return name
 	}
@@ -121,7 +124,7 @@ func (g *generator) spell(name string) string {
 func (g *generator) question() *dns.Msg {
 	m := new(dns.Msg)
 	m.Id = uint16(g.Uint32())
-	m.Question = []dns.Question{{Name: g.spell(g.name()), Qtype: g.qtype(), Qclass: dns.ClassINET}}
+	m.Question = []dns.Question{{Name: g.randomizeCase(g.name()), Qtype: g.qtype(), Qclass: dns.ClassINET}}
 	m.RecursionDesired, m.CheckingDisabled = g.IntN(2) == 0, g.IntN(4) == 0
 	m.AuthenticatedData = g.IntN(4) == 0
 	if g.IntN(4) > 0 {
@@ -145,48 +148,48 @@ func (g *generator) edns(m *dns.Msg) *dns.OPT {
 	return opt
 }
 
-// wire packs a message that the library can pack.
-func wire(m *dns.Msg) []byte {
+// mustPack returns m in wire format, and panics if it cannot be packed.
+func mustPack(m *dns.Msg) []byte {
 	msg, err := m.Pack()
 	if err != nil {
-		panic(fmt.Sprintf("%v: %v", m, err)) // The names are spelt in this file.
+		panic(fmt.Sprintf("%v: %v", m, err)) // The generator produces only valid names.
 	}
 	return msg
 }
 
-// questions adds n well-formed queries.
-func (g *generator) questions(n int) {
+// addWellFormed adds n ordinary queries, and n/20 of each of several unusual but well-formed kinds.
+func (g *generator) addWellFormed(n int) {
 	for range n {
-		g.add("question", wire(g.question()))
+		g.add("question", mustPack(g.question()))
 	}
 	for range n / 20 {
 		m := g.question()
 		m.Authoritative, m.Truncated, m.RecursionAvailable, m.Zero = g.IntN(2) == 0, g.IntN(2) == 0, g.IntN(2) == 0, g.IntN(2) == 0
 		m.Rcode = g.IntN(16)
-		g.add("stray flags", wire(m))
+		g.add("stray flags", mustPack(m))
 
 		m = g.question()
 		m.Question[0].Qclass = pick[uint16](g, dns.ClassCHAOS, dns.ClassHESIOD, dns.ClassNONE, dns.ClassANY, 0, 65280)
-		g.add("class "+fmt.Sprint(m.Question[0].Qclass), wire(m))
+		g.add("class "+fmt.Sprint(m.Question[0].Qclass), mustPack(m))
 
 		m.Question[0] = dns.Question{Name: pick(g, "version.bind.", "id.server.", "hostname.bind."), Qtype: dns.TypeTXT, Qclass: dns.ClassCHAOS}
-		g.add("who are you", wire(m))
+		g.add("who are you", mustPack(m))
 
 		m = g.question()
 		m.Question[0].Qtype = pick[uint16](g, 0, dns.TypeOPT, 128, dns.TypeTKEY, dns.TypeTSIG, dns.TypeMAILB, dns.TypeMAILA, 3, 4)
-		g.add("meta type "+fmt.Sprint(m.Question[0].Qtype), wire(m))
+		g.add("meta type "+fmt.Sprint(m.Question[0].Qtype), mustPack(m))
 
 		m = g.question()
 		m.Question[0].Name = pick(g, "alias.", "dangling.", "elsewhere.", "neighbour.") + pick(g, plainOrigin, signedOrigin)
 		m.Question[0].Qtype = pick(g, dns.TypeA, dns.TypeNSEC, dns.TypeNSEC3, dns.TypeRRSIG, dns.TypeDS, dns.TypeCNAME)
-		g.add("alias", wire(m))
+		g.add("alias", mustPack(m))
 
 		m = g.question()
 		m.Question[0].Name, m.Question[0].Qtype = "_http._tcp.web."+signedOrigin, dns.TypeSRV
-		g.add("services", wire(m))
+		g.add("services", mustPack(m))
 
 		m = g.question()
 		m.Question[0].Qtype = pick(g, dns.TypeAXFR, dns.TypeIXFR)
-		g.add("unsigned transfer", wire(m))
+		g.add("unsigned transfer", mustPack(m))
 	}
 }

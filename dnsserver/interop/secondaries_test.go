@@ -22,24 +22,24 @@ import (
 )
 
 const (
-	// changes is how many versions of each zone the secondaries follow, rounds in how many they catch up in between.
+	// changes is the number of versions of each zone that are published. The test pauses rounds times to let the secondaries catch up.
 	changes = 1000
 	rounds  = 10
-	// catchUp bounds how long a secondary may be behind.
-	catchUp = 30 * time.Second
-	// secret is that of all keys; their names differ, so that our log tells who has what.
+	// catchUpTimeout bounds how long a secondary may be behind.
+	catchUpTimeout = 30 * time.Second
+	// secret is shared by all TSIG keys. The keys have different names, so that our log shows which secondary made a transfer.
 	secret = "0123456789abcdef0123456789abcdef"
 )
 
-// secondary is a server that follows ours.
+// secondary is a third-party server that copies its zones from ours.
 type secondary struct {
 	name string
 	addr netip.AddrPort
 	key  tsig.Key
 }
 
-// follow names the secondaries and their keys; the daemons are started when ours knows them.
-func follow(t *testing.T, names ...string) []secondary {
+// newSecondaries assigns an address and a TSIG key to each secondary. The daemons are started later, once our server is configured for them.
+func newSecondaries(t *testing.T, names ...string) []secondary {
 	t.Helper()
 	var all []secondary
 	for _, name := range names {
@@ -52,25 +52,26 @@ func follow(t *testing.T, names ...string) []secondary {
 	return all
 }
 
-// TestSecondaries has BIND, NSD and Knot follow an unsigned and a signed zone.
+// BIND, NSD and Knot run as secondaries while an unsigned and a signed zone change. Each must end up with identical zones, using one
+// full transfer and then only incremental transfers.
 func TestSecondaries(t *testing.T) {
 	signer := newSigner(t, newKey(t, signedOrigin))
 	plain := build(t, plainOrigin, zone.Unsigned, forwardRecords(t, plainOrigin, manyHosts))
 	signed := presign(t, signer, build(t, signedOrigin, zone.Presigned, forwardRecords(t, signedOrigin, manyHosts)))
 	us := serve(t, []*zone.Zone{plain, signed}, nil)
-	seconds := follow(t, "bind", "nsd", "knot")
+	secondaries := newSecondaries(t, "bind", "nsd", "knot")
 	var policy transfer.Policy
-	for _, s := range seconds {
+	for _, s := range secondaries {
 		policy.Keys = append(policy.Keys, s.key)
 		policy.Secondaries = append(policy.Secondaries, transfer.Secondary{Address: s.addr, Key: s.key})
 	}
 	us.policy.Store(&map[string]transfer.Policy{plainOrigin: policy, signedOrigin: policy})
-	startSecondaries(t, us.addr, seconds)
+	startSecondaries(t, us.addr, secondaries)
 
-	caughtUp := func() {
-		for _, s := range seconds {
+	waitForSecondaries := func() {
+		for _, s := range secondaries {
 			for _, z := range []*zone.Zone{plain, signed} {
-				until(t, catchUp, func() error {
+				eventually(t, catchUpTimeout, func() error {
 					serial, err := serialOf(t.Context(), s.addr, z.Origin())
 					if err == nil && serial != z.Serial() {
 						err = fmt.Errorf("%s has serial %d of %s, we have %d", s.name, serial, z.Origin(), z.Serial())
@@ -82,37 +83,38 @@ func TestSecondaries(t *testing.T) {
 	}
 	for i := range changes {
 		if i%(changes/rounds) == 0 {
-			caughtUp()
+			waitForSecondaries()
 		}
 		next := apply(t, plain, change(i, plainOrigin))
-		made, err := signer.Sign(t.Context(), signed, signed.Serial()+1, []zone.Change{change(i, signedOrigin)})
+		signedChanges, err := signer.Sign(t.Context(), signed, signed.Serial()+1, []zone.Change{change(i, signedOrigin)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		nextSigned := apply(t, signed, made...)
-		us.copies.Delta(plain, next, []string{change(i, plainOrigin).Name})
-		us.copies.Delta(signed, nextSigned, owners(made))
+		nextSigned := apply(t, signed, signedChanges...)
+		us.transfers.Delta(plain, next, []string{change(i, plainOrigin).Name})
+		us.transfers.Delta(signed, nextSigned, owners(signedChanges))
 		plain, signed = next, nextSigned
 		us.publish(t, plain, signed)
-		us.copies.Notify(plainOrigin, signedOrigin)
+		us.transfers.Notify(plainOrigin, signedOrigin)
 	}
-	caughtUp()
+	waitForSecondaries()
 
-	for _, s := range seconds {
+	for _, s := range secondaries {
 		for _, z := range []*zone.Zone{plain, signed} {
 			if diff := cmp.Diff(content(t, z), fetch(t, s.addr, z.Origin())); diff != "" {
-				t.Errorf("%s has another %s (-ours +theirs):\n%s", s.name, z.Origin(), diff)
+				t.Errorf("%s has different records in %s (-ours +theirs):\n%s", s.name, z.Origin(), diff)
 			}
-			whole, parts := us.log.count(sent{s.key.Name(), z.Origin(), "AXFR"}), us.log.count(sent{s.key.Name(), z.Origin(), "IXFR"})
-			t.Logf("%s: %s: %d AXFR, %d IXFR", s.name, z.Origin(), whole, parts)
-			if whole != 1 || parts < rounds {
-				t.Errorf("%s took %s whole %d times and as differences %d times", s.name, z.Origin(), whole, parts)
+			axfrs := us.log.count(transferID{s.key.Name(), z.Origin(), "AXFR"})
+			ixfrs := us.log.count(transferID{s.key.Name(), z.Origin(), "IXFR"})
+			t.Logf("%s: %s: %d AXFR, %d IXFR", s.name, z.Origin(), axfrs, ixfrs)
+			if axfrs != 1 || ixfrs < rounds {
+				t.Errorf("%s fetched %s with %d AXFR and %d IXFR, want 1 and at least %d", s.name, z.Origin(), axfrs, ixfrs, rounds)
 			}
 		}
 	}
 }
 
-// change is the n-th change: machines come, move and go.
+// change returns the nth change, which adds a machine, changes its address or removes it.
 func change(n int, origin string) zone.Change {
 	name := fmt.Sprintf("web-%d.%s", 1+n*7%(manyHosts+manyHosts/2), origin)
 	if n%3 == 2 {
@@ -143,7 +145,7 @@ func content(t *testing.T, z *zone.Zone) []string {
 	t.Helper()
 	var texts []string
 	for r := range z.All() {
-		texts = append(texts, parse(t, r).String())
+		texts = append(texts, toRR(t, r).String())
 	}
 	slices.Sort(texts)
 	return texts
@@ -168,17 +170,17 @@ func fetch(t *testing.T, from netip.AddrPort, origin string) []string {
 	if err != nil || len(texts) < 2 {
 		t.Fatalf("%s: %d records: %v", origin, len(texts), err)
 	}
-	texts = texts[:len(texts)-1] // The SOA stands at both ends.
+	texts = texts[:len(texts)-1] // An AXFR repeats the SOA record at the end.
 	slices.Sort(texts)
 	return texts
 }
 
 // startSecondaries starts the daemons, which fetch the zones.
-func startSecondaries(t *testing.T, primary netip.AddrPort, seconds []secondary) {
+func startSecondaries(t *testing.T, primary netip.AddrPort, secondaries []secondary) {
 	t.Helper()
 	encoded := base64.StdEncoding.EncodeToString([]byte(secret))
 	zones := []string{plainOrigin, signedOrigin}
-	for _, s := range seconds {
+	for _, s := range secondaries {
 		dir, conf := t.TempDir(), new(strings.Builder)
 		switch s.name {
 		case "bind":
@@ -193,14 +195,14 @@ func startSecondaries(t *testing.T, primary netip.AddrPort, seconds []secondary)
 			for i, origin := range zones {
 				fmt.Fprintf(conf, nsdSecondary, origin, fmt.Sprintf("%s/zone%d", dir, i), primary.Addr(), primary.Port(), s.key.Name())
 			}
-			start(t, s.name, s.addr, zones, program(t, "nsd"), "-d", "-c", write(t, dir, "nsd.conf", conf.String()))
+			start(t, s.name, s.addr, zones, copyProgram(t, "nsd"), "-d", "-c", writeFile(t, dir, "nsd.conf", conf.String()))
 		case "knot":
 			fmt.Fprintf(conf, knotServer, dir, s.addr.Addr(), s.addr.Port(), identity, cookieSecret)
 			fmt.Fprintf(conf, knotSecondary, s.key.Name(), encoded, primary.Addr(), primary.Port())
 			for _, origin := range zones {
 				fmt.Fprintf(conf, "  - domain: %q\n    master: ours\n    acl: [ours, copy]\n    zonefile-sync: -1\n", origin)
 			}
-			start(t, s.name, s.addr, zones, program(t, "knotd"), "-c", write(t, dir, "knot.conf", conf.String()))
+			start(t, s.name, s.addr, zones, copyProgram(t, "knotd"), "-c", writeFile(t, dir, "knot.conf", conf.String()))
 		}
 	}
 }

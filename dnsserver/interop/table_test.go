@@ -8,15 +8,16 @@ import (
 	"github.com/miekg/dns"
 )
 
-// explanation is an entry of the table of differences.
+// explanation describes one accepted difference between our DNS responses and those of a peer, NSD or Knot. The differential test fails
+// on a difference that no explanation matches.
 type explanation struct {
-	// asked, ours and theirs are for people.
-	asked, ours, theirs string
-	// peers are those that differ.
+	// query, ours and theirs describe the query and the two responses for the generated reference page.
+	query, ours, theirs string
+	// peers are the servers whose response differs from ours.
 	peers []string
-	// why says who is right, and rfc by what.
+	// why says which behaviour is correct, and rfc cites the source.
 	why, rfc string
-	// fields are those that it explains.
+	// fields are the fields of a reply that may differ.
 	fields []string
 	match  func(d difference) bool
 }
@@ -26,26 +27,27 @@ func (e explanation) explains(d difference) bool {
 	return slices.Contains(e.peers, d.peer) && slices.Contains(e.fields, d.field) && e.match(d)
 }
 
+// Common values for explanation.peers and explanation.fields. The field "reply" says whether a server responded at all.
 var (
-	both      = []string{"nsd", "knot"}
-	onlyNSD   = []string{"nsd"}
-	onlyKnot  = []string{"knot"}
-	replies   = []string{"reply"}
-	decisions = []string{"reply", "code"}
-	sections  = []string{"answer", "authority", "additional"}
+	both        = []string{"nsd", "knot"}
+	onlyNSD     = []string{"nsd"}
+	onlyKnot    = []string{"knot"}
+	replyOnly   = []string{"reply"}
+	replyOrCode = []string{"reply", "code"}
+	sections    = []string{"answer", "authority", "additional"}
 )
 
-// codes reports whether our code is one of those.
-func (d difference) codes(codes ...int) bool {
+// ourCodeIn reports whether our response code is one of the given codes.
+func (d difference) ourCodeIn(codes ...int) bool {
 	return slices.ContainsFunc(codes, func(code int) bool { return d.ours["code"] == dns.RcodeToString[code] })
 }
 
-// theirCodes reports whether the peer's code is one of those.
-func (d difference) theirCodes(codes ...int) bool {
+// theirCodeIn reports whether the peer's response code is one of the given codes.
+func (d difference) theirCodeIn(codes ...int) bool {
 	return slices.ContainsFunc(codes, func(code int) bool { return d.theirs["code"] == dns.RcodeToString[code] })
 }
 
-func (d difference) silence() bool { return d.theirs["reply"] == "silence" }
+func (d difference) peerSilent() bool { return d.theirs["reply"] == "silence" }
 
 // malformed reports whether we found the query malformed.
-func (d difference) malformed() bool { return d.codes(dns.RcodeFormatError) }
+func (d difference) malformed() bool { return d.ourCodeIn(dns.RcodeFormatError) }

@@ -21,16 +21,16 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
-// world is our server with one zone of each kind, and the keys of the signed ones.
-type world struct {
+// fixture is our server with one zone of each kind, and the keys of the signed ones.
+type fixture struct {
 	*primary
 	zones map[string]*zone.Zone
 	keys  map[string]*dnssec.Key
 }
 
-func newWorld(t *testing.T) world {
+func newFixture(t *testing.T) fixture {
 	t.Helper()
-	w := world{zones: map[string]*zone.Zone{}, keys: map[string]*dnssec.Key{}}
+	w := fixture{zones: map[string]*zone.Zone{}, keys: map[string]*dnssec.Key{}}
 	for _, origin := range []string{signedOrigin, onlineOrigin} {
 		w.keys[origin] = newKey(t, origin)
 	}
@@ -51,22 +51,23 @@ func newWorld(t *testing.T) world {
 	return w
 }
 
-// TestZoneFiles has the checkers of BIND and ldns look at whole zones.
+// TestZoneFiles validates our zones with BIND's named-checkzone and with ldns-verify-zone.
 func TestZoneFiles(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	for origin, z := range w.zones {
-		if out, err := output(t, "named-checkzone", "-i", "local", "-k", "fail", "-m", "fail", "-n", "fail", "-r", "fail", origin, zonePath(t, z)); err != nil {
+		out, err := runTool(t, "named-checkzone", "-i", "local", "-k", "fail", "-m", "fail", "-n", "fail", "-r", "fail", origin, zonePath(t, z))
+		if err != nil {
 			t.Errorf("%v\n%s", err, out)
 		}
 	}
 	path := zonePath(t, w.zones[signedOrigin])
-	if out, err := output(t, "ldns-verify-zone", "-V", "3", path); err != nil {
+	if out, err := runTool(t, "ldns-verify-zone", "-V", "3", path); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
-	// A zone whose chain has a gap is not accepted: the checker does check.
-	broken := write(t, t.TempDir(), "broken", withoutName(t, w.zones[signedOrigin], "web-7."+signedOrigin))
-	if out, err := output(t, "ldns-verify-zone", broken); err == nil {
-		t.Errorf("ldns-verify-zone takes a zone with a gap\n%s", out)
+	// As a negative control, the checker must reject a zone with a gap in its NSEC chain.
+	broken := writeFile(t, t.TempDir(), "broken", withoutName(t, w.zones[signedOrigin], "web-7."+signedOrigin))
+	if out, err := runTool(t, "ldns-verify-zone", broken); err == nil {
+		t.Errorf("ldns-verify-zone accepts a zone with a gap\n%s", out)
 	}
 }
 
@@ -82,9 +83,9 @@ func withoutName(t *testing.T, z *zone.Zone, name string) string {
 	return text.String()
 }
 
-// TestKdig has Knot's client ask in every way that it knows.
+// TestKdig sends many kinds of queries with kdig, Knot's client, and expects the right output without warnings.
 func TestKdig(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	key, err := tsig.NewKey("kdig", tsig.SHA256, []byte(secret))
 	if err != nil {
 		t.Fatal(err)
@@ -111,7 +112,7 @@ func TestKdig(t *testing.T) {
 		{append([]string{signedOrigin, "SOA"}, sign...), []string{"status: NOERROR", "TSIG"}},
 		{[]string{signedOrigin, "AXFR"}, []string{"REFUSED"}},
 	} {
-		out, err := output(t, "kdig", append(at, c.args...)...)
+		out, err := runTool(t, "kdig", append(at, c.args...)...)
 		for _, want := range c.want {
 			if !strings.Contains(out, want) {
 				t.Errorf("kdig %v has no %q: %v\n%s", c.args, want, err, out)
@@ -120,13 +121,13 @@ func TestKdig(t *testing.T) {
 		}
 		warnings := strings.ReplaceAll(strings.ToLower(out), "warning: truncated reply", "")
 		if strings.Contains(warnings, "warning") {
-			t.Errorf("kdig %v:\n%s", c.args, out)
+			t.Errorf("kdig %v printed a warning:\n%s", c.args, out)
 		}
 	}
 }
 
-// questions are those that a validator asks about a zone, with the code of the answer. Compact denial of a name has the code
-// of a name without data (RFC 9824).
+// questions returns the queries to validate, as "NAME TYPE", with their expected response codes. In the online-signed zone, a missing
+// name gets NOERROR because of compact denial of existence (RFC 9824).
 func questions(origin string) map[string]int {
 	missing := dns.RcodeNameError
 	if origin == onlineOrigin {
@@ -144,26 +145,26 @@ func questions(origin string) map[string]int {
 	}
 }
 
-// TestDelv has BIND's validating client check answers.
+// BIND's validating client, delv, must accept our answers with the right trust anchor and reject them with a wrong one.
 func TestDelv(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	for origin, key := range w.keys {
-		anchor := write(t, t.TempDir(), "anchor", anchorOf(origin, key))
-		wrong := write(t, t.TempDir(), "anchor", anchorOf(origin, newKey(t, origin)))
+		anchor := writeFile(t, t.TempDir(), "anchor", anchorOf(origin, key))
+		wrong := writeFile(t, t.TempDir(), "anchor", anchorOf(origin, newKey(t, origin)))
 		for question, code := range questions(origin) {
 			name, typ, _ := strings.Cut(question, " ")
 			ask := func(anchor string) string {
-				out, _ := output(t, "delv", "@"+loopback.String(), "-p", strconv.Itoa(int(w.addr.Port())), "-a", anchor, "+root="+origin, name, typ)
+				out, _ := runTool(t, "delv", "@"+loopback.String(), "-p", strconv.Itoa(int(w.addr.Port())), "-a", anchor, "+root="+origin, name, typ)
 				return out
 			}
 			out := ask(anchor)
 			good := strings.Contains(out, "; fully validated") || strings.Contains(out, "; negative response, fully validated")
 			if !good || (code == dns.RcodeNameError) != strings.Contains(out, "NXDOMAIN") {
-				t.Errorf("delv %s:\n%s", question, out)
+				t.Errorf("delv %s: want a validated %s, got:\n%s", question, dns.RcodeToString[code], out)
 			}
 			if name == "web-1."+origin {
 				if out := ask(wrong); strings.Contains(out, "fully validated") {
-					t.Errorf("delv takes %s with a wrong anchor:\n%s", question, out)
+					t.Errorf("delv validates %s with a wrong anchor:\n%s", question, out)
 				}
 			}
 		}
@@ -174,9 +175,9 @@ func anchorOf(origin string, key *dnssec.Key) string {
 	return fmt.Sprintf("trust-anchors { %q static-key %d 3 %d %q; };\n", origin, dnssec.Flags, dnssec.Algorithm, base64.StdEncoding.EncodeToString(key.Public()))
 }
 
-// TestUnbound has a validating resolver resolve.
+// The validating resolver Unbound must accept our answers with the right trust anchors and return SERVFAIL with wrong ones.
 func TestUnbound(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	resolve := func(addr netip.AddrPort, name, typ string) *dns.Msg {
 		m := new(dns.Msg)
 		m.SetQuestion(name, dns.StringToType[typ])
@@ -202,14 +203,14 @@ func TestUnbound(t *testing.T) {
 			}
 		}
 	}
-	// Without an anchor there is an answer and no word about it.
+	// A zone without a trust anchor resolves, but is not marked as authenticated.
 	if answer := resolve(right, "web-1."+plainOrigin, "A"); answer.Rcode != dns.RcodeSuccess || answer.AuthenticatedData {
-		t.Errorf("unsigned:\n%s", answer)
+		t.Errorf("unsigned zone: want NOERROR without AD, got:\n%s", answer)
 	}
 }
 
-// unbound runs a resolver that knows our server and the anchors of the zones.
-func unbound(t *testing.T, w world, keys map[string]*dnssec.Key) netip.AddrPort {
+// unbound starts a resolver that queries our server and uses keys as trust anchors. It returns the resolver's address.
+func unbound(t *testing.T, w fixture, keys map[string]*dnssec.Key) netip.AddrPort {
 	t.Helper()
 	dir, addr := t.TempDir(), netip.AddrPortFrom(loopback, porttest.Reserve(t))
 	var conf strings.Builder
@@ -220,7 +221,7 @@ func unbound(t *testing.T, w world, keys map[string]*dnssec.Key) netip.AddrPort 
 	for origin := range w.zones {
 		fmt.Fprintf(&conf, "stub-zone:\n  name: %q\n  stub-addr: %s@%d\n", origin, w.addr.Addr(), w.addr.Port())
 	}
-	d := launch(t, "unbound", addr, program(t, "unbound"), "-d", "-c", write(t, dir, "unbound.conf", conf.String()))
+	d := launch(t, "unbound", addr, copyProgram(t, "unbound"), "-d", "-c", writeFile(t, dir, "unbound.conf", conf.String()))
 	d.wait(t, func() error {
 		m := new(dns.Msg)
 		m.SetQuestion("localhost.", dns.TypeA)

@@ -25,8 +25,8 @@ const (
 	nibbleOrigin  = "8.b.d.0.1.0.0.2.ip6.arpa."
 )
 
-// hosts is how many machines the zones have, manyHosts how many those that are transferred: their differences are sent only
-// where they are shorter.
+// hosts is the number of machines in a test zone. Zones for transfer tests have manyHosts, because the server sends an incremental
+// transfer only if it is smaller than the whole zone.
 const (
 	hosts     = 100
 	manyHosts = 1000
@@ -41,7 +41,7 @@ func hostAddresses(i int) (v4, v6 netip.Addr) {
 	return netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), v6
 }
 
-// must is for records whose names the tests spell right.
+// must returns a function that unwraps the result of a record constructor, and fails the test on an error.
 func must(t *testing.T) func(r zone.Record, err error) zone.Record {
 	return func(r zone.Record, err error) zone.Record {
 		t.Helper()
@@ -52,7 +52,7 @@ func must(t *testing.T) func(r zone.Record, err error) zone.Record {
 	}
 }
 
-// hostRecords are what a machine has in its zone.
+// hostRecords returns the A, AAAA, SSHFP and TXT records of machine i.
 func hostRecords(name string, i int) []zone.Record {
 	v4, v6 := hostAddresses(i)
 	return []zone.Record{
@@ -61,7 +61,8 @@ func hostRecords(name string, i int) []zone.Record {
 	}
 }
 
-// forwardRecords are those of a zone of count machines, with every oddity that such a zone can have.
+// forwardRecords returns the records of count machines, plus edge cases such as CNAME chains and loops, empty non-terminals and long
+// texts.
 func forwardRecords(t *testing.T, origin string, count int) []zone.Record {
 	t.Helper()
 	must := must(t)
@@ -108,7 +109,7 @@ func forwardRecords(t *testing.T, origin string, count int) []zone.Record {
 	return append(records, must(zone.Service("_far._tcp.web."+origin, 0, 1, 80, "www.elsewhere.test.")))
 }
 
-// reverseRecords are the pointers of the machines' addresses within an origin.
+// reverseRecords returns the PTR records for the machine addresses that belong to the reverse zone origin.
 func reverseRecords(t *testing.T, origin string) []zone.Record {
 	t.Helper()
 	var records []zone.Record
@@ -172,8 +173,8 @@ func presign(t *testing.T, s *dnssec.Signer, z *zone.Zone) *zone.Zone {
 	return z
 }
 
-// parse turns a record of ours into the library's.
-func parse(t *testing.T, r zone.Record) dns.RR {
+// toRR converts a record to the representation of miekg/dns.
+func toRR(t *testing.T, r zone.Record) dns.RR {
 	t.Helper()
 	owner := make([]byte, 256)
 	end, err := dns.PackDomainName(dns.Fqdn(r.Name), owner, 0, nil, false)

@@ -16,10 +16,10 @@ func hosts(n int) (records []zone.Record) {
 	return records
 }
 
-// BenchmarkTransfer is a whole transfer of 100,000 names, up to the socket.
+// BenchmarkTransfer measures a full transfer of 100,000 names, without network I/O.
 func BenchmarkTransfer(b *testing.B) {
-	w := newWorld(b, transfer.Config{}, newZone(b, zone.Config{Records: hosts(100_000)}))
-	query, _ := signed(b, newKey(b, keyName), axfr())
+	w := newTestServer(b, transfer.Config{}, newZone(b, zone.Config{Records: hosts(100_000)}))
+	query, _ := signQuery(b, newKey(b, keyName), axfr())
 	octets := 0
 	b.ReportAllocs()
 	for b.Loop() {
@@ -35,10 +35,10 @@ func BenchmarkTransfer(b *testing.B) {
 	b.ReportMetric(float64(octets), "octets")
 }
 
-// BenchmarkDelta is one changed name of 100,000, as each change costs the publisher.
+// BenchmarkDelta measures adding one changed name to the journal of a zone with 100,000 names.
 func BenchmarkDelta(b *testing.B) {
 	z := newZone(b, zone.Config{Records: hosts(100_000)})
-	w := newWorld(b, transfer.Config{}, z)
+	w := newTestServer(b, transfer.Config{}, z)
 	name := "host-7." + origin
 	next, err := z.With(2, []zone.Change{{Name: name, Records: []zone.Record{zone.Text(name, "changed")}}})
 	if err != nil {

@@ -7,9 +7,10 @@
 // Invariants:
 //
 //   - A transfer sends the single version of the zone that was being served when it began.
-//   - Differences are between published versions: [Server.Delta] is called for each version before it is served. If they do not
-//     reach back far enough, or are larger than the zone, the whole zone is sent instead.
-//   - A zone without keys costs nothing: no differences are kept.
+//   - Incremental transfers come from a journal of the differences between consecutive versions. The caller must call [Server.Delta]
+//     for each version before serving it. If the journal does not reach back far enough, or the differences are larger than the zone,
+//     the whole zone is sent instead.
+//   - A zone without TSIG keys has no journal, so it uses no extra memory.
 //   - The size of each zone's journal and the number of concurrent transfers are bounded. Each zone and secondary has at most one
 //     NOTIFY in flight and one queued, which covers all changes in between.
 package transfer

@@ -18,7 +18,7 @@ import (
 
 func now() time.Time { return time.Now() }
 
-// secondary is a model of one: it applies what it gets to a set of records, and takes nothing that does not fit.
+// secondary is a fake secondary server. It applies transfers to a set of records, and fails the test if a transfer is inconsistent.
 type secondary struct {
 	serial  uint32
 	records map[string]bool
@@ -26,7 +26,7 @@ type secondary struct {
 
 func serialOf(rr dns.RR) uint32 { return rr.(*dns.SOA).Serial }
 
-// apply takes the answer to AXFR or IXFR (RFC 1995 section 4) and returns which it was.
+// apply applies a transfer (RFC 1995 section 4). It returns its form: "AXFR", "IXFR", or "SOA" if the copy was already up to date.
 func (s *secondary) apply(t fataler, answer []dns.RR) string {
 	t.Helper()
 	if len(answer) == 0 || answer[0].Header().Rrtype != dns.TypeSOA {
@@ -35,7 +35,7 @@ func (s *secondary) apply(t fataler, answer []dns.RR) string {
 	last := answer[len(answer)-1]
 	if len(answer) == 1 {
 		if serialOf(answer[0]) != s.serial {
-			t.Fatalf("SOA alone, but %d is not %d", serialOf(answer[0]), s.serial)
+			t.Fatalf("got only an SOA with serial %d, but the copy has serial %d", serialOf(answer[0]), s.serial)
 		}
 		return "SOA"
 	}
@@ -50,6 +50,7 @@ func (s *secondary) apply(t fataler, answer []dns.RR) string {
 		s.serial = serialOf(last)
 		return "AXFR"
 	}
+	// In an IXFR, each SOA record switches between removed and added records.
 	adding := true
 	for _, rr := range answer[1 : len(answer)-1] {
 		if rr.Header().Rrtype == dns.TypeSOA {
@@ -74,7 +75,7 @@ func (s *secondary) apply(t fataler, answer []dns.RR) string {
 func (s *secondary) add(t fataler, rr dns.RR) {
 	t.Helper()
 	if s.records[rr.String()] {
-		t.Fatalf("has %v already", rr)
+		t.Fatalf("the transfer adds %v, which the copy already has", rr)
 	}
 	s.records[rr.String()] = true
 }
@@ -82,7 +83,7 @@ func (s *secondary) add(t fataler, rr dns.RR) {
 func (s *secondary) remove(t fataler, rr dns.RR) {
 	t.Helper()
 	if !s.records[rr.String()] {
-		t.Fatalf("does not have %v", rr)
+		t.Fatalf("the transfer removes %v, which the copy does not have", rr)
 	}
 	delete(s.records, rr.String())
 }
@@ -101,7 +102,7 @@ func (s *secondary) check(t fataler, z *zone.Zone) {
 
 var ownerNames = []string{"a", "b", "Deep.c", "c", "very.long.and.deep.name.indeed", "ns", "_http._tcp.c", "@"}
 
-// genChange draws all records that one owner has from then on.
+// genChange draws a change that replaces all records of one name.
 func genChange(t *rapid.T) zone.Change {
 	name := rapid.SampledFrom(ownerNames).Draw(t, "name") + "." + origin
 	if name == "@."+origin {
@@ -136,9 +137,9 @@ func genChange(t *rapid.T) zone.Change {
 	return c
 }
 
-// A secondary that follows by whatever it is given always ends up with the zone, octet for octet.
+// After any sequence of zone changes and server restarts, a transfer leaves the secondary with an exact copy of the zone.
 func TestFollow(t *testing.T) {
-	// A difference that is longer than the zone is sent as the whole zone. These records keep the zone longer than most.
+	// The server sends the whole zone if a difference would be larger. The padding makes the zone larger than most differences.
 	var padding []zone.Record
 	for i := range 40 {
 		padding = append(padding, zone.Text(fmt.Sprintf("pad-%d.%s", i, origin), strings.Repeat("x", 200)))
@@ -146,30 +147,30 @@ func TestFollow(t *testing.T) {
 	kinds := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {
 		z := newZone(t, zone.Config{Records: padding, Serial: rapid.SampledFrom([]uint32{1, 1<<31 - 6, 1<<32 - 1000}).Draw(t, "serial")})
-		w := newWorld(t, transfer.Config{JournalSize: rapid.SampledFrom([]int{600, 3000, 0}).Draw(t, "journal")}, z)
+		w := newTestServer(t, transfer.Config{JournalSize: rapid.SampledFrom([]int{600, 3000, 0}).Draw(t, "journal")}, z)
 		var copies [2]secondary
-		step := func(names func(changes []zone.Change) []string, told bool) func(*rapid.T) {
+		changeZone := func(names func(changes []zone.Change) []string, journaled bool) func(*rapid.T) {
 			return func(t *rapid.T) {
 				changes := rapid.SliceOfNDistinct(rapid.Custom(genChange), 1, 4, func(c zone.Change) string { return c.Name }).Draw(t, "changes")
 				next, err := z.With(z.Serial()+rapid.Uint32Range(1, 3).Draw(t, "step"), changes)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if told {
+				if journaled {
 					w.Delta(z, next, names(changes))
 				}
 				z = next
-				w.set(z)
+				w.setZones(z)
 			}
 		}
-		exact := func(changes []zone.Change) []string {
-			names := []string{"nothing." + origin, origin} // Names that did not change, and twice the same, do no harm.
+		changedNames := func(changes []zone.Change) []string {
+			names := []string{"nothing." + origin, origin} // Unchanged and duplicate names must be harmless.
 			for _, c := range changes {
 				names = append(names, c.Name, c.Name)
 			}
 			return names
 		}
-		follow := func(query func(serial uint32) *dns.Msg) func(*rapid.T) {
+		transferToCopy := func(query func(serial uint32) *dns.Msg) func(*rapid.T) {
 			return func(t *rapid.T) {
 				c := &copies[rapid.IntRange(0, len(copies)-1).Draw(t, "copy")]
 				q := axfr()
@@ -180,17 +181,18 @@ func TestFollow(t *testing.T) {
 				c.check(t, z)
 			}
 		}
+		// Actions whose names end in "More" are duplicates that make the action more likely.
 		t.Repeat(map[string]func(*rapid.T){
-			"change":          step(exact, true),
-			"changeMore":      step(exact, true),
-			"changeSomewhere": step(func([]zone.Change) []string { return nil }, true),
-			"changeUntold":    step(nil, false),
-			"ixfr":            follow(ixfr),
-			"ixfrMore":        follow(ixfr),
-			"axfr":            follow(func(uint32) *dns.Msg { return axfr() }),
+			"change":             changeZone(changedNames, true),
+			"changeMore":         changeZone(changedNames, true),
+			"changeSomewhere":    changeZone(func([]zone.Change) []string { return nil }, true),
+			"changeWithoutDelta": changeZone(nil, false),
+			"ixfr":               transferToCopy(ixfr),
+			"ixfrMore":           transferToCopy(ixfr),
+			"axfr":               transferToCopy(func(uint32) *dns.Msg { return axfr() }),
 			"restart": func(t *rapid.T) {
 				if rapid.IntRange(0, 9).Draw(t, "really") == 0 {
-					w = newWorld(t, transfer.Config{}, z)
+					w = newTestServer(t, transfer.Config{}, z)
 				}
 			},
 		})
@@ -202,21 +204,21 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// A transfer is of one version, even where the zone changes while it is sent; and a large zone arrives whole.
+// A large zone arrives complete and in a single version, even if it changes during the transfer.
 func TestLarge(t *testing.T) {
 	var records []zone.Record
 	for i := range 5000 {
-		name := fmt.Sprintf("host-%d.Pool-%d.%s", i, i/3, origin) // So many pools that most are behind what pointers reach.
+		name := fmt.Sprintf("host-%d.Pool-%d.%s", i, i/3, origin) // Most pool names lie beyond the reach of compression pointers.
 		records = append(records, zone.Address(name, netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)})), zone.Text(name, "os=debian"))
 	}
 	first := newZone(t, zone.Config{Serial: 7, Records: records})
-	w := newWorld(t, transfer.Config{}, first)
-	query, session := signed(t, newKey(t, keyName), axfr())
+	w := newTestServer(t, transfer.Config{}, first)
+	query, session := signQuery(t, newKey(t, keyName), axfr())
 	var copied secondary
 	var answer []dns.RR
 	messages, octets := 0, 0
 	err := w.Special(t.Context(), netip.AddrPort{}, query, true, nil, func(msg []byte) error {
-		w.set(newZone(t, zone.Config{Serial: 8}))
+		w.setZones(newZone(t, zone.Config{Serial: 8}))
 		messages, octets = messages+1, octets+len(msg)
 		stripped, err := session.Accept(msg, now())
 		if err == nil {
@@ -230,6 +232,6 @@ func TestLarge(t *testing.T) {
 	copied.apply(t, answer)
 	copied.check(t, first)
 	if messages < 2 || messages > 20 || octets > len(answer)*36 {
-		t.Errorf("%d records in %d messages of %d octets", len(answer), messages, octets)
+		t.Errorf("%d records in %d messages of %d octets, want 2 to 20 messages and at most 36 octets per record", len(answer), messages, octets)
 	}
 }

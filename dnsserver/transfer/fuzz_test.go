@@ -10,15 +10,15 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// FuzzSpecial checks that every answer to any octets, signed and not, is a message that the library understands, and that what
-// is not signed never gets a record.
+// FuzzSpecial sends arbitrary bytes to the transfer server, with and without a TSIG signature. Every response must be a valid DNS
+// message, and an unsigned transfer request must never get records.
 func FuzzSpecial(f *testing.F) {
 	first := newZone(f, zone.Config{Serial: 5, Records: []zone.Record{zone.Text("a."+origin, "before")}})
 	second, err := first.With(6, []zone.Change{{Name: "a." + origin, Records: []zone.Record{zone.Text("a."+origin, "after")}}})
 	if err != nil {
 		f.Fatal(err)
 	}
-	w := newWorld(f, transfer.Config{}, second)
+	w := newTestServer(f, transfer.Config{}, second)
 	w.Delta(first, second, []string{"a." + origin})
 	key := newKey(f, keyName)
 	for _, m := range []*dns.Msg{axfr(), ixfr(5), ixfr(6), ixfr(4), question(origin, dns.TypeSOA), new(dns.Msg).SetNotify(origin)} {
@@ -39,6 +39,7 @@ func FuzzSpecial(f *testing.F) {
 				t.Fatalf("answered without a signature: %v", m)
 			}
 		}
+		// Signing needs a header with room for one more additional record.
 		if len(msg) < 12 || msg[10] == 255 && msg[11] == 255 {
 			return
 		}
@@ -46,7 +47,7 @@ func FuzzSpecial(f *testing.F) {
 		for _, answer := range w.ask(t, query, tcp) {
 			m := unpack(t, answer)
 			if _, err := session.Accept(answer, now()); err != nil && len(m.Answer) > 0 {
-				t.Fatalf("%v: %v", m, err)
+				t.Fatalf("a response with records has no valid signature: %v: %v", m, err)
 			}
 		}
 	})

@@ -22,12 +22,13 @@ type delta struct {
 	size     int
 }
 
-// Journal holds the latest differences of one zone, each from one published version to the next. It is safe for concurrent use.
+// Journal stores the latest differences between consecutive versions of one zone, for incremental transfers (IXFR). It is safe for
+// concurrent use.
 type Journal struct {
 	limit int
 
 	mu sync.Mutex
-	// deltas follow each other without a gap; size is their octets.
+	// deltas are consecutive, oldest first. size is their total size in octets.
 	deltas []delta
 	size   int
 }
@@ -40,26 +41,29 @@ func NewJournal(limit int) *Journal {
 	return &Journal{limit: limit}
 }
 
-// Add appends the difference between two versions of the zone. Names lists the owners that may differ, and the apex is always
-// included; if it is nil, the whole zones are compared. A difference that does not follow the journal's last version, as after a
-// restore, resets the journal. An identical rebuild of a version does not.
+// Add appends the difference between two versions of the zone. Only the apex and the owner names in names are compared. If names is
+// nil, the whole zones are compared.
+//
+// If from is not the journal's last version, as after a restore, the older entries are discarded. If from and to have the same serial
+// and contents, the journal is unchanged.
 func (j *Journal) Add(from, to *zone.Zone, names []string) {
 	// Differences are useless beyond a generous estimate of the whole zone's size.
 	limit := min(j.limit, 4<<10+512*to.Len())
 	var d delta
 	fits := false
-	if from != nil && from.Origin() == to.Origin() && (newer(to.Serial(), from.Serial()) || to.Serial() == from.Serial()) {
+	if from != nil && from.Origin() == to.Origin() && (serialNewer(to.Serial(), from.Serial()) || to.Serial() == from.Serial()) {
 		d, fits = difference(from, to, names, limit)
 	}
 	if fits && d.from == d.to {
 		if len(d.records) == 2 {
-			return
+			return // There are only the two SOA records, so nothing changed.
 		}
 		fits = false // IXFR cannot express a change within one serial.
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !fits || len(j.deltas) > 0 && j.deltas[len(j.deltas)-1].to != d.from {
+	hasGap := len(j.deltas) > 0 && j.deltas[len(j.deltas)-1].to != d.from
+	if !fits || hasGap {
 		j.deltas, j.size = nil, 0
 	}
 	if !fits {
@@ -86,15 +90,15 @@ func (j *Journal) between(from, to uint32) (deltas []delta, size int, ok bool) {
 	for i, d := range j.deltas[first:] {
 		size += d.size
 		if d.to == to {
-			// The journal clears what it drops, so the caller gets a copy.
+			// Return a copy, because Add clears the entries that it drops.
 			return slices.Clone(j.deltas[first : first+i+1]), size, true
 		}
 	}
 	return nil, 0, false
 }
 
-// newer reports whether serial a is greater than b (RFC 1982 section 3.2). Serials 2^31 apart are unordered.
-func newer(a, b uint32) bool { return a != b && a-b < 1<<31 }
+// serialNewer reports whether serial a is greater than b (RFC 1982 section 3.2). Serials 2^31 apart are unordered.
+func serialNewer(a, b uint32) bool { return a != b && a-b < 1<<31 }
 
 // difference compares two versions at the given names. It reports whether the difference is at most limit octets.
 func difference(from, to *zone.Zone, names []string, limit int) (delta, bool) {
@@ -102,8 +106,8 @@ func difference(from, to *zone.Zone, names []string, limit int) (delta, bool) {
 		names = owners(from, to)
 	}
 	d := delta{from: from.Serial(), to: to.Serial(), size: sizeOf(from.SOA()) + sizeOf(to.SOA())}
-	// missing appends the records that others lacks.
-	missing := func(dst, records, others []zone.Record) []zone.Record {
+	// appendMissing appends the records that are not in others to dst, and adds their size to d.size.
+	appendMissing := func(dst, records, others []zone.Record) []zone.Record {
 		for _, r := range records {
 			if _, found := slices.BinarySearchFunc(others, r, compareRecords); !found && r.Type != zone.TypeSOA {
 				dst, d.size = append(dst, r), d.size+sizeOf(r)
@@ -118,8 +122,11 @@ func difference(from, to *zone.Zone, names []string, limit int) (delta, bool) {
 			continue
 		}
 		seen[name] = true
-		before, after := slices.SortedFunc(from.Records(name), compareRecords), slices.SortedFunc(to.Records(name), compareRecords)
-		if removed, added = missing(removed, before, after), missing(added, after, before); d.size > limit {
+		before := slices.SortedFunc(from.Records(name), compareRecords)
+		after := slices.SortedFunc(to.Records(name), compareRecords)
+		removed = appendMissing(removed, before, after)
+		added = appendMissing(added, after, before)
+		if d.size > limit {
 			return delta{}, false
 		}
 	}

@@ -38,7 +38,7 @@ func text(name string, size int) zone.Change {
 	return zone.Change{Name: name, Records: []zone.Record{zone.Text(name, strings.Repeat("x", size))}}
 }
 
-// The journal never holds more than its bound, and what it holds leads from one version to the next without a gap.
+// The journal never exceeds its size limit, and its entries are consecutive even if some versions are not added.
 func TestJournalBound(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		limit := rapid.IntRange(1, 5000).Draw(rt, "limit")
@@ -57,11 +57,11 @@ func TestJournalBound(t *testing.T) {
 					size += sizeOf(r)
 				}
 				if i > 0 && j.deltas[i-1].to != d.from {
-					rt.Fatalf("%d follows %d", d.from, j.deltas[i-1].to)
+					rt.Fatalf("gap: a delta from serial %d follows a delta to serial %d", d.from, j.deltas[i-1].to)
 				}
 			}
 			if size != j.size || size > limit {
-				rt.Fatalf("%d octets, said to be %d, limit %d", size, j.size, limit)
+				rt.Fatalf("the journal has %d octets, want its recorded size %d and at most %d", size, j.size, limit)
 			}
 		}
 	})
@@ -83,17 +83,17 @@ func TestBetween(t *testing.T) {
 		for k, to := range versions {
 			deltas, size, ok := j.between(from.Serial(), to.Serial())
 			if ok != (i < k) || ok && (len(deltas) != k-i || size == 0) {
-				t.Errorf("from %d to %d: %d deltas, %v", from.Serial(), to.Serial(), len(deltas), ok)
+				t.Errorf("from %d to %d: %d deltas, %v; want one delta per version, and only forwards", from.Serial(), to.Serial(), len(deltas), ok)
 			}
 		}
 	}
 	if _, _, ok := j.between(77, z.Serial()); ok {
-		t.Error("knows a version that never was")
+		t.Error("between found an unknown serial")
 	}
-	// Back to an earlier serial, as after a restore: nothing of before counts.
+	// Going back to an earlier serial, as after a restore, clears the journal.
 	j.Add(z, versions[1], nil)
 	if _, _, ok := j.between(versions[0].Serial(), versions[1].Serial()); ok {
-		t.Error("knows the history of another life")
+		t.Error("the journal still has entries from before the restore")
 	}
 }
 
@@ -101,14 +101,19 @@ func TestNewer(t *testing.T) {
 	for _, test := range []struct {
 		a, b uint32
 		want bool
-	}{{1, 0, true}, {0, 1, false}, {0, 0, false}, {0, 1<<32 - 1, true}, {1 << 31, 0, false}, {0, 1 << 31, false}, {1<<31 - 1, 0, true}, {1<<31 + 1, 0, false}} {
-		if newer(test.a, test.b) != test.want {
-			t.Errorf("%d newer than %d: %v", test.a, test.b, !test.want)
+	}{
+		{1, 0, true}, {0, 1, false}, {0, 0, false},
+		{0, 1<<32 - 1, true},                     // Serials wrap around.
+		{1 << 31, 0, false}, {0, 1 << 31, false}, // Serials 2^31 apart are unordered.
+		{1<<31 - 1, 0, true}, {1<<31 + 1, 0, false},
+	} {
+		if serialNewer(test.a, test.b) != test.want {
+			t.Errorf("%d newer than %d: %v, want %v", test.a, test.b, !test.want, test.want)
 		}
 	}
 }
 
-// A difference holds what changed and nothing else; one that is too large is not made.
+// A difference contains only the changed records, and is rejected if it exceeds the size limit.
 func TestDifference(t *testing.T) {
 	before := buildZone(t, 1, 3000)
 	after := with(t, before, 2, zone.Change{Name: "host-7.example.test"}, text("new.example.test", 5))
@@ -119,16 +124,16 @@ func TestDifference(t *testing.T) {
 			types = append(types, r.Type)
 		}
 		if want := []zone.Type{zone.TypeSOA, zone.TypeA, zone.TypeSOA, zone.TypeTXT}; !fits || fmt.Sprint(types) != fmt.Sprint(want) {
-			t.Errorf("%v: types %v, not %v", names, types, want)
+			t.Errorf("%v: types %v, want %v", names, types, want)
 		}
 	}
 	if _, fits := difference(before, buildZone(t, 2, 1), nil, 1000); fits {
-		t.Error("a difference of 2999 names in 1000 octets")
+		t.Error("a difference of 2999 names was reported to fit in 1000 octets")
 	}
 }
 
-// A version that is made once more changes nothing; one that differs under its serial is the end of what was known.
-func TestMadeAnew(t *testing.T) {
+// An identical rebuild of a version keeps the journal. A rebuild with the same serial but different records clears it.
+func TestRebuildWithSameSerial(t *testing.T) {
 	first := buildZone(t, 1, 10)
 	second := with(t, first, 2, text("a.example.test", 10))
 	j := NewJournal(0)
@@ -143,23 +148,24 @@ func TestMadeAnew(t *testing.T) {
 	}
 }
 
-// A secondary that refuses to be notified, again and again, is one piece of news.
-func TestRefusalIsNews(t *testing.T) {
-	n := notices{codes: map[target]zone.Rcode{}}
+// recordCode reports only changes, so that a secondary that keeps refusing NOTIFY is logged once.
+func TestRepeatedRefusalIsReportedOnce(t *testing.T) {
+	n := notifyQueue{codes: map[target]zone.Rcode{}}
 	for i, step := range []struct {
 		code    zone.Rcode
 		changed bool
 	}{{zone.Success, false}, {zone.Refused, true}, {zone.Refused, false}, {zone.NotAuthoritative, true}, {zone.Success, true}, {zone.Success, false}} {
 		if got := n.recordCode(target{origin: "example.test."}, step.code); got != step.changed {
-			t.Errorf("answer %d: news %v", i, got)
+			t.Errorf("answer %d: changed = %v, want %v", i, got, step.changed)
 		}
 	}
 	if len(n.codes) > 0 {
-		t.Error("a code is remembered for nothing")
+		t.Error("a code is still stored after a success")
 	}
 }
 
-// FuzzRequestSerial checks that no octets behind a question do harm.
+// FuzzRequestSerial checks that requestSerial never panics, and never reads a serial from a message that is too short for an SOA
+// record.
 func FuzzRequestSerial(f *testing.F) {
 	f.Add([]byte("\x00\x01\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x01a\x00\x00\xfb\x00\x01\xc0\x0c\x00\x06\x00\x01\x00\x00\x00\x00\x00\x16\x00\x00\x00\x00\x00\x05\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"))
 	f.Fuzz(func(t *testing.T, msg []byte) {

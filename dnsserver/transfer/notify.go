@@ -19,33 +19,34 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// Times of NOTIFY (RFC 1996 section 3.6, which leaves them open).
+// Timing and limits of NOTIFY messages. RFC 1996 section 3.6 leaves the values to the implementation.
 const (
-	// notifyRest is the least time between two messages about one zone to one secondary.
-	notifyRest = time.Second
-	// notifyFirst is the first retransmission timeout. It doubles up to notifyLast, and retries continue while the secondary is configured.
-	notifyFirst = 2 * time.Second
-	notifyLast  = time.Minute
-	// maxNotify bounds the sockets that wait for an answer; further secondaries wait for one of them.
-	maxNotify = 64
+	// minNotifyInterval is the least time between two messages about one zone to one secondary.
+	minNotifyInterval = time.Second
+	// firstNotifyBackoff is the time before the first retransmission. It doubles up to maxNotifyBackoff, and retries continue as long
+	// as the secondary is configured.
+	firstNotifyBackoff = 2 * time.Second
+	maxNotifyBackoff   = time.Minute
+	// maxNotifySockets bounds the sockets that wait for an answer; further secondaries wait for one of them.
+	maxNotifySockets = 64
 )
 
-// target is a zone and a secondary that follows it.
+// target identifies one secondary server of one zone.
 type target struct {
 	origin  string
 	address netip.AddrPort
 }
 
-// notices tracks the notifications still to be sent to secondaries.
-type notices struct {
+// notifyQueue tracks the notifications still to be sent to secondaries.
+type notifyQueue struct {
 	wake chan struct{}
 
 	mu sync.Mutex
-	// changed holds the origins that Run has not processed yet.
+	// changed contains the origins that Run has not processed yet.
 	changed map[string]bool
 	// pending has an entry for each target being notified: true if the zone changed since the message in flight.
 	pending map[target]bool
-	// codes holds the response codes of targets that rejected a NOTIFY.
+	// codes contains the response codes of targets that rejected a NOTIFY.
 	codes map[target]zone.Rcode
 }
 
@@ -69,7 +70,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.notices.mu.Lock()
 	s.notices.pending = map[target]bool{}
 	s.notices.mu.Unlock()
-	sockets := make(chan struct{}, maxNotify)
+	sockets := make(chan struct{}, maxNotifySockets)
 	for {
 		for _, t := range s.newTargets() {
 			senders.Go(func() { s.notifyTarget(ctx, t, sockets) })
@@ -82,7 +83,8 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 }
 
-// newTargets drains the changed zones and returns their targets with no NOTIFY in flight. The others are marked for another.
+// newTargets consumes the set of changed zones and marks all their targets as due. It returns the targets that have no sender goroutine
+// yet. A running sender notices the mark and sends another NOTIFY.
 func (s *Server) newTargets() []target {
 	s.notices.mu.Lock()
 	changed := s.notices.changed
@@ -103,8 +105,9 @@ func (s *Server) newTargets() []target {
 	return idle
 }
 
-// popDue reports whether a NOTIFY is due for the target. If not, it removes the target.
-func (n *notices) popDue(t target) bool {
+// popDue reports whether a NOTIFY is due for the target, and clears the mark. If none is due it removes the target, and its sender must
+// exit.
+func (n *notifyQueue) popDue(t target) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.pending[t] {
@@ -116,7 +119,7 @@ func (n *notices) popDue(t target) bool {
 }
 
 // clearDue records that the next message covers all changes so far.
-func (n *notices) clearDue(t target) {
+func (n *notifyQueue) clearDue(t target) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.pending[t] = false
@@ -126,7 +129,7 @@ func (n *notices) clearDue(t target) {
 const maxCodes = 10000
 
 // recordCode stores a target's response code and reports whether it changed.
-func (n *notices) recordCode(t target, code zone.Rcode) bool {
+func (n *notifyQueue) recordCode(t target, code zone.Rcode) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	changed := n.codes[t] != code
@@ -147,9 +150,9 @@ func (s *Server) notifyTarget(ctx context.Context, t target, sockets chan struct
 	log := s.cfg.Logger.With("zone", t.origin, "secondary", t.address)
 	for s.notices.popDue(t) {
 		failed := false
-		for wait := notifyFirst; ; wait = min(2*wait, notifyLast) {
+		for wait := firstNotifyBackoff; ; wait = min(2*wait, maxNotifyBackoff) {
 			started := time.Now()
-			err := s.sendNotify(ctx, t, min(wait, 2*notifyFirst), sockets, log)
+			err := s.sendNotify(ctx, t, min(wait, 2*firstNotifyBackoff), sockets, log)
 			if ctx.Err() != nil {
 				return
 			}
@@ -168,12 +171,13 @@ func (s *Server) notifyTarget(ctx context.Context, t target, sockets chan struct
 			}
 			s.notices.clearDue(t)
 		}
-		if !pause(ctx, notifyRest) {
+		if !pause(ctx, minNotifyInterval) {
 			return
 		}
 	}
 }
 
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -227,9 +231,9 @@ func (s *Server) sendNotify(ctx context.Context, t target, wait time.Duration, s
 	if _, err := conn.Write(msg); err != nil {
 		return err
 	}
-	code, err := await(conn, m.Id, session)
+	code, err := readNotifyResponse(conn, m.Id, session)
 	switch {
-	case err != nil || !s.notices.recordCode(t, code):
+	case err != nil || !s.notices.recordCode(t, code): // Log only when the response code changes.
 	case code == zone.Success:
 		log.Info("secondary wants to be notified again")
 	default:
@@ -238,32 +242,32 @@ func (s *Server) sendNotify(ctx context.Context, t target, wait time.Duration, s
 	return err
 }
 
-// await waits for the response to a NOTIFY and returns its code. It ignores unrelated or badly signed messages, which anybody could
+// readNotifyResponse waits for the response to a NOTIFY and returns its code. It ignores unrelated or badly signed messages, which anybody could
 // send, but returns the last such error if no valid response arrives. The session is nil if the NOTIFY was not signed.
-func await(conn net.Conn, id uint16, session *tsig.Session) (zone.Rcode, error) {
+func readNotifyResponse(conn net.Conn, id uint16, session *tsig.Session) (zone.Rcode, error) {
 	buf := make([]byte, 4096)
-	wrong := errNoAnswer
+	lastErr := errNoAnswer
 	// The bound keeps a flood from occupying the reader.
 	for range 64 {
 		n, err := conn.Read(buf)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return 0, wrong
+			return 0, lastErr
 		}
 		if err != nil {
 			return 0, err
 		}
 		var m dns.Msg
 		if m.Unpack(buf[:min(n, wire.Header)]) != nil || m.Id != id || !m.Response || m.Opcode != dns.OpcodeNotify {
-			wrong = errors.New("the response does not match the NOTIFY")
+			lastErr = errors.New("the response does not match the NOTIFY")
 			continue
 		}
 		if session != nil {
 			if _, err := session.Accept(buf[:n], time.Now()); err != nil {
-				wrong = fmt.Errorf("cannot verify the answer with code %d: %w", m.Rcode, err)
+				lastErr = fmt.Errorf("cannot verify the answer with code %d: %w", m.Rcode, err)
 				continue
 			}
 		}
 		return zone.Rcode(m.Rcode), nil
 	}
-	return 0, wrong
+	return 0, lastErr
 }

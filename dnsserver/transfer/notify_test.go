@@ -19,9 +19,9 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-var follower = netip.MustParseAddrPort("192.0.2.1:53")
+var secondaryAddr = netip.MustParseAddrPort("192.0.2.1:53")
 
-// notified is a NOTIFY that arrived.
+// notified records one NOTIFY message that a secondary received.
 type notified struct {
 	after  time.Duration
 	to     netip.AddrPort
@@ -29,8 +29,8 @@ type notified struct {
 	serial uint32
 }
 
-// followers are secondaries in a bubble of synctest.
-type followers struct {
+// fakeSecondaries simulates secondary servers on in-memory connections and records the NOTIFY messages they receive.
+type fakeSecondaries struct {
 	t     *testing.T
 	start time.Time
 	// silent is a secondary that never answers.
@@ -38,11 +38,11 @@ type followers struct {
 
 	mu  sync.Mutex
 	got []notified
-	// answer makes the answers to a message; nil stays silent.
+	// answer returns the responses to a message. If it is nil, no secondary responds.
 	answer func(msg []byte, m *dns.Msg) [][]byte
 }
 
-func (f *followers) dial(_ context.Context, to netip.AddrPort) (net.Conn, error) {
+func (f *fakeSecondaries) dial(_ context.Context, to netip.AddrPort) (net.Conn, error) {
 	ours, theirs := net.Pipe()
 	go func() {
 		buf := make([]byte, 4096)
@@ -69,14 +69,14 @@ func (f *followers) dial(_ context.Context, to netip.AddrPort) (net.Conn, error)
 	return ours, nil
 }
 
-func (f *followers) set(answer func(msg []byte, m *dns.Msg) [][]byte) {
+func (f *fakeSecondaries) set(answer func(msg []byte, m *dns.Msg) [][]byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.answer = answer
 }
 
-// times are when something arrived, in seconds since the start.
-func (f *followers) times() (seconds []float64) {
+// times returns the arrival times of the messages, in seconds since the start.
+func (f *fakeSecondaries) times() (seconds []float64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, n := range f.got {
@@ -95,12 +95,12 @@ func reply(code int) func([]byte, *dns.Msg) [][]byte {
 	}
 }
 
-// inBubble runs a test with a server that tells the followers of changes.
-func inBubble(t *testing.T, test func(t *testing.T, w *world, f *followers)) {
+// inBubble runs test in synctest's virtual time, with a running server that notifies one fake secondary.
+func inBubble(t *testing.T, test func(t *testing.T, w *testServer, f *fakeSecondaries)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &followers{t: t, start: time.Now(), answer: reply(dns.RcodeSuccess)}
-		w := newWorld(t, transfer.Config{Dial: f.dial}, newZone(t, zone.Config{Serial: 1}))
-		w.policy[origin] = transfer.Policy{Secondaries: []transfer.Secondary{{Address: follower}}}
+		f := &fakeSecondaries{t: t, start: time.Now(), answer: reply(dns.RcodeSuccess)}
+		w := newTestServer(t, transfer.Config{Dial: f.dial}, newZone(t, zone.Config{Serial: 1}))
+		w.policy[origin] = transfer.Policy{Secondaries: []transfer.Secondary{{Address: secondaryAddr}}}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- w.Run(ctx) }()
@@ -115,42 +115,42 @@ func inBubble(t *testing.T, test func(t *testing.T, w *world, f *followers)) {
 func equalTimes(t *testing.T, got, want []float64) {
 	t.Helper()
 	if !slices.Equal(got, want) {
-		t.Errorf("told after %v s, not %v", got, want)
+		t.Errorf("notified after %v s, want %v", got, want)
 	}
 }
 
-// A burst of changes is told at once and, one second later, once more; the last message names the last version.
+// A burst of changes causes one NOTIFY immediately and one a second later, which has the latest serial.
 func TestNotifyCoalesces(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world, f *followers) {
+	inBubble(t, func(t *testing.T, w *testServer, f *fakeSecondaries) {
 		for serial := range uint32(50) {
-			w.set(newZone(t, zone.Config{Serial: serial + 2}))
+			w.setZones(newZone(t, zone.Config{Serial: serial + 2}))
 			w.Notify(origin)
 			synctest.Wait()
 			time.Sleep(10 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
 		equalTimes(t, f.times(), []float64{0, 1})
-		if last := f.got[1]; last != (notified{time.Second, follower, origin, 51}) {
-			t.Errorf("%+v", last)
+		if last := f.got[1]; last != (notified{time.Second, secondaryAddr, origin, 51}) {
+			t.Errorf("last NOTIFY = %+v, want serial 51 after 1s", last)
 		}
 	})
 }
 
 func TestNotifyRate(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world, f *followers) {
+	inBubble(t, func(t *testing.T, w *testServer, f *fakeSecondaries) {
 		for range 1000 {
 			w.Notify(origin)
 			time.Sleep(10 * time.Millisecond)
 		}
 		if n := len(f.times()); n < 10 || n > 11 {
-			t.Errorf("told %d times in 10 s", n)
+			t.Errorf("notified %d times in 10 s, want 10 or 11", n)
 		}
 	})
 }
 
-// A secondary that is silent is told again, less and less often, until it answers; changes meanwhile make it no more often.
+// An unanswered NOTIFY is retried with exponential backoff until it is answered. Further changes do not shorten the backoff.
 func TestNotifyRetries(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world, f *followers) {
+	inBubble(t, func(t *testing.T, w *testServer, f *fakeSecondaries) {
 		f.set(nil)
 		w.Notify(origin)
 		for range 200 {
@@ -164,14 +164,14 @@ func TestNotifyRetries(t *testing.T) {
 		w.Notify(origin)
 		synctest.Wait()
 		if n := len(f.times()); n != 10 {
-			t.Errorf("told %d times, the last not at once", n)
+			t.Errorf("notified %d times, want an immediate 10th NOTIFY", n)
 		}
 	})
 }
 
-// Any code is an answer: a secondary that refuses is not asked again before the next change.
+// Any response code stops the retries. A secondary that refuses is not notified again until the next change.
 func TestNotifyRefused(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world, f *followers) {
+	inBubble(t, func(t *testing.T, w *testServer, f *fakeSecondaries) {
 		f.set(reply(dns.RcodeRefused))
 		w.Notify(origin)
 		time.Sleep(time.Hour)
@@ -179,9 +179,9 @@ func TestNotifyRefused(t *testing.T) {
 	})
 }
 
-// Answers to something else are none.
+// Responses that do not match the NOTIFY are ignored, so the retries continue.
 func TestNotifyForged(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world, f *followers) {
+	inBubble(t, func(t *testing.T, w *testServer, f *fakeSecondaries) {
 		f.set(func(_ []byte, m *dns.Msg) (answers [][]byte) {
 			for _, change := range []func(m *dns.Msg){
 				func(m *dns.Msg) { m.Id++ }, func(m *dns.Msg) { m.Response = false }, func(m *dns.Msg) { m.Opcode = dns.OpcodeQuery },
@@ -202,18 +202,18 @@ func TestNotifyForged(t *testing.T) {
 	})
 }
 
-// With a key, only a signed answer counts, also behind forged ones.
+// With a TSIG key, only a validly signed response stops the retries, even if forged responses arrive first.
 func TestNotifySigned(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world, f *followers) {
+	inBubble(t, func(t *testing.T, w *testServer, f *fakeSecondaries) {
 		key := newKey(t, keyName)
-		w.policy[origin] = transfer.Policy{Secondaries: []transfer.Secondary{{Address: follower, Key: key}}}
+		w.policy[origin] = transfer.Policy{Secondaries: []transfer.Secondary{{Address: secondaryAddr, Key: key}}}
 		w.Notify(origin)
 		time.Sleep(3 * time.Second)
 		equalTimes(t, f.times(), []float64{0, 2})
 		f.set(func(msg []byte, m *dns.Msg) [][]byte {
 			stripped, session, err := tsig.Verify([]tsig.Key{key}, msg, time.Now())
 			if err != nil || session.Code() != tsig.OK {
-				t.Errorf("%v %v", session, err)
+				t.Errorf("Verify = %v, %v; want a validly signed NOTIFY", session, err)
 			}
 			good := reply(dns.RcodeSuccess)(nil, unpack(t, stripped))[0]
 			forged := session.Sign(slices.Clone(good), time.Now().Add(time.Hour))
@@ -225,51 +225,51 @@ func TestNotifySigned(t *testing.T) {
 	})
 }
 
-// One silent secondary does not keep the others waiting, and one that is none any more is told nothing.
+// An unresponsive secondary does not delay the other secondaries, and a removed secondary gets no more messages.
 func TestNotifyOthers(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world, f *followers) {
+	inBubble(t, func(t *testing.T, w *testServer, f *fakeSecondaries) {
 		other := netip.MustParseAddrPort("[2001:db8::1]:53")
-		w.policy[origin] = transfer.Policy{Secondaries: []transfer.Secondary{{Address: follower}, {Address: other}}}
-		f.silent = follower
+		w.policy[origin] = transfer.Policy{Secondaries: []transfer.Secondary{{Address: secondaryAddr}, {Address: other}}}
+		f.silent = secondaryAddr
 		for range 3 {
 			w.Notify(origin, "unknown.test.")
 			time.Sleep(2 * time.Second)
 		}
 		synctest.Wait()
-		told := map[netip.AddrPort]int{}
+		received := map[netip.AddrPort]int{}
 		for _, n := range f.got {
-			told[n.to]++
+			received[n.to]++
 		}
-		if told[other] != 3 || told[follower] != 3 {
-			t.Errorf("told %v", told)
+		if received[other] != 3 || received[secondaryAddr] != 3 {
+			t.Errorf("messages received = %v, want 3 each", received)
 		}
 		w.mu.Lock()
 		w.policy[origin] = transfer.Policy{}
 		w.mu.Unlock()
 		time.Sleep(time.Hour)
 		if n := len(f.times()); n != 6 {
-			t.Errorf("told %d times", n)
+			t.Errorf("notified %d times, want still 6", n)
 		}
 	})
 }
 
-// What cannot be reached is tried again.
+// A failed dial is retried with backoff.
 func TestNotifyDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
-		w := newWorld(t, transfer.Config{Dial: func(context.Context, netip.AddrPort) (net.Conn, error) {
+		w := newTestServer(t, transfer.Config{Dial: func(context.Context, netip.AddrPort) (net.Conn, error) {
 			tries++
 			return nil, errors.New("unreachable")
 		}}, newZone(t, zone.Config{}))
-		w.policy[origin] = transfer.Policy{Secondaries: []transfer.Secondary{{Address: follower}}}
-		w.Notify(origin) // Before Run: told once it runs.
+		w.policy[origin] = transfer.Policy{Secondaries: []transfer.Secondary{{Address: secondaryAddr}}}
+		w.Notify(origin) // This is queued until Run starts.
 		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 		defer cancel()
 		if err := w.Run(ctx); err != nil {
 			t.Error(err)
 		}
 		if tries != 4 {
-			t.Errorf("%d tries in 15 s", tries)
+			t.Errorf("%d tries in 15 s, want 4", tries)
 		}
 	})
 }

@@ -17,28 +17,29 @@ import (
 
 // Extended errors (RFC 8914 section 4) as EDNS options.
 var (
-	prohibited       = []byte{0, 15, 0, 2, 0, 18}
-	notAuthoritative = []byte{0, 15, 0, 2, 0, 20}
+	edeProhibited       = []byte{0, 15, 0, 2, 0, 18}
+	edeNotAuthoritative = []byte{0, 15, 0, 2, 0, 20}
 )
 
-// request is a query that is being answered.
+// request is the state for answering one zone transfer request, NOTIFY or TSIG-signed query.
 type request struct {
 	server *Server
 	set    *zone.Set
 	from   netip.AddrPort
 	tcp    bool
-	// options are those of the server for the answer's OPT record.
+	// options are the server's encoded EDNS options for the answer's OPT record.
 	options []byte
 	send    func(msg []byte) error
 
 	q zone.Query
-	// query is the message without its TSIG record, zone the one that the question lies in, or nil.
+	// query is the message without its TSIG record. zone is the zone that contains the queried name, or nil.
 	query []byte
 	zone  *zone.Zone
 	// session signs the answer; it is nil where the query was not signed.
 	session *tsig.Session
 }
 
+// answer verifies the query's TSIG signature and sends the response. Without a signature, only ordinary queries are answered.
 func (r *request) answer(ctx context.Context, query []byte) error {
 	r.query = query
 	verdict := zone.Parse(query, &r.q)
@@ -48,9 +49,9 @@ func (r *request) answer(ctx context.Context, query []byte) error {
 	case verdict == zone.Fail:
 		return r.refuse(r.q.Code(), nil)
 	case verdict == zone.Ask:
-		return r.question(ctx)
+		return r.answerQuestion(ctx)
 	case !r.q.Signed():
-		return r.refuse(zone.Refused, prohibited)
+		return r.refuse(zone.Refused, edeProhibited)
 	}
 	r.zone = r.set.Zone(&r.q)
 	var keys []tsig.Key
@@ -71,19 +72,19 @@ func (r *request) answer(ctx context.Context, query []byte) error {
 	case verdict == zone.Fail:
 		return r.refuse(r.q.Code(), nil)
 	case verdict == zone.Ask:
-		return r.question(ctx)
+		return r.answerQuestion(ctx)
 	case r.isTransfer():
 		return r.transfer(ctx)
 	}
-	return r.refuse(zone.Refused, prohibited) // A primary accepts no NOTIFY.
+	return r.refuse(zone.Refused, edeProhibited) // A primary accepts no NOTIFY.
 }
 
 func (r *request) isTransfer() bool {
 	return r.q.Opcode() == zone.OpcodeQuery && (r.q.Type() == zone.TypeAXFR || r.q.Type() == zone.TypeIXFR)
 }
 
-// limit returns the answer's size limit in octets, excluding the TSIG record.
-func (r *request) limit() int {
+// sizeLimit returns the answer's size limit in octets, excluding the TSIG record.
+func (r *request) sizeLimit() int {
 	limit := zone.MaxMessage
 	if !r.tcp {
 		limit = min(r.q.Size(), zone.MaxUDP)
@@ -94,9 +95,9 @@ func (r *request) limit() int {
 	return limit
 }
 
-// refuse answers with nothing but a code.
+// refuse sends a response with the given code and extra EDNS options, and no records.
 func (r *request) refuse(code zone.Rcode, options []byte) error {
-	return r.reply(r.q.Refuse(nil, code, &zone.Reply{Max: r.limit(), Options: slices.Concat(r.options, options)}))
+	return r.reply(r.q.Refuse(nil, code, &zone.Reply{Max: r.sizeLimit(), Options: slices.Concat(r.options, options)}))
 }
 
 // reply sends a single-message answer. One that exceeds the client's UDP limit is truncated, so that it retries over TCP.
@@ -104,34 +105,35 @@ func (r *request) reply(msg []byte) error {
 	if len(msg) < wire.Header {
 		return nil
 	}
-	if len(msg) > r.limit() {
-		msg = r.truncated()
+	if len(msg) > r.sizeLimit() {
+		msg = r.truncatedResponse()
 	}
 	if r.session == nil {
 		return r.send(msg)
 	}
-	again := *r.session // A retry must not chain to the MAC of an unsent message.
+	// send may have a lower UDP size limit than the client. In that case, retry with a truncated response.
+	retrySession := *r.session // A retry must not chain to the MAC of an unsent message.
 	err := r.send(r.session.Sign(msg, time.Now()))
-	if err != nil && !r.tcp && again.Code() == tsig.OK {
-		err = r.send(again.Sign(r.truncated(), time.Now()))
+	if err != nil && !r.tcp && retrySession.Code() == tsig.OK {
+		err = r.send(retrySession.Sign(r.truncatedResponse(), time.Now()))
 	}
 	return err
 }
 
-// truncated returns an answer of nothing but TC.
-func (r *request) truncated() []byte {
-	const truncated = 0x02
-	msg := r.q.Refuse(nil, zone.Success, &zone.Reply{Max: r.limit(), Options: r.options})
-	msg[2] |= truncated
+// truncatedResponse returns an empty response with the TC flag set.
+func (r *request) truncatedResponse() []byte {
+	const flagTC = 0x02
+	msg := r.q.Refuse(nil, zone.Success, &zone.Reply{Max: r.sizeLimit(), Options: r.options})
+	msg[2] |= flagTC
 	return msg
 }
 
-// question answers an ordinary query, such as a secondary's for the SOA.
-func (r *request) question(ctx context.Context) error {
-	msg, outcome := r.set.Answer(nil, &r.q, &zone.Reply{Max: r.limit(), Options: r.options})
+// answerQuestion answers an ordinary query, such as a secondary's query for the SOA record.
+func (r *request) answerQuestion(ctx context.Context) error {
+	msg, outcome := r.set.Answer(nil, &r.q, &zone.Reply{Max: r.sizeLimit(), Options: r.options})
 	switch outcome {
 	case zone.Foreign:
-		return r.refuse(zone.Refused, notAuthoritative)
+		return r.refuse(zone.Refused, edeNotAuthoritative)
 	case zone.Sign:
 		if r.server.cfg.Online == nil {
 			return r.refuse(zone.ServerFailure, nil)
@@ -149,7 +151,7 @@ func (r *request) transfer(ctx context.Context) error {
 	case z == nil || zone.Labels(r.q.Name()) != dns.CountLabel(z.Origin()):
 		return r.refuse(zone.NotAuthoritative, nil)
 	case z.Mode() == zone.Online:
-		return r.refuse(zone.Refused, prohibited)
+		return r.refuse(zone.Refused, edeProhibited)
 	case !r.tcp && !incremental: // AXFR is not defined over UDP (RFC 5936 section 4.2).
 		return r.refuse(zone.FormatError, nil)
 	}
@@ -159,25 +161,26 @@ func (r *request) transfer(ctx context.Context) error {
 			return r.refuse(zone.FormatError, nil)
 		}
 	}
-	// RFC 1995 section 2: the SOA alone says that there is nothing new, and over UDP that TCP is to be used.
-	if incremental && (!r.tcp || z.Serial() == serial || newer(serial, z.Serial())) {
-		msg, err := r.message([]dns.RR{toRR(z.SOA())}, true)
+	// A response with only the SOA record means that the client is up to date or, over UDP, that it must use TCP (RFC 1995 section 2).
+	upToDate := z.Serial() == serial || serialNewer(serial, z.Serial())
+	if incremental && (upToDate || !r.tcp) {
+		msg, err := r.packMessage([]dns.RR{toRR(z.SOA())}, true)
 		if err != nil {
 			return err
 		}
 		return r.reply(msg)
 	}
 	select {
-	case r.server.slots <- struct{}{}:
-		defer func() { <-r.server.slots }()
+	case r.server.transferSemaphore <- struct{}{}:
+		defer func() { <-r.server.transferSemaphore }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	start, kind, records := time.Now(), "AXFR", whole(z)
+	start, kind, records := time.Now(), "AXFR", axfrRecords(z)
 	if incremental {
 		// The whole zone is sent if the changes are unknown or no shorter.
-		if deltas, size, ok := r.server.journal(z.Origin()).between(serial, z.Serial()); ok && longer(z, size) {
-			kind, records = "IXFR", changes(z, deltas)
+		if deltas, size, ok := r.server.journal(z.Origin()).between(serial, z.Serial()); ok && zoneLargerThan(z, size) {
+			kind, records = "IXFR", ixfrRecords(z, deltas)
 		}
 	}
 	n, err := r.stream(ctx, records)
@@ -188,7 +191,7 @@ func (r *request) transfer(ctx context.Context) error {
 	}
 	level := slog.LevelInfo
 	if kind == "IXFR" {
-		level = slog.LevelDebug // There is one each second while machines come and go.
+		level = slog.LevelDebug // An IXFR happens every second while machines are added or removed.
 	}
 	log.Log(ctx, level, "zone transferred", "records", n.records, "octets", n.octets, "messages", n.messages, "duration", time.Since(start))
 	return nil
@@ -200,7 +203,7 @@ func requestSerial(query []byte) (uint32, bool) {
 	if m.Unpack(query) != nil || len(m.Answer) != 0 || len(m.Ns) != 1 {
 		return 0, false
 	}
-	// The library accepts data that ends early. The shortest has two names of one octet and five numbers.
+	// Package dns accepts incomplete SOA data. Complete data has at least two one-octet names and five 32-bit numbers.
 	soa, ok := m.Ns[0].(*dns.SOA)
 	if !ok || soa.Hdr.Class != dns.ClassINET || soa.Hdr.Rdlength < 2+5*4 {
 		return 0, false
@@ -208,8 +211,8 @@ func requestSerial(query []byte) (uint32, bool) {
 	return soa.Serial, true
 }
 
-// whole yields the records of a full transfer (RFC 5936 section 2.2).
-func whole(z *zone.Zone) iter.Seq[zone.Record] {
+// axfrRecords yields the records of a full transfer (RFC 5936 section 2.2).
+func axfrRecords(z *zone.Zone) iter.Seq[zone.Record] {
 	return func(yield func(zone.Record) bool) {
 		for r := range z.All() {
 			if !yield(r) {
@@ -220,8 +223,8 @@ func whole(z *zone.Zone) iter.Seq[zone.Record] {
 	}
 }
 
-// changes yields the records of an incremental transfer (RFC 1995 section 4).
-func changes(z *zone.Zone, deltas []delta) iter.Seq[zone.Record] {
+// ixfrRecords yields the records of an incremental transfer (RFC 1995 section 4).
+func ixfrRecords(z *zone.Zone, deltas []delta) iter.Seq[zone.Record] {
 	records := []zone.Record{z.SOA()}
 	for _, d := range deltas {
 		records = append(records, d.records...)
@@ -229,8 +232,8 @@ func changes(z *zone.Zone, deltas []delta) iter.Seq[zone.Record] {
 	return slices.Values(append(records, z.SOA()))
 }
 
-// longer reports whether the zone's records have more than size octets.
-func longer(z *zone.Zone, size int) bool {
+// zoneLargerThan reports whether the zone's records have more than size octets.
+func zoneLargerThan(z *zone.Zone, size int) bool {
 	for r := range z.All() {
 		if size -= sizeOf(r); size < 0 {
 			return true

@@ -12,19 +12,20 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// Config of a Server.
+// Config configures a [Server].
 type Config struct {
 	// Set returns the zones being served. Required.
 	Set func() *zone.Set
 	// Policy returns a zone's transfer policy. The origin is in lower case with final dot. Required.
 	Policy func(origin string) Policy
-	// Online answers TSIG-signed DO queries for online-signed zones. It gets the query without the TSIG record. Nil means SERVFAIL.
+	// Online answers TSIG-signed queries that request DNSSEC records from online-signed zones. It receives the query without the TSIG
+	// record. If Online is nil, such queries get SERVFAIL.
 	Online func(ctx context.Context, set *zone.Set, query []byte, tcp bool) []byte
 	// Logger is required.
 	Logger *slog.Logger
-	// JournalSize bounds the differences that are kept of each zone, in octets. Zero means DefaultJournalSize.
+	// JournalSize limits each zone's journal of changes for incremental transfers, in octets. Zero means [DefaultJournalSize].
 	JournalSize int
-	// MaxTransfers bounds the transfers that are sent at a time; further ones wait. Zero means 16.
+	// MaxTransfers limits the number of concurrent transfers. Further transfers wait. Zero means 16.
 	MaxTransfers int
 	// Dial connects to a secondary for NOTIFY. Nil means UDP from any address.
 	Dial func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
@@ -48,15 +49,16 @@ type Secondary struct {
 
 // Server handles transfers, NOTIFY and TSIG-signed queries, and notifies secondaries. It is safe for concurrent use.
 type Server struct {
-	cfg     Config
-	slots   chan struct{}
-	notices notices
+	cfg               Config
+	transferSemaphore chan struct{}
+	notices           notifyQueue
 
 	mu       sync.Mutex
 	journals map[string]*Journal
 }
 
-// New makes a server.
+// New returns a server. Use [Server.Special] as the Special callback of a dnsserver.Config, and call [Server.Run] to send
+// notifications. For each new version of a zone, call [Server.Delta] before serving it and [Server.Notify] afterwards.
 func New(cfg Config) (*Server, error) {
 	switch {
 	case cfg.Set == nil:
@@ -75,8 +77,8 @@ func New(cfg Config) (*Server, error) {
 		}
 	}
 	return &Server{
-		cfg: cfg, slots: make(chan struct{}, cfg.MaxTransfers), journals: map[string]*Journal{},
-		notices: notices{wake: make(chan struct{}, 1), changed: map[string]bool{}, codes: map[target]zone.Rcode{}},
+		cfg: cfg, transferSemaphore: make(chan struct{}, cfg.MaxTransfers), journals: map[string]*Journal{},
+		notices: notifyQueue{wake: make(chan struct{}, 1), changed: map[string]bool{}, codes: map[target]zone.Rcode{}},
 	}, nil
 }
 
@@ -85,12 +87,12 @@ func New(cfg Config) (*Server, error) {
 func (s *Server) Delta(from, to *zone.Zone, names []string) {
 	if to == nil {
 		if from != nil {
-			s.forget(from.Origin())
+			s.dropJournal(from.Origin())
 		}
 		return
 	}
 	if to.Mode() == zone.Online || len(s.cfg.Policy(to.Origin()).Keys) == 0 {
-		s.forget(to.Origin())
+		s.dropJournal(to.Origin())
 		return
 	}
 	s.journal(to.Origin()).Add(from, to, names)
@@ -107,7 +109,7 @@ func (s *Server) journal(origin string) *Journal {
 	return j
 }
 
-func (s *Server) forget(origin string) {
+func (s *Server) dropJournal(origin string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.journals, origin)

@@ -27,7 +27,7 @@ const (
 	secret  = "0123456789abcdef0123456789abcdef"
 )
 
-var encoded = base64.StdEncoding.EncodeToString([]byte(secret))
+var secretBase64 = base64.StdEncoding.EncodeToString([]byte(secret))
 
 // fataler is what tests, fuzz tests and property tests share.
 type fataler interface {
@@ -62,8 +62,8 @@ func newZone(t fataler, cfg zone.Config) *zone.Zone {
 	return z
 }
 
-// world is a server with its zones, whose queries come through pipes.
-type world struct {
+// testServer is a transfer server whose zones and policies a test can change. It uses no sockets.
+type testServer struct {
 	*transfer.Server
 
 	mu     sync.Mutex
@@ -71,9 +71,9 @@ type world struct {
 	policy map[string]transfer.Policy
 }
 
-func newWorld(t fataler, cfg transfer.Config, zones ...*zone.Zone) *world {
+func newTestServer(t fataler, cfg transfer.Config, zones ...*zone.Zone) *testServer {
 	t.Helper()
-	w := &world{zones: zones, policy: map[string]transfer.Policy{origin: {Keys: []tsig.Key{newKey(t, keyName)}}}}
+	w := &testServer{zones: zones, policy: map[string]transfer.Policy{origin: {Keys: []tsig.Key{newKey(t, keyName)}}}}
 	cfg.Set = func() *zone.Set {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -97,14 +97,14 @@ func newWorld(t fataler, cfg transfer.Config, zones ...*zone.Zone) *world {
 	return w
 }
 
-func (w *world) set(zones ...*zone.Zone) {
+func (w *testServer) setZones(zones ...*zone.Zone) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.zones = zones
 }
 
 // serve answers the queries of a connection as a server does over TCP.
-func (w *world) serve(ctx context.Context, conn net.Conn) error {
+func (w *testServer) serve(ctx context.Context, conn net.Conn) error {
 	for {
 		var size [2]byte
 		if _, err := io.ReadFull(conn, size[:]); err != nil {
@@ -124,8 +124,8 @@ func (w *world) serve(ctx context.Context, conn net.Conn) error {
 	}
 }
 
-// ask has a query answered and returns the messages of the answer.
-func (w *world) ask(t fataler, query []byte, tcp bool) [][]byte {
+// ask passes a query to the server and returns the response messages.
+func (w *testServer) ask(t fataler, query []byte, tcp bool) [][]byte {
 	t.Helper()
 	var answers [][]byte
 	err := w.Special(context.Background(), netip.AddrPort{}, query, tcp, nil, func(msg []byte) error {
@@ -138,14 +138,14 @@ func (w *world) ask(t fataler, query []byte, tcp bool) [][]byte {
 	return answers
 }
 
-// fetch sends a signed query through the library's client, and returns the records of the whole answer.
-func (w *world) fetch(t fataler, query *dns.Msg) []dns.RR {
+// fetch signs query, runs the transfer with the client of miekg/dns, and returns all records received.
+func (w *testServer) fetch(t fataler, query *dns.Msg) []dns.RR {
 	t.Helper()
 	ours, theirs := net.Pipe()
 	served := make(chan error, 1)
 	go func() { served <- w.serve(context.Background(), ours) }()
 	query.SetTsig(keyName, dns.HmacSHA256, 300, 0)
-	client := dns.Transfer{Conn: &dns.Conn{Conn: theirs}, TsigSecret: map[string]string{keyName: encoded}}
+	client := dns.Transfer{Conn: &dns.Conn{Conn: theirs}, TsigSecret: map[string]string{keyName: secretBase64}}
 	envelopes, err := client.In(query, "")
 	if err != nil {
 		t.Fatal(err)
@@ -174,18 +174,18 @@ func ixfr(serial uint32) *dns.Msg {
 	return m
 }
 
-// content is all records of a zone in presentation form, sorted.
+// content returns all records of a zone in presentation form, sorted.
 func content(t fataler, z *zone.Zone) []string {
 	t.Helper()
 	var records []string
 	for r := range z.All() {
-		records = append(records, parse(t, r).String())
+		records = append(records, toRR(t, r).String())
 	}
 	slices.Sort(records)
 	return records
 }
 
-func parse(t fataler, r zone.Record) dns.RR {
+func toRR(t fataler, r zone.Record) dns.RR {
 	t.Helper()
 	text := fmt.Sprintf("%s %d CLASS1 TYPE%d \\# %d %x", strings.TrimSuffix(r.Name, ".")+".", r.TTL, r.Type, len(r.Data), r.Data)
 	rr, err := dns.NewRR(text)
@@ -203,7 +203,7 @@ func parse(t fataler, r zone.Record) dns.RR {
 	return rr
 }
 
-// unpack parses a message of ours strictly: nothing may stand behind it.
+// unpack parses a message, and fails the test if it is malformed.
 func unpack(t fataler, msg []byte) *dns.Msg {
 	t.Helper()
 	m := new(dns.Msg)
@@ -213,8 +213,8 @@ func unpack(t fataler, msg []byte) *dns.Msg {
 	return m
 }
 
-// signed is a query with a signature, and the session in which its answers are accepted.
-func signed(t fataler, key tsig.Key, m *dns.Msg) ([]byte, *tsig.Session) {
+// signQuery returns m with a TSIG signature, and the session that verifies its responses.
+func signQuery(t fataler, key tsig.Key, m *dns.Msg) ([]byte, *tsig.Session) {
 	t.Helper()
 	msg, err := m.Pack()
 	if err != nil {

@@ -23,9 +23,10 @@ func toRR(r zone.Record) dns.RR { return wire.RR(r.Name, uint16(r.Type), r.TTL, 
 // sizeOf returns the size of an uncompressed record, in octets.
 func sizeOf(r zone.Record) int { return len(r.Name) + 1 + wire.Fixed + len(r.Data) }
 
-// message packs an authoritative answer. Only the first has an OPT record.
-func (r *request) message(records []dns.RR, first bool) ([]byte, error) {
+// packMessage packs one message of a zone transfer. Only the transfer's first message has an OPT record.
+func (r *request) packMessage(records []dns.RR, first bool) ([]byte, error) {
 	m := new(dns.Msg)
+	// Start from an empty NOERROR response that repeats the question.
 	if err := m.Unpack(r.q.Refuse(nil, zone.Success, &zone.Reply{Max: zone.MaxMessage})); err != nil {
 		return nil, err
 	}
@@ -38,23 +39,25 @@ func (r *request) message(records []dns.RR, first bool) ([]byte, error) {
 	return zone.WithOptions(msg, r.options), err
 }
 
-// sent counts what a transfer has sent.
-type sent struct{ records, octets, messages int }
+// transferStats counts what a transfer has sent.
+type transferStats struct{ records, octets, messages int }
 
 // stream packs records into messages, signs and sends them.
-func (r *request) stream(ctx context.Context, records iter.Seq[zone.Record]) (n sent, err error) {
+func (r *request) stream(ctx context.Context, records iter.Seq[zone.Record]) (n transferStats, err error) {
 	var pending []dns.RR
 	size := 0
 	flush := func() error {
-		msg, err := r.message(pending, n.messages == 0)
+		msg, err := r.packMessage(pending, n.messages == 0)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
-		if len(msg) > r.limit() {
+		if len(msg) > r.sizeLimit() {
 			return errTooLarge
 		}
 		msg = r.session.Sign(msg, time.Now())
-		n = sent{n.records + len(pending), n.octets + len(msg), n.messages + 1}
+		n.records += len(pending)
+		n.octets += len(msg)
+		n.messages++
 		pending, size = pending[:0], 0
 		return r.send(msg)
 	}
@@ -64,7 +67,8 @@ func (r *request) stream(ctx context.Context, records iter.Seq[zone.Record]) (n 
 				return n, err
 			}
 		}
-		pending, size = append(pending, toRR(record)), size+sizeOf(record)
+		pending = append(pending, toRR(record))
+		size += sizeOf(record)
 	}
 	err = flush()
 	return n, err

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 )
 
-// Algorithm is the keyed hash of a key.
+// Algorithm is the HMAC algorithm of a key.
 type Algorithm uint8
 
 // The supported algorithms; the zero value is invalid.
@@ -21,7 +21,7 @@ const (
 	SHA512
 )
 
-// ParseAlgorithm reads the name of an algorithm, as hmac-sha256; a final dot is optional. Empty means hmac-sha256.
+// ParseAlgorithm parses an algorithm name such as "hmac-sha256". A trailing dot is optional. The empty string means hmac-sha256.
 func ParseAlgorithm(name string) (Algorithm, error) {
 	for a := SHA256; a <= SHA512; a++ {
 		if strings.ToLower(cmp.Or(strings.TrimSuffix(name, "."), SHA256.String())) == a.String() {
@@ -57,10 +57,10 @@ func (a Algorithm) hash() crypto.Hash {
 // MinSecret is the shortest secret that a key may have, in octets.
 const MinSecret = 16
 
-// Key is a named secret that two servers share. It is immutable, and it prints as its name and algorithm only. The zero value
-// is no key.
+// Key is a named secret that two servers share. It is immutable. Printing it shows only its name and algorithm. The zero value means no
+// key.
 type Key struct {
-	// name is in lower case. owner is the same as messages are unpacked: escaped, with final dot.
+	// name is in lower case. owner is the same name as it appears in an unpacked message: escaped, with a trailing dot.
 	name, owner string
 	algorithm   Algorithm
 	secret      string

@@ -15,9 +15,9 @@ import (
 
 // Errors of Verify and Accept.
 var (
-	// ErrUnsigned: the message has no TSIG record.
+	// ErrUnsigned means that the message has no TSIG record.
 	ErrUnsigned = errors.New("the message is not signed")
-	// ErrFormat: the message or its TSIG record is malformed, or the record is not the last one. The answer is FORMERR.
+	// ErrFormat means that the message or its TSIG record is malformed, or that the TSIG record is not last. Respond with FORMERR.
 	ErrFormat = errors.New("the message is malformed")
 )
 
@@ -42,11 +42,11 @@ func (c Code) String() string {
 	return fmt.Sprintf("TSIG%d", uint16(c))
 }
 
-// MaxFudge is how far the clocks of two servers may differ, and so how long a message can be replayed; it is also what our own
-// messages allow (RFC 8945 section 10 recommends it).
+// MaxFudge is the largest accepted clock difference between two servers, and therefore how long a message can be replayed. It is also
+// the fudge value of the messages that this package signs, as RFC 8945 section 10 recommends.
 const MaxFudge = 300 * time.Second
 
-// Session is one query and its answers. It is not safe for concurrent use.
+// Session signs or verifies the responses to one query. Each response's MAC covers the previous MAC. It is not safe for concurrent use.
 type Session struct {
 	key Key
 	// name and algorithm are those that the peer sent, even if the key is unknown.
@@ -54,9 +54,10 @@ type Session struct {
 	code            Code
 	// time is when the query was signed, in seconds since 1970.
 	time uint64
-	// last is the previous message's MAC, in hexadecimal. follows is true after the first response.
-	last    string
-	follows bool
+	// lastMAC is the previous message's MAC, in hexadecimal. timersOnly is true after the first response, because the MACs of later
+	// responses cover only the time fields of their TSIG records.
+	lastMAC    string
+	timersOnly bool
 }
 
 // Verify checks a query's signature against keys. It returns a copy of the query without its TSIG record, and the session for the
@@ -79,16 +80,16 @@ func Verify(keys []Key, msg []byte, now time.Time) ([]byte, *Session, error) {
 	return stripped, s, nil
 }
 
-// Begin signs a query of ours. It returns the query with its TSIG record, and the session in which to accept the answer.
+// Begin signs an outgoing query. It returns a copy of the query with a TSIG record, and the session that verifies the responses.
 func Begin(key Key, msg []byte, now time.Time) ([]byte, *Session) {
 	s := &Session{key: key, name: key.owner, algorithm: key.algorithm.String() + "."}
 	return s.Sign(slices.Clone(msg), now), s
 }
 
-// Code says what is wrong with the query's signature, or OK.
+// Code returns the result of verifying the query's signature.
 func (s *Session) Code() Code { return s.code }
 
-// Key returns the query's key. It is the zero key where we have none of that name.
+// Key returns the query's key, or the zero Key if no key had the query's key name and algorithm.
 func (s *Session) Key() Key { return s.key }
 
 // Overhead returns how many octets Sign adds at most.
@@ -108,10 +109,12 @@ func (s *Session) Sign(msg []byte, now time.Time) []byte {
 		// Sign with the client's time so that it accepts the error, and include ours so that it can compute the skew.
 		r.TimeSigned, r.OtherLen, r.OtherData = s.time, 6, fmt.Sprintf("%012x", now.Unix()&(1<<48-1))
 	}
-	if r.MAC = s.sum(*r, msg); r.MAC != "" {
-		r.MACSize, s.last, s.follows = uint16(len(r.MAC)/2), r.MAC, s.last != ""
+	if r.MAC = s.computeMAC(*r, msg); r.MAC != "" {
+		r.MACSize = uint16(len(r.MAC) / 2)
+		s.timersOnly = s.lastMAC != ""
+		s.lastMAC = r.MAC
 	}
-	countAdditional(msg, 1)
+	addToARCount(msg, 1)
 	return wire.Append(msg, r)
 }
 
@@ -127,7 +130,7 @@ func (s *Session) Accept(msg []byte, now time.Time) ([]byte, error) {
 	if r.MAC == "" && r.Error != 0 {
 		return nil, fmt.Errorf("the other side says %s", Code(r.Error))
 	}
-	next := *s // The right answer may still come.
+	next := *s // Check on a copy, so that a bad response does not prevent accepting the real response later.
 	switch code, err := next.check(r, stripped, now); {
 	case err != nil:
 		return nil, err
@@ -136,7 +139,7 @@ func (s *Session) Accept(msg []byte, now time.Time) ([]byte, error) {
 	case r.Error != 0:
 		return nil, fmt.Errorf("the other side says %s", Code(r.Error))
 	}
-	s.last, s.follows = next.last, true
+	s.lastMAC, s.timersOnly = next.lastMAC, true
 	return stripped, nil
 }
 
@@ -146,13 +149,14 @@ func (s *Session) check(r *dns.TSIG, stripped []byte, now time.Time) (Code, erro
 	if r.MACSize > size || r.MACSize < max(10, size/2) {
 		return 0, ErrFormat
 	}
-	if sum := s.sum(*r, stripped); sum == "" || !hmac.Equal([]byte(sum[:len(r.MAC)]), []byte(r.MAC)) {
+	if sum := s.computeMAC(*r, stripped); sum == "" || !hmac.Equal([]byte(sum[:len(r.MAC)]), []byte(r.MAC)) {
 		return BadSignature, nil
 	}
-	s.last = r.MAC
-	// In 48 bits there is no overflow.
-	switch ahead := int64(r.TimeSigned) - now.Unix(); {
-	case max(ahead, -ahead) > min(int64(r.Fudge), int64(MaxFudge/time.Second)):
+	s.lastMAC = r.MAC
+	skew := int64(r.TimeSigned) - now.Unix() // TimeSigned has 48 bits, so this cannot overflow.
+	fudge := min(int64(r.Fudge), int64(MaxFudge/time.Second))
+	switch {
+	case max(skew, -skew) > fudge:
 		return BadTime, nil
 	case r.MACSize < size:
 		return BadTruncation, nil

@@ -21,7 +21,7 @@ var now = time.Unix(1_800_000_000, 0)
 
 const secret = "0123456789abcdef0123456789abcdef"
 
-var encoded = base64.StdEncoding.EncodeToString([]byte(secret))
+var secretBase64 = base64.StdEncoding.EncodeToString([]byte(secret))
 
 func newKey(t testing.TB, name string, algorithm tsig.Algorithm) tsig.Key {
 	t.Helper()
@@ -32,15 +32,15 @@ func newKey(t testing.TB, name string, algorithm tsig.Algorithm) tsig.Key {
 	return key
 }
 
-// query is a query for an SOA that the library signed.
-func query(t testing.TB, name, algorithm string, signed time.Time, fudge uint16) (msg []byte, mac string) {
+// signedQuery returns an SOA query signed by miekg/dns, the reference implementation, and its MAC.
+func signedQuery(t testing.TB, name, algorithm string, signed time.Time, fudge uint16) (msg []byte, mac string) {
 	t.Helper()
 	m := new(dns.Msg)
 	m.SetQuestion("Example.", dns.TypeSOA)
 	m.Id = 4711
 	m.SetEdns0(1232, true)
 	m.SetTsig(name, algorithm, fudge, signed.Unix())
-	msg, mac, err := dns.TsigGenerate(m, encoded, "", false)
+	msg, mac, err := dns.TsigGenerate(m, secretBase64, "", false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,14 +53,14 @@ func TestVerify(t *testing.T) {
 	for algorithm, name := range algorithms {
 		t.Run(algorithm.String(), func(t *testing.T) {
 			key := newKey(t, "Transfer.Example", algorithm)
-			msg, _ := query(t, "transfer.example.", name, now, 300)
+			msg, _ := signedQuery(t, "transfer.example.", name, now, 300)
 			stripped, s, err := tsig.Verify([]tsig.Key{newKey(t, "other", algorithm), key}, msg, now)
 			if err != nil || s.Code() != tsig.OK || s.Key() != key {
-				t.Fatalf("%v %v", s, err)
+				t.Fatalf("Verify = %v, %v; want OK with the matching key", s, err)
 			}
 			var m dns.Msg
 			if err := m.Unpack(stripped); err != nil || m.IsTsig() != nil || len(m.Extra) != 1 || m.Question[0].Name != "Example." {
-				t.Errorf("stripped: %v %v", m, err)
+				t.Errorf("stripped: %v, %v; want the query without its TSIG record", m, err)
 			}
 		})
 	}
@@ -68,8 +68,8 @@ func TestVerify(t *testing.T) {
 
 func TestCodes(t *testing.T) {
 	key := newKey(t, "k", tsig.SHA256)
-	good, _ := query(t, "k.", dns.HmacSHA256, now, 300)
-	change := func(f func(r *dns.TSIG)) []byte {
+	good, _ := signedQuery(t, "k.", dns.HmacSHA256, now, 300)
+	editTSIG := func(f func(r *dns.TSIG)) []byte {
 		var m dns.Msg
 		if err := m.Unpack(good); err != nil {
 			t.Fatal(err)
@@ -81,15 +81,15 @@ func TestCodes(t *testing.T) {
 		}
 		return msg
 	}
-	cut := func(n int) []byte {
-		return change(func(r *dns.TSIG) { r.MAC, r.MACSize = r.MAC[:2*n], uint16(n) })
+	truncateMAC := func(n int) []byte {
+		return editTSIG(func(r *dns.TSIG) { r.MAC, r.MACSize = r.MAC[:2*n], uint16(n) })
 	}
-	name384, _ := query(t, "k.", dns.HmacSHA384, now, 300)
-	late, _ := query(t, "k.", dns.HmacSHA256, now.Add(-301*time.Second), 300)
-	early, _ := query(t, "k.", dns.HmacSHA256, now.Add(301*time.Second), 300)
-	edge, _ := query(t, "k.", dns.HmacSHA256, now.Add(-300*time.Second), 300)
-	narrow, _ := query(t, "k.", dns.HmacSHA256, now.Add(-11*time.Second), 10)
-	wide, _ := query(t, "k.", dns.HmacSHA256, now.Add(-301*time.Second), 65535)
+	name384, _ := signedQuery(t, "k.", dns.HmacSHA384, now, 300)
+	late, _ := signedQuery(t, "k.", dns.HmacSHA256, now.Add(-301*time.Second), 300)
+	early, _ := signedQuery(t, "k.", dns.HmacSHA256, now.Add(301*time.Second), 300)
+	edge, _ := signedQuery(t, "k.", dns.HmacSHA256, now.Add(-300*time.Second), 300)
+	narrow, _ := signedQuery(t, "k.", dns.HmacSHA256, now.Add(-11*time.Second), 10)
+	wide, _ := signedQuery(t, "k.", dns.HmacSHA256, now.Add(-301*time.Second), 65535)
 	forwarded := bytes.Clone(good)
 	forwarded[0]++
 	tests := map[string]struct {
@@ -100,27 +100,27 @@ func TestCodes(t *testing.T) {
 		"good":                     {good, tsig.OK, nil},
 		"another id":               {forwarded, tsig.OK, nil},
 		"oldest":                   {edge, tsig.OK, nil},
-		"unknown key":              {change(func(r *dns.TSIG) { r.Hdr.Name = "unknown." }), tsig.BadKey, nil},
+		"unknown key":              {editTSIG(func(r *dns.TSIG) { r.Hdr.Name = "unknown." }), tsig.BadKey, nil},
 		"another algorithm":        {name384, tsig.BadKey, nil},
-		"unknown algorithm":        {change(func(r *dns.TSIG) { r.Algorithm = "hmac-sha3." }), tsig.BadKey, nil},
-		"another original id":      {change(func(r *dns.TSIG) { r.OrigId++ }), tsig.BadSignature, nil},
-		"another time":             {change(func(r *dns.TSIG) { r.TimeSigned++ }), tsig.BadSignature, nil},
-		"another fudge":            {change(func(r *dns.TSIG) { r.Fudge++ }), tsig.BadSignature, nil},
-		"another error":            {change(func(r *dns.TSIG) { r.Error++ }), tsig.BadSignature, nil},
-		"other data":               {change(func(r *dns.TSIG) { r.OtherData, r.OtherLen = "00", 1 }), tsig.BadSignature, nil},
+		"unknown algorithm":        {editTSIG(func(r *dns.TSIG) { r.Algorithm = "hmac-sha3." }), tsig.BadKey, nil},
+		"another original id":      {editTSIG(func(r *dns.TSIG) { r.OrigId++ }), tsig.BadSignature, nil},
+		"another time":             {editTSIG(func(r *dns.TSIG) { r.TimeSigned++ }), tsig.BadSignature, nil},
+		"another fudge":            {editTSIG(func(r *dns.TSIG) { r.Fudge++ }), tsig.BadSignature, nil},
+		"another error":            {editTSIG(func(r *dns.TSIG) { r.Error++ }), tsig.BadSignature, nil},
+		"other data":               {editTSIG(func(r *dns.TSIG) { r.OtherData, r.OtherLen = "00", 1 }), tsig.BadSignature, nil},
 		"late":                     {late, tsig.BadTime, nil},
 		"early":                    {early, tsig.BadTime, nil},
 		"later than its own fudge": {narrow, tsig.BadTime, nil},
 		"later than any fudge":     {wide, tsig.BadTime, nil},
-		"shortened":                {cut(31), tsig.BadTruncation, nil},
-		"half":                     {cut(16), tsig.BadTruncation, nil},
-		"less than half":           {cut(15), 0, tsig.ErrFormat},
-		"no mac":                   {cut(0), 0, tsig.ErrFormat},
-		"too long":                 {change(func(r *dns.TSIG) { r.MAC, r.MACSize = r.MAC+"00", 33 }), 0, tsig.ErrFormat},
-		"another class":            {change(func(r *dns.TSIG) { r.Hdr.Class = dns.ClassINET }), 0, tsig.ErrFormat},
-		"a ttl":                    {change(func(r *dns.TSIG) { r.Hdr.Ttl = 1 }), 0, tsig.ErrFormat},
+		"shortened":                {truncateMAC(31), tsig.BadTruncation, nil},
+		"half":                     {truncateMAC(16), tsig.BadTruncation, nil},
+		"less than half":           {truncateMAC(15), 0, tsig.ErrFormat},
+		"no mac":                   {truncateMAC(0), 0, tsig.ErrFormat},
+		"too long":                 {editTSIG(func(r *dns.TSIG) { r.MAC, r.MACSize = r.MAC+"00", 33 }), 0, tsig.ErrFormat},
+		"another class":            {editTSIG(func(r *dns.TSIG) { r.Hdr.Class = dns.ClassINET }), 0, tsig.ErrFormat},
+		"a ttl":                    {editTSIG(func(r *dns.TSIG) { r.Hdr.Ttl = 1 }), 0, tsig.ErrFormat},
 		"cut off":                  {good[:len(good)-1], 0, tsig.ErrFormat},
-		"something behind":         {append(bytes.Clone(good), 0), 0, tsig.ErrFormat},
+		"trailing byte":            {append(bytes.Clone(good), 0), 0, tsig.ErrFormat},
 		"short":                    {good[:11], 0, tsig.ErrFormat},
 	}
 	for name, test := range tests {
@@ -128,7 +128,7 @@ func TestCodes(t *testing.T) {
 			before := bytes.Clone(test.msg)
 			_, s, err := tsig.Verify([]tsig.Key{key}, test.msg, now)
 			if !errors.Is(err, test.err) || err == nil && s.Code() != test.code {
-				t.Errorf("%v %v, not %v %v", s, err, test.code, test.err)
+				t.Errorf("Verify = %v, %v; want %v, %v", s, err, test.code, test.err)
 			}
 			if !bytes.Equal(before, test.msg) {
 				t.Error("the message was changed")
@@ -137,9 +137,9 @@ func TestCodes(t *testing.T) {
 	}
 }
 
-func TestPosition(t *testing.T) {
+func TestTSIGRecordMustBeLast(t *testing.T) {
 	key := newKey(t, "k", tsig.SHA256)
-	msg, _ := query(t, "k.", dns.HmacSHA256, now, 300)
+	msg, _ := signedQuery(t, "k.", dns.HmacSHA256, now, 300)
 	var m dns.Msg
 	if err := m.Unpack(msg); err != nil {
 		t.Fatal(err)
@@ -157,7 +157,7 @@ func TestPosition(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, _, err := tsig.Verify([]tsig.Key{key}, packed, now); !errors.Is(err, tsig.ErrFormat) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want ErrFormat", name, err)
 		}
 	}
 	m.Extra = m.Extra[:1]
@@ -166,23 +166,23 @@ func TestPosition(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := tsig.Verify([]tsig.Key{key}, packed, now); !errors.Is(err, tsig.ErrUnsigned) {
-		t.Error(err)
+		t.Errorf("without a TSIG record: %v, want ErrUnsigned", err)
 	}
 }
 
-// A replayed query is accepted until it is MaxFudge old, whatever it says itself.
+// A query is accepted within its own fudge value, but never beyond MaxFudge.
 func TestReplayWindow(t *testing.T) {
 	key := newKey(t, "k", tsig.SHA256)
 	rapid.Check(t, func(t *rapid.T) {
 		fudge := rapid.Uint16().Draw(t, "fudge")
 		if fudge == 0 {
-			fudge = 1 // The library takes none for 300.
+			fudge = 1 // Package dns would replace 0 with 300.
 		}
 		apart := rapid.Int64Range(-70_000, 70_000).Draw(t, "apart")
 		m := new(dns.Msg)
 		m.SetQuestion("example.", dns.TypeAXFR)
 		m.SetTsig("k.", dns.HmacSHA256, fudge, now.Unix())
-		msg, _, err := dns.TsigGenerate(m, encoded, "", false)
+		msg, _, err := dns.TsigGenerate(m, secretBase64, "", false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -192,12 +192,12 @@ func TestReplayWindow(t *testing.T) {
 			want = tsig.BadTime
 		}
 		if err != nil || s.Code() != want {
-			t.Fatalf("%v %v, not %v", s.Code(), err, want)
+			t.Fatalf("%v %v, want %v", s.Code(), err, want)
 		}
 	})
 }
 
-// answer is the n-th message of an answer.
+// answer returns the nth message of a zone transfer, unsigned.
 func answer(t testing.TB, n int) []byte {
 	t.Helper()
 	m := new(dns.Msg)
@@ -213,10 +213,10 @@ func answer(t testing.TB, n int) []byte {
 	return msg
 }
 
-// The library accepts every message of a long answer of ours.
+// miekg/dns verifies every message of a multi-message response that we sign.
 func TestSign(t *testing.T) {
 	for algorithm, name := range algorithms {
-		msg, mac := query(t, "k.", name, now, 300)
+		msg, mac := signedQuery(t, "k.", name, now, 300)
 		_, s, err := tsig.Verify([]tsig.Key{newKey(t, "k", algorithm)}, msg, now)
 		if err != nil {
 			t.Fatal(err)
@@ -225,9 +225,9 @@ func TestSign(t *testing.T) {
 			plain := answer(t, n)
 			signed := s.Sign(bytes.Clone(plain), time.Now())
 			if len(signed)-len(plain) > s.Overhead() {
-				t.Errorf("%d octets more, not %d", len(signed)-len(plain), s.Overhead())
+				t.Errorf("%d octets more, want at most %d", len(signed)-len(plain), s.Overhead())
 			}
-			if err := dns.TsigVerify(bytes.Clone(signed), encoded, mac, n > 0); err != nil {
+			if err := dns.TsigVerify(bytes.Clone(signed), secretBase64, mac, n > 0); err != nil {
 				t.Errorf("%s, message %d: %v", algorithm, n, err)
 			}
 			var m dns.Msg
@@ -239,7 +239,7 @@ func TestSign(t *testing.T) {
 	}
 }
 
-// RFC 8945 section 5.3.2: what an answer to a bad signature holds.
+// The response to a bad signature has the TSIG fields that RFC 8945 section 5.3.2 requires.
 func TestSignErrors(t *testing.T) {
 	key := newKey(t, "k", tsig.SHA256)
 	record := func(keys []tsig.Key, msg []byte) *dns.TSIG {
@@ -254,23 +254,24 @@ func TestSignErrors(t *testing.T) {
 		}
 		return m.IsTsig()
 	}
-	msg, _ := query(t, "k.", dns.HmacSHA256, now, 300)
+	msg, _ := signedQuery(t, "k.", dns.HmacSHA256, now, 300)
 	if r := record(nil, msg); r.Error != dns.RcodeBadKey || r.MACSize != 0 || r.Hdr.Name != "k." || r.Algorithm != dns.HmacSHA256 {
-		t.Errorf("bad key: %v", r)
+		t.Errorf("bad key: %v, want BADKEY without a MAC", r)
 	}
 	bad := bytes.Clone(msg)
 	bad[len(bad)-10]++ // The MAC's last octets are followed by id, error and length.
 	if r := record([]tsig.Key{key}, bad); r.Error != dns.RcodeBadSig || r.MACSize != 0 {
-		t.Errorf("bad signature: %v", r)
+		t.Errorf("bad signature: %v, want BADSIG without a MAC", r)
 	}
-	late, _ := query(t, "k.", dns.HmacSHA256, now.Add(-time.Hour), 300)
+	late, _ := signedQuery(t, "k.", dns.HmacSHA256, now.Add(-time.Hour), 300)
 	r := record([]tsig.Key{key}, late)
-	if r.Error != dns.RcodeBadTime || r.MACSize != 32 || r.TimeSigned != uint64(now.Add(-time.Hour).Unix()) || r.OtherData != fmt.Sprintf("%012x", now.Unix()) {
-		t.Errorf("bad time: %v", r)
+	hasBothTimes := r.TimeSigned == uint64(now.Add(-time.Hour).Unix()) && r.OtherData == fmt.Sprintf("%012x", now.Unix())
+	if r.Error != dns.RcodeBadTime || r.MACSize != 32 || !hasBothTimes {
+		t.Errorf("bad time: %v, want a signed BADTIME with the client's and the server's time", r)
 	}
 }
 
-// What one side signs the other accepts, and nothing else.
+// Client and server accept each other's signatures, and a corrupted message is rejected.
 func TestSession(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		key, err := tsig.NewKey("a.key", rapid.SampledFrom([]tsig.Algorithm{tsig.SHA256, tsig.SHA384, tsig.SHA512}).Draw(t, "algorithm"), []byte(secret))
@@ -282,7 +283,7 @@ func TestSession(t *testing.T) {
 		msg, client := tsig.Begin(key, plain, now)
 		stripped, server, err := tsig.Verify([]tsig.Key{key}, msg, now)
 		if err != nil || server.Code() != tsig.OK || !bytes.Equal(stripped, plain) {
-			t.Fatal(server, err)
+			t.Fatalf("Verify = %v, %v; want OK and the original query", server, err)
 		}
 		for range rapid.IntRange(1, 4).Draw(t, "messages") {
 			signed := server.Sign(bytes.Clone(plain), now)
@@ -292,13 +293,13 @@ func TestSession(t *testing.T) {
 				// The id is not covered, and letters of the two names may change case.
 				got, err := client.Accept(signed, now)
 				if err == nil && !bytes.Equal(got[2:], plain[2:]) {
-					t.Fatalf("accepted what differs at %d", at)
+					t.Fatalf("accepted a message corrupted at offset %d", at)
 				}
 				return
 			}
 			got, err := client.Accept(signed, now)
 			if err != nil || !bytes.Equal(got, plain) {
-				t.Fatal(err)
+				t.Fatalf("Accept = %x, %v; want %x", got, err, plain)
 			}
 		}
 	})
@@ -313,10 +314,10 @@ func TestAcceptRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := client.Accept(server.Sign(bytes.Clone(plain), now), now); err == nil || !strings.Contains(err.Error(), "BADKEY") {
-		t.Error(err)
+		t.Errorf("Accept = %v, want BADKEY", err)
 	}
 	if _, err := client.Accept(plain, now); !errors.Is(err, tsig.ErrUnsigned) {
-		t.Error(err)
+		t.Errorf("Accept = %v, want ErrUnsigned", err)
 	}
 	foreign, _ := tsig.Begin(other, plain, now)
 	if _, err := client.Accept(foreign, now); err == nil {
@@ -327,7 +328,7 @@ func TestAcceptRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := client.Accept(server.Sign(bytes.Clone(plain), now.Add(time.Hour)), now); err == nil || !strings.Contains(err.Error(), "BADTIME") {
-		t.Error(err)
+		t.Errorf("Accept = %v, want BADTIME", err)
 	}
 }
 
@@ -336,20 +337,20 @@ func TestKey(t *testing.T) {
 		"a": true, "A.b.": true, "": false, "a..b": false, strings.Repeat("a", 64): false,
 		strings.Repeat("a.", 126) + "a": true, strings.Repeat("a.", 127) + "a": false,
 	} {
-		if _, err := tsig.NewKey(name, tsig.SHA256, []byte(secret)); err == nil != ok {
-			t.Errorf("%q: %v", name, err)
+		if _, err := tsig.NewKey(name, tsig.SHA256, []byte(secret)); (err == nil) != ok {
+			t.Errorf("%q: %v, want valid = %t", name, err, ok)
 		}
 	}
 	if _, err := tsig.NewKey("a", tsig.SHA256, []byte("fifteen octets.")); err == nil {
 		t.Error("a short secret is accepted")
 	}
 	if _, err := tsig.NewKey("a", 0, []byte(secret)); err == nil {
-		t.Error("no algorithm is accepted")
+		t.Error("a key without an algorithm is accepted")
 	}
 	key := newKey(t, "Transfer.Example.", tsig.SHA512)
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d"} {
 		if text := fmt.Sprintf(verb, key); text != "hmac-sha512:transfer.example" {
-			t.Errorf("%s prints %q", verb, text)
+			t.Errorf("%s prints %q, want only the algorithm and name", verb, text)
 		}
 	}
 	for _, name := range []string{"", "hmac-sha256", "HMAC-SHA384.", "hmac-sha512"} {
@@ -362,10 +363,10 @@ func TestKey(t *testing.T) {
 	}
 }
 
-// FuzzVerify checks that no octets do harm, and that only what has the right MAC is accepted.
+// FuzzVerify checks that Verify never panics or modifies its input, and accepts only messages with the right MAC.
 func FuzzVerify(f *testing.F) {
 	key := newKey(f, "k", tsig.SHA256)
-	good, _ := query(f, "k.", dns.HmacSHA256, now, 300)
+	good, _ := signedQuery(f, "k.", dns.HmacSHA256, now, 300)
 	f.Add(good)
 	f.Add(answer(f, 0))
 	loop := bytes.Clone(good[:12])

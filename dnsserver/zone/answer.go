@@ -6,24 +6,26 @@ import "slices"
 type Outcome uint8
 
 const (
-	// Foreign: the set does not have the name. Nothing was appended.
+	// Foreign means that the set is not authoritative for the question. Nothing was appended.
 	Foreign Outcome = iota
-	// Positive: there are records.
+	// Positive means that the answer has records.
 	Positive
-	// NoData: the name exists, but has no records of the type.
+	// NoData means that the name exists, but has no records of the queried type.
 	NoData
-	// NoName: the name does not exist.
+	// NoName means that the name does not exist (NXDOMAIN).
 	NoName
-	// Truncated: the answer does not fit; one with TC was appended.
+	// Truncated means that the answer exceeds the size limit. An empty response with the TC flag was appended.
 	Truncated
-	// Sign: signatures are asked of a zone that signs online. Nothing was appended.
+	// Sign means that the query requests signatures from an [Online] zone. Nothing was appended, and the caller must pass the query to
+	// an online signer.
 	Sign
 )
 
-// maxChain bounds the aliases that one answer follows.
+// maxChain limits the number of CNAME records that one answer follows.
 const maxChain = 8
 
-// answer is a response under construction.
+// answer builds a response in out[start:]. The zone stores its RRsets already in wire format, so they only need to be copied and have
+// their owner name, a compression pointer, set. In the methods, rel is a name in wire format without the zone's origin.
 type answer struct {
 	set   *Set
 	q     *Query
@@ -35,8 +37,8 @@ type answer struct {
 	owner int
 }
 
-// Answer appends to dst the answer to a query with the verdict Ask. It never exceeds the reply's bound, and does not
-// allocate where dst has room.
+// Answer appends the response to q to dst. [Parse] must have returned [Ask] for q. The response never exceeds r.Max. Answer does not
+// allocate if dst has enough capacity.
 func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 	if q.class != classIN {
 		return dst, Foreign
@@ -52,9 +54,9 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 	if q.edns {
 		a.limit -= optSize + len(r.Options)
 	}
-	a.out = q.begin(dst, Success, flagAA, r.Max)
+	a.out = q.appendHeader(dst, Success, flagAA, r.Max)
 	outcome, code := Truncated, Success
-	if int(q.end) <= r.Max { // Without the question, owners would point to nothing.
+	if int(q.end) <= r.Max { // The question must fit, because the records' owner names point into it.
 		outcome, code = a.lookup(z, q.name[:size])
 	}
 	switch outcome {
@@ -66,12 +68,12 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 		a.out[a.start+2] |= flagTC
 	}
 	a.out[a.start+3] = byte(code)
-	return q.finish(a.out, a.start, code, r), outcome
+	return q.appendOPT(a.out, a.start, code, r), outcome
 }
 
 // lookup answers for a name relative to the zone's origin, and follows aliases.
 func (a *answer) lookup(z *Zone, rel []byte) (Outcome, Rcode) {
-	outcome, code, alias := a.step(z, rel)
+	outcome, code, alias := a.lookupName(z, rel)
 	if alias == "" {
 		return outcome, code
 	}
@@ -90,54 +92,54 @@ func (a *answer) lookup(z *Zone, rel []byte) (Outcome, Rcode) {
 		case z.mode == Online && a.q.do:
 			return Sign, Success
 		}
-		if outcome, code, alias = a.step(z, wire[:size]); alias == "" {
+		if outcome, code, alias = a.lookupName(z, wire[:size]); alias == "" {
 			return outcome, code
 		}
 	}
 	return Positive, Success
 }
 
-// step answers for one name. For an alias it returns the target, and sets owner to the target's offset.
-func (a *answer) step(z *Zone, rel []byte) (outcome Outcome, code Rcode, alias string) {
+// lookupName appends the answer for one name. For a CNAME it returns the target, and sets a.owner to the target's offset in the message.
+func (a *answer) lookupName(z *Zone, rel []byte) (outcome Outcome, code Rcode, alias string) {
 	signed := a.q.do && z.mode == Presigned
 	n, ok := z.node(rel)
 	if !ok && z.partial {
 		return Foreign, Success, ""
 	}
 	if !ok {
-		outcome, code = a.negative(z, rel, NoName, signed)
+		outcome, code = a.answerNegative(z, rel, NoName, signed)
 		return outcome, code, ""
 	}
 	if s := n.find(a.q.typ); s != "" {
 		at := len(a.out) - a.start
-		if !a.put(s, answerCount, a.owner, signed) {
+		if !a.appendRRset(s, answerCount, a.owner, signed) {
 			return Truncated, Success, ""
 		}
-		a.additional(s, at)
+		a.appendAdditional(s, at)
 		return Positive, Success, ""
 	}
 	s := n.find(TypeCNAME)
 	switch {
 	case a.q.typ == TypeANY:
-		outcome, code = a.any(z, n, rel, signed)
+		outcome, code = a.answerANY(z, n, rel, signed)
 	case a.q.typ == TypeRRSIG:
-		outcome, code = a.allSignatures(z, n, rel, signed)
+		outcome, code = a.answerRRSIG(z, n, rel, signed)
 	case s == "" || a.q.typ == TypeNSEC:
-		outcome, code = a.negative(z, rel, NoData, signed)
+		outcome, code = a.answerNegative(z, rel, NoData, signed)
 	default:
-		target := len(a.out) - a.start + fixed
-		if !a.put(s, answerCount, a.owner, signed) {
+		target := len(a.out) - a.start + recordHeaderSize
+		if !a.appendRRset(s, answerCount, a.owner, signed) {
 			return Truncated, Success, ""
 		}
 		a.owner = target
-		return Positive, Success, s.records()[fixed:]
+		return Positive, Success, s.records()[recordHeaderSize:]
 	}
 	return outcome, code, ""
 }
 
-// put appends an RRset with its signatures to the section whose counter is at offset section of the header. It
-// appends nothing where there is no room.
-func (a *answer) put(s rrset, section, owner int, signed bool) bool {
+// appendRRset appends an RRset, with its signatures if signed is true. section is the header offset of the section's record count, and owner is
+// the message offset of the owner name. If the RRset does not fit, it appends nothing and returns false.
+func (a *answer) appendRRset(s rrset, section, owner int, signed bool) bool {
 	size, records := s.size(), s.count()
 	if signed {
 		size, records = size+s.sigSize(), records+s.sigCount()
@@ -147,10 +149,11 @@ func (a *answer) put(s rrset, section, owner int, signed bool) bool {
 	}
 	start := len(a.out)
 	if stride := s.stride(); stride != 0 {
-		// The id is as good as random, and costs nothing.
-		first := (int(a.q.msg[0])<<8 | int(a.q.msg[1])) % s.count() * stride
-		a.out = append(a.out, s[rrsetSize+first:rrsetSize+s.size()]...)
-		a.out = append(a.out, s[rrsetSize:rrsetSize+first]...)
+		// Rotate the addresses by the query ID, which is effectively random.
+		id := int(a.q.msg[0])<<8 | int(a.q.msg[1])
+		first := id % s.count() * stride
+		a.out = append(a.out, s[rrsetHeaderSize+first:rrsetHeaderSize+s.size()]...)
+		a.out = append(a.out, s[rrsetHeaderSize:rrsetHeaderSize+first]...)
 	} else {
 		a.out = append(a.out, s.records()...)
 	}
@@ -158,37 +161,37 @@ func (a *answer) put(s rrset, section, owner int, signed bool) bool {
 		a.out = append(a.out, s.signatures()...)
 	}
 	if owner != headerSize {
-		point(a.out[start:], owner)
+		setOwnerPointers(a.out[start:], owner)
 	}
-	count(a.out[a.start:], section, records)
+	addToCount(a.out[a.start:], section, records)
 	return true
 }
 
-// point sets the owner of encoded records to a compression pointer to an offset.
-func point(records []byte, owner int) {
-	for i := 0; i < len(records); i += fixed + int(records[i+10])<<8 + int(records[i+11]) {
+// setOwnerPointers sets the owner of encoded records to a compression pointer to an offset.
+func setOwnerPointers(records []byte, owner int) {
+	for i := 0; i < len(records); i += recordHeaderSize + int(records[i+10])<<8 + int(records[i+11]) {
 		records[i], records[i+1] = 0xc0|byte(owner>>8), byte(owner)
 	}
 }
 
-// any answers ANY minimally (RFC 8482): with a synthesized HINFO record or, if signatures are needed, with one RRset.
-func (a *answer) any(z *Zone, n node, rel []byte, signed bool) (Outcome, Rcode) {
+// answerANY answers ANY minimally (RFC 8482): with a synthesized HINFO record or, if signatures are needed, with one RRset.
+func (a *answer) answerANY(z *Zone, n node, rel []byte, signed bool) (Outcome, Rcode) {
 	if n.empty() {
-		return a.negative(z, rel, NoData, signed)
+		return a.answerNegative(z, rel, NoData, signed)
 	}
-	least := z.hinfo
+	minimal := z.hinfo
 	if signed {
 		off, _ := n.sets()
-		least = rrset(n[off:])
+		minimal = rrset(n[off:])
 	}
-	if !a.put(least, answerCount, a.owner, signed) {
+	if !a.appendRRset(minimal, answerCount, a.owner, signed) {
 		return Truncated, Success
 	}
 	return Positive, Success
 }
 
-// allSignatures answers RRSIG with every signature of the name.
-func (a *answer) allSignatures(z *Zone, n node, rel []byte, signed bool) (Outcome, Rcode) {
+// answerRRSIG answers RRSIG with every signature of the name.
+func (a *answer) answerRRSIG(z *Zone, n node, rel []byte, signed bool) (Outcome, Rcode) {
 	found := 0
 	for s := range n.rrsets {
 		if len(a.out)+s.sigSize() > a.limit {
@@ -196,30 +199,31 @@ func (a *answer) allSignatures(z *Zone, n node, rel []byte, signed bool) (Outcom
 		}
 		start := len(a.out)
 		a.out = append(a.out, s.signatures()...)
-		point(a.out[start:], a.owner)
+		setOwnerPointers(a.out[start:], a.owner)
 		found += s.sigCount()
 	}
 	if found == 0 {
-		return a.negative(z, rel, NoData, signed)
+		return a.answerNegative(z, rel, NoData, signed)
 	}
-	count(a.out[a.start:], answerCount, found)
+	addToCount(a.out[a.start:], answerCount, found)
 	return Positive, Success
 }
 
-// negative adds the SOA of a negative answer (RFC 2308) and, if requested, the NSEC records that prove it (RFC 4035 section 3.1.3).
-func (a *answer) negative(z *Zone, rel []byte, outcome Outcome, signed bool) (Outcome, Rcode) {
-	if z.partial && a.q.typ != TypeA && a.q.typ != TypeAAAA && a.q.typ != TypePTR && a.q.typ != TypeANY {
+// answerNegative adds the SOA of a negative answer (RFC 2308) and, if requested, the NSEC records that prove it (RFC 4035 section 3.1.3).
+func (a *answer) answerNegative(z *Zone, rel []byte, outcome Outcome, signed bool) (Outcome, Rcode) {
+	isAddressType := a.q.typ == TypeA || a.q.typ == TypeAAAA || a.q.typ == TypePTR
+	if z.partial && !isAddressType && a.q.typ != TypeANY {
 		return Foreign, Success // A partial zone has only address and PTR records.
 	}
 	code := Success
 	if outcome == NoName {
-		code = NameError // Also behind an alias (RFC 6604 section 2.1).
+		code = NameError // This also applies at the end of a CNAME chain (RFC 6604 section 2.1).
 	}
 	// The SOA is required for negative caching. It fails to fit only if the origin is extremely long.
-	if !a.put(z.negative, authorityCount, a.owner+len(rel), signed) {
+	if !a.appendRRset(z.negative, authorityCount, a.owner+len(rel), signed) {
 		return Truncated, code
 	}
-	if signed && !a.denial(z, rel, outcome) {
+	if signed && !a.appendDenial(z, rel, outcome) {
 		return Truncated, code
 	}
 	return outcome, code
@@ -228,12 +232,13 @@ func (a *answer) negative(z *Zone, rel []byte, outcome Outcome, signed bool) (Ou
 // maxExtra bounds the names whose addresses one answer adds.
 const maxExtra = 32
 
-// additional adds the addresses of the targets of the SRV or NS records at a message offset. Those that do not fit are omitted.
-func (a *answer) additional(s rrset, at int) {
+// appendAdditional adds the addresses of SRV or NS targets to the additional section, as far as they fit. at is the offset of s in the
+// message.
+func (a *answer) appendAdditional(s rrset, at int) {
 	skip := 0
 	switch s.typ() {
 	case TypeSRV:
-		skip = 6
+		skip = 6 // Priority, weight and port precede the target.
 	case TypeNS:
 	default:
 		return
@@ -241,29 +246,30 @@ func (a *answer) additional(s rrset, at int) {
 	records := s.records()
 	var name [maxName]byte
 	for i, off := 0, 0; i < maxExtra && off < len(records); i++ {
-		target := records[off+fixed+skip : off+fixed+dataSize(records[off:])]
-		owner := at + off + fixed + skip
-		if !targeted(records[:off], target, skip) && owner < 0x4000 {
+		target := records[off+recordHeaderSize+skip : off+recordHeaderSize+dataSize(records[off:])]
+		owner := at + off + recordHeaderSize + skip
+		// Skip duplicate targets, and targets beyond the 14-bit range of a compression pointer.
+		if !hasTarget(records[:off], target, skip) && owner < 0x4000 {
 			wire := name[:copy(name[:], target)]
 			if z, size := a.set.zoneOf(wire); z != nil {
 				if n, ok := z.node(wire[:size]); ok {
 					signed := a.q.do && z.mode == Presigned
 					for _, typ := range [...]Type{TypeA, TypeAAAA} {
 						if s := n.find(typ); s != "" {
-							a.put(s, additionalCount, owner, signed)
+							a.appendRRset(s, additionalCount, owner, signed)
 						}
 					}
 				}
 			}
 		}
-		off += fixed + dataSize(records[off:])
+		off += recordHeaderSize + dataSize(records[off:])
 	}
 }
 
-// targeted reports whether one of the records has the target.
-func targeted(records, target string, skip int) bool {
-	for off := 0; off < len(records); off += fixed + dataSize(records[off:]) {
-		if records[off+fixed+skip:off+fixed+dataSize(records[off:])] == target {
+// hasTarget reports whether one of the records has the target.
+func hasTarget(records, target string, skip int) bool {
+	for off := 0; off < len(records); off += recordHeaderSize + dataSize(records[off:]) {
+		if records[off+recordHeaderSize+skip:off+recordHeaderSize+dataSize(records[off:])] == target {
 			return true
 		}
 	}

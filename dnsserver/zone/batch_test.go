@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestParseAll: answers are the same as those of Parse, whatever else is in the batch, and when the set changed in between.
+// Queries parsed by ParseAll get the same answers as queries parsed by Parse, even if the zone set is replaced between parsing and
+// answering.
 func TestParseAll(t *testing.T) {
 	label := strings.Repeat("x", maxLabel)
 	longest := strings.Join([]string{label, label, label, label[:48], "example.test"}, ".")
@@ -22,14 +23,21 @@ func TestParseAll(t *testing.T) {
 		}
 		return s
 	}
-	names := []string{"\x01a\x07example\x04test\x00", "\x01A\x07example\x04test\x00", "\x01b\x07example\x04test\x00", "\x07example\x04test\x00", "\x04test\x00", "\x00", "\xff"}
+	names := []string{
+		"\x01a\x07example\x04test\x00", "\x01A\x07example\x04test\x00", // exists
+		"\x01b\x07example\x04test\x00", // does not exist
+		"\x07example\x04test\x00",      // the origin
+		"\x04test\x00", "\x00",         // outside the zone
+		"\xff", // malformed
+	}
 	wire, err := AppendName(nil, longest)
 	if err != nil || len(wire) != maxName {
-		t.Fatalf("a name of %d octets, %v", len(wire), err)
+		t.Fatalf("a name of %d octets, %v; want %d", len(wire), err, maxName)
 	}
 	names = append(names, string(wire))
 	var messages [][]byte
 	for _, name := range names {
+		// The types and classes are TXT IN, A IN, TXT CH and AXFR IN.
 		for _, tail := range []string{"\x00\x10\x00\x01", "\x00\x01\x00\x01", "\x00\x10\x00\x03", "\x00\xfc\x00\x01"} {
 			messages = append(messages, []byte("\x00\x07\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00"+name+tail))
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// hosts are the zones of so many hosts: their addresses, and their pointers.
+// hosts returns a forward and a reverse zone with n hosts.
 func hosts(t rapid.TB, n int) []*zone.Zone {
-	cfgs := sample()
+	cfgs := sampleConfigs()
 	forward, reverse := cfgs[0], cfgs[1]
 	reverse.Origin, reverse.Records = "10.in-addr.arpa", nil
 	for i := range n {
@@ -29,8 +29,8 @@ func address(i int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, byte(i>>16) + 1, byte(i >> 8), byte(i)})
 }
 
-// mix is queries as a server gets them: 70 % addresses, 20 % pointers, 10 % names that do not exist.
-func mix(t rapid.TB, n int) [][]byte {
+// queryMix returns a realistic mix of queries for n hosts: 70% A, 20% PTR, and 10% for names that do not exist.
+func queryMix(t rapid.TB, n int) [][]byte {
 	queries := make([][]byte, 8192)
 	for i := range queries {
 		host := i * 7919 % n
@@ -72,7 +72,7 @@ func assertNoAllocation(t *testing.T, s *zone.Set, name string, query []byte, wa
 	n := testing.AllocsPerRun(100, func() {
 		switch verdict := zone.Parse(query, &q); {
 		case verdict != want:
-			t.Errorf("%s: verdict %d", name, verdict)
+			t.Errorf("%s: verdict %d, want %d", name, verdict, want)
 		case verdict == zone.Fail:
 			q.Refuse(buf, q.Code(), &r)
 		default:
@@ -80,19 +80,19 @@ func assertNoAllocation(t *testing.T, s *zone.Set, name string, query []byte, wa
 		}
 	})
 	if n != 0 {
-		t.Errorf("%s: %v allocations", name, n)
+		t.Errorf("%s: %v allocations, want 0", name, n)
 	}
 }
 
-// TestMemory: what 100,000 hosts hold, forward and reverse.
+// The forward and reverse zones of 100,000 hosts use at most 25 MiB.
 func TestMemory(t *testing.T) {
-	const most = 25 << 20
+	const maxBytes = 25 << 20
 	before := heap()
 	zones := hosts(t, 100_000)
 	after := heap()
-	t.Logf("%d names hold %.1f MiB", zones[0].Len()+zones[1].Len(), float64(after-before)/(1<<20))
-	if after-before > most {
-		t.Errorf("zones hold %d octets, more than %d", after-before, most)
+	t.Logf("%d names use %.1f MiB", zones[0].Len()+zones[1].Len(), float64(after-before)/(1<<20))
+	if after-before > maxBytes {
+		t.Errorf("zones use %d octets, more than %d", after-before, maxBytes)
 	}
 	runtime.KeepAlive(zones)
 }
@@ -108,7 +108,7 @@ func heap() int64 {
 func BenchmarkAnswer(b *testing.B) {
 	for _, n := range []int{1000, 10_000, 100_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			s, queries := mustSet(b, hosts(b, n)...), mix(b, n)
+			s, queries := mustSet(b, hosts(b, n)...), queryMix(b, n)
 			var q zone.Query
 			r := zone.Reply{Max: zone.MaxUDP}
 			buf := make([]byte, 0, zone.MaxUDP)
@@ -124,14 +124,14 @@ func BenchmarkAnswer(b *testing.B) {
 }
 
 func BenchmarkParse(b *testing.B) {
-	queries := mix(b, 10_000)
+	queries := queryMix(b, 10_000)
 	var q zone.Query
 	for i := range b.N {
 		zone.Parse(queries[i%len(queries)], &q)
 	}
 }
 
-// BenchmarkWith is one host's coming or going among so many.
+// BenchmarkWith measures changing or removing one host in a large zone.
 func BenchmarkWith(b *testing.B) {
 	for _, n := range []int{10_000, 100_000} {
 		z := hosts(b, n)[0]

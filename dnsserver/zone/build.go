@@ -53,7 +53,7 @@ func (z *Zone) build(cfg Config) error {
 	return z.replace(byName)
 }
 
-// setSOA makes the SOA's data. A zone without name servers names itself, as RFC 6303 section 3 has it.
+// setSOA builds the data of the SOA record. Without name servers, the origin is the primary server's name (RFC 6303 section 3).
 func (z *Zone) setSOA(cfg Config) (err error) {
 	primary := z.origin
 	if len(cfg.NS) > 0 {
@@ -73,7 +73,7 @@ func (z *Zone) setSOA(cfg Config) (err error) {
 	return nil
 }
 
-// setServers keeps the NS records, and returns the addresses of the name servers within the zone.
+// setServers stores the NS records. It returns address records for the name servers whose names are within the zone.
 func (z *Zone) setServers(cfg Config) (addresses []Record, err error) {
 	for _, ns := range cfg.NS {
 		name, err := AppendName(nil, ns.Name)

@@ -25,10 +25,11 @@ func (z *Zone) With(serial uint32, changes []Change) (*Zone, error) {
 	return &next, nil
 }
 
-// change applies changes to a copy of a zone, which still shares all memory with the original.
+// change applies changes to z, a shallow copy of a zone. It must not modify the memory that z shares with the original.
 func (z *Zone) change(serial uint32, changes []Change) error {
 	z.serial = serial
 	z.soa = bytes.Clone(z.soa)
+	// The serial is the first of the five 32-bit fields that end the SOA data.
 	binary.BigEndian.PutUint32(z.soa[len(z.soa)-20:], serial)
 	byName := make(map[string][]Record, len(changes)+1)
 	for r := range z.Records(z.Origin()) {
@@ -37,7 +38,7 @@ func (z *Zone) change(serial uint32, changes []Change) error {
 		}
 	}
 	for _, change := range changes {
-		rel, err := z.relative(change.Name)
+		rel, err := z.relativeName(change.Name)
 		if err != nil {
 			return err
 		}
@@ -55,7 +56,8 @@ func (z *Zone) change(serial uint32, changes []Change) error {
 	return z.replace(byName)
 }
 
-// replace sets the records of the origin and of other relative names, in a zone that is not published yet.
+// replace replaces the records of the given names. The keys are names in wire format without the origin, so "" is the origin itself.
+// The zone must not be in use yet.
 func (z *Zone) replace(byName map[string][]Record) error {
 	c := changer{Zone: z, pending: make(map[string]node, len(byName)), count: z.names.count}
 	z.order = z.order.clone()
@@ -67,8 +69,8 @@ func (z *Zone) replace(byName map[string][]Record) error {
 		var next node
 		if children := old.children(); len(records) > 0 || children > 0 {
 			var err error
-			if next, err = encode(records, z.ttl, children); err != nil {
-				return fmt.Errorf("%s: %w", z.text([]byte(rel)), err)
+			if next, err = encodeNode(records, z.ttl, children); err != nil {
+				return fmt.Errorf("%s: %w", z.absoluteName([]byte(rel)), err)
 			}
 		}
 		c.put(rel, old, next)
@@ -83,12 +85,12 @@ func (z *Zone) replace(byName map[string][]Record) error {
 	return nil
 }
 
-// changer collects the new nodes of a zone.
+// changer collects the changed nodes for a new version of a zone. A node contains the encoded records of one name.
 type changer struct {
 	*Zone
-	// pending holds the new nodes by relative name. An empty one marks a removal.
+	// pending contains the new nodes by relative name. An empty one marks a removal.
 	pending map[string]node
-	count   int
+	count   int // number of names in the new version, without the origin
 }
 
 func (c *changer) get(rel string) node {
@@ -99,7 +101,8 @@ func (c *changer) get(rel string) node {
 	return n
 }
 
-// put replaces a node and updates its ancestors' child counts, which may add or remove empty non-terminals.
+// put replaces a node and updates its ancestors' child counts, which may add or remove empty non-terminals. For example, adding a.b
+// creates an empty node for b if b does not exist, and removing a.b removes that node again.
 func (c *changer) put(rel string, old, next node) {
 	for {
 		c.pending[rel] = next
@@ -111,14 +114,17 @@ func (c *changer) put(rel string, old, next node) {
 			change = -1
 		}
 		c.count += change
-		if rel = rel[1+int(rel[0]):]; change == 0 || rel == "" || c.partial {
+		rel = rel[1+int(rel[0]):] // Continue with the parent.
+		if change == 0 || rel == "" || c.partial {
 			return
 		}
 		old = c.get(rel)
-		if next = old; old == "" {
-			next = node([]byte{0, 0})
+		next = old
+		if old == "" {
+			next = node([]byte{0, 0}) // No children and no RRsets.
 		}
-		if next = next.withChildren(uint32(int(next.children()) + change)); next.empty() && next.children() == 0 {
+		next = next.withChildren(uint32(int(next.children()) + change))
+		if next.empty() && next.children() == 0 {
 			next = ""
 		}
 	}
@@ -126,18 +132,19 @@ func (c *changer) put(rel string, old, next node) {
 
 // setApex encodes the origin's records, and the shared records of negative and ANY answers.
 func (z *Zone) setApex(records []Record) error {
-	negative := []Record{{Type: TypeSOA, TTL: min(z.ttl, binary.BigEndian.Uint32(z.soa[len(z.soa)-4:])), Data: z.soa}}
+	soaMinimum := binary.BigEndian.Uint32(z.soa[len(z.soa)-4:])
+	negative := []Record{{Type: TypeSOA, TTL: min(z.ttl, soaMinimum), Data: z.soa}}
 	for _, r := range records {
-		if r.Type == TypeRRSIG && setOf(r) == TypeSOA {
+		if r.Type == TypeRRSIG && rrsetType(r) == TypeSOA {
 			negative = append(negative, r)
 		}
 	}
 	if !z.partial {
 		records = slices.Concat(records, z.ns, []Record{{Type: TypeSOA, Data: z.soa}})
 	}
-	apex, errApex := encode(records, z.ttl, 0)
-	soa, errSOA := encode(negative, z.ttl, 0)
-	hinfo, errHINFO := encode([]Record{{Type: TypeHINFO, Data: []byte("\x07RFC8482\x00")}}, z.ttl, 0)
+	apex, errApex := encodeNode(records, z.ttl, 0)
+	soa, errSOA := encodeNode(negative, z.ttl, 0)
+	hinfo, errHINFO := encodeNode([]Record{{Type: TypeHINFO, Data: []byte("\x07RFC8482\x00")}}, z.ttl, 0)
 	if err := cmp.Or(errApex, errSOA, errHINFO); err != nil {
 		return err
 	}
@@ -147,7 +154,7 @@ func (z *Zone) setApex(records []Record) error {
 
 // check validates a record and returns its relative name.
 func (z *Zone) check(r Record) (string, error) {
-	rel, err := z.relative(r.Name)
+	rel, err := z.relativeName(r.Name)
 	if err != nil {
 		return "", err
 	}
@@ -160,8 +167,8 @@ func (z *Zone) check(r Record) (string, error) {
 	return rel, nil
 }
 
-// relative returns the wire form of a name's labels before the origin.
-func (z *Zone) relative(name string) (string, error) {
+// relativeName returns the wire form of a name's labels before the origin.
+func (z *Zone) relativeName(name string) (string, error) {
 	wire, err := AppendName(make([]byte, 0, maxName), name)
 	switch {
 	case err != nil:
@@ -174,5 +181,5 @@ func (z *Zone) relative(name string) (string, error) {
 	return string(wire[:len(wire)-len(z.origin)]), nil
 }
 
-// text returns the absolute presentation form of a relative name.
-func (z *Zone) text(rel []byte) string { return textOf(slices.Concat(rel, z.origin)) }
+// absoluteName returns the absolute presentation form of a relative name.
+func (z *Zone) absoluteName(rel []byte) string { return textOf(slices.Concat(rel, z.origin)) }

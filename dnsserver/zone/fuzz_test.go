@@ -32,7 +32,7 @@ func seeds(t rapid.TB) (messages [][]byte) {
 	return messages
 }
 
-// FuzzParse: no octets crash the parser, which reads what the reference's library reads.
+// FuzzParse checks that Parse never panics, and that it agrees with miekg/dns on the messages that both accept.
 func FuzzParse(f *testing.F) {
 	for _, m := range seeds(f) {
 		f.Add(m)
@@ -41,16 +41,16 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, msg []byte) {
 		verdict := zone.Parse(msg, &q)
 		if again := new(zone.Query); zone.Parse(msg, again) != verdict || again.Code() != q.Code() {
-			t.Fatalf("verdict %d depends on the query before", verdict)
+			t.Fatalf("verdict %d depends on the previous query", verdict)
 		}
 		if verdict == zone.Drop {
 			return
 		}
 		if verdict != zone.Fail && q.Code() != zone.Success {
-			t.Fatalf("verdict %d with code %d", verdict, q.Code())
+			t.Fatalf("verdict %d with code %d, want an error code only with Fail", verdict, q.Code())
 		}
 		if key, _ := zone.Key(msg); (key != "") != (verdict == zone.Ask) {
-			t.Fatalf("verdict %d with key %q", verdict, key)
+			t.Fatalf("verdict %d with key %q, want a key exactly with Ask", verdict, key)
 		}
 		zone.CapTTL(slices.Clone(msg), 1)
 		var m dns.Msg
@@ -61,27 +61,29 @@ func FuzzParse(f *testing.F) {
 		if err != nil || len(m.Question) != 1 || name != strings.ToLower(m.Question[0].Name) || uint16(q.Type()) != m.Question[0].Qtype {
 			t.Fatalf("%s %d, want %v (%v)", name, q.Type(), m.Question, err)
 		}
-		if opt := m.IsEdns0(); (opt != nil) != q.EDNS() || opt != nil && (opt.Do() != q.DO() || q.Size() != max(int(opt.UDPSize()), zone.MinUDP)) {
+		opt := m.IsEdns0()
+		sameOPTFields := opt == nil || (opt.Do() == q.DO() && q.Size() == max(int(opt.UDPSize()), zone.MinUDP))
+		if (opt != nil) != q.EDNS() || !sameOPTFields {
 			t.Fatalf("EDNS %v %v %d, want %v", q.EDNS(), q.DO(), q.Size(), opt)
 		}
 		if q.Signed() != (m.IsTsig() != nil) || q.Opcode() != m.Opcode || q.Len() != len(msg) {
-			t.Fatalf("signed %v, opcode %d", q.Signed(), q.Opcode())
+			t.Fatalf("signed %v, opcode %d, length %d; want them to match %v", q.Signed(), q.Opcode(), q.Len(), &m)
 		}
 	})
 }
 
-// FuzzAnswer: what is answered is well-formed, bounded and belongs to the query; and where a query is one that the
-// reference understands, the answer is the reference's.
+// FuzzAnswer checks that every response is well-formed, respects the size limit and matches its query. Where possible, it also compares
+// the answer with that of the naive reference implementation.
 func FuzzAnswer(f *testing.F) {
 	for i, m := range seeds(f) {
 		f.Add(m, uint16(100*i), i%3 == 0)
 	}
-	cfgs := sample()
+	cfgs := sampleConfigs()
 	ref, plain := newReference(cfgs), sampleSet(f)
 	signed := mustSet(f, presigned(f, cfgs[0]), presigned(f, cfgs[1]))
-	f.Fuzz(func(t *testing.T, msg []byte, most uint16, sign bool) {
+	f.Fuzz(func(t *testing.T, msg []byte, maxSize uint16, sign bool) {
 		var q zone.Query
-		set, r := plain, zone.Reply{Max: max(int(most), 12), Options: make([]byte, most%64)}
+		set, r := plain, zone.Reply{Max: max(int(maxSize), 12), Options: make([]byte, maxSize%64)}
 		if sign {
 			set = signed
 		}
@@ -99,7 +101,7 @@ func FuzzAnswer(f *testing.F) {
 		}
 		answer := out[len("before"):]
 		if (verdict == zone.Drop) != (len(answer) == 0) || len(answer) > r.Max {
-			t.Fatalf("verdict %d with %d octets of %d", verdict, len(answer), r.Max)
+			t.Fatalf("verdict %d with %d octets, want at most %d, and none only for Drop", verdict, len(answer), r.Max)
 		}
 		if verdict == zone.Drop {
 			return
@@ -109,31 +111,31 @@ func FuzzAnswer(f *testing.F) {
 			t.Fatalf("answer does not parse: %v", err)
 		}
 		if !got.Response || answer[0] != msg[0] || answer[1] != msg[1] || got.Truncated != (outcome == zone.Truncated) {
-			t.Fatalf("outcome %d: %v", outcome, got.MsgHdr)
+			t.Fatalf("outcome %d: want QR, the query's ID, and TC only if truncated; got %v", outcome, got.MsgHdr)
 		}
 		var m dns.Msg
 		if outcome == zone.Foreign || outcome == zone.Truncated || m.Unpack(msg) != nil || strings.Contains(m.Question[0].Name, `\`) {
 			return
 		}
 		if sign {
-			return // RRSIG and NSEC are not the reference's.
+			return // The reference does not implement DNSSEC.
 		}
 		want := ref.answer(m.Question[0].Name, m.Question[0].Qtype)
-		if diff := gocmp.Diff(want.Answer, folded(got.Answer)); diff != "" || want.Code != got.Rcode {
+		if diff := gocmp.Diff(want.Answer, normalize(got.Answer)); diff != "" || want.Code != got.Rcode {
 			t.Fatalf("%s: code %d, want %d; answer (-want +got):\n%s", m.Question[0].String(), got.Rcode, want.Code, diff)
 		}
 	})
 }
 
-// FuzzZone: no records crash the builder; what it takes it answers and gives back.
+// FuzzZone checks that Zone.With never panics, and that the records it accepts can be read back and removed.
 func FuzzZone(f *testing.F) {
-	for _, cfg := range sample() {
+	for _, cfg := range sampleConfigs() {
 		for _, r := range cfg.Records {
 			f.Add(r.Name, uint16(r.Type), r.TTL, r.Data, uint8(1))
 		}
 	}
 	f.Add("a.example.test", uint16(zone.TypeNSEC), uint32(0), []byte("\x01b\x00\x00\x01\x40"), uint8(3))
-	base := mustBuild(f, sample()[0])
+	base := mustBuild(f, sampleConfigs()[0])
 	f.Fuzz(func(t *testing.T, name string, typ uint16, ttl uint32, data []byte, times uint8) {
 		change := zone.Change{Name: name}
 		for i := range times {
@@ -143,17 +145,17 @@ func FuzzZone(f *testing.F) {
 		if err != nil {
 			return
 		}
-		held := 0
+		stored := 0
 		for r := range z.Records(name) {
 			if uint16(r.Type) == typ {
-				held++
+				stored++
 			}
 		}
-		if held < len(change.Records) {
-			t.Fatalf("%d records of %d", held, len(change.Records))
+		if stored < len(change.Records) {
+			t.Fatalf("%d records stored, want at least %d", stored, len(change.Records))
 		}
 		if gone, err := z.With(9, []zone.Change{{Name: name}}); err != nil || gone.Len() > z.Len() {
-			t.Fatalf("%d names of %d: %v", gone.Len(), z.Len(), err)
+			t.Fatalf("%d names after the removal, want at most %d: %v", gone.Len(), z.Len(), err)
 		}
 	})
 }

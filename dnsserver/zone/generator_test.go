@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// generator draws zones from few labels, so that names meet.
+// generator draws random zones and queries for property tests. It uses few labels, so that names often collide or nest.
 type generator struct {
 	origins []string
 	name    *rapid.Generator[string]
@@ -36,8 +36,8 @@ func newGenerator(t *rapid.T) *generator {
 	return g
 }
 
-// asked draws a name to ask for, sometimes the parent of one or one outside.
-func (g *generator) asked(t *rapid.T) string {
+// queryName draws a name to query. It sometimes drops the first label, which can give a name outside all zones.
+func (g *generator) queryName(t *rapid.T) string {
 	name := g.name.Draw(t, "ask")
 	if rapid.Bool().Draw(t, "parent") {
 		_, name, _ = strings.Cut(name, ".")
@@ -55,7 +55,8 @@ func (g *generator) typ(t *rapid.T) uint16 {
 // record draws a record of a name.
 func (g *generator) record(t *rapid.T, name string) zone.Record {
 	text := rapid.StringMatching("[a-z=]{0,9}")
-	switch rapid.SampledFrom([]zone.Type{zone.TypeA, zone.TypeA, zone.TypePTR, zone.TypeCNAME, zone.TypeSRV, zone.TypeTXT, zone.TypeSSHFP, zone.TypeCAA}).Draw(t, "kind") {
+	kinds := []zone.Type{zone.TypeA, zone.TypeA, zone.TypePTR, zone.TypeCNAME, zone.TypeSRV, zone.TypeTXT, zone.TypeSSHFP, zone.TypeCAA}
+	switch rapid.SampledFrom(kinds).Draw(t, "kind") {
 	case zone.TypePTR:
 		return named(name, zone.TypePTR, g.name.Draw(t, "target"))
 	case zone.TypeCNAME:
@@ -72,27 +73,30 @@ func (g *generator) record(t *rapid.T, name string) zone.Record {
 	return zone.Address(name, g.address.Draw(t, "address"))
 }
 
-// records draws what one name may have.
-func (g *generator) records(t *rapid.T, name string, most int) (records []zone.Record) {
-	for range rapid.IntRange(0, most).Draw(t, "records") {
-		if r := g.record(t, name); fits(records, r) {
+// records draws up to limit records that can coexist at one name.
+func (g *generator) records(t *rapid.T, name string, limit int) (records []zone.Record) {
+	for range rapid.IntRange(0, limit).Draw(t, "records") {
+		if r := g.record(t, name); canCoexist(records, r) {
 			records = append(records, r)
 		}
 	}
 	return records
 }
 
-// fits reports whether a record may stand beside others of its name.
-func fits(records []zone.Record, r zone.Record) bool {
+// canCoexist reports whether r can be added to a name's records. A CNAME must be the only record, and there can be only one PTR.
+func canCoexist(records []zone.Record, r zone.Record) bool {
 	has := func(typ zone.Type) bool {
 		return slices.ContainsFunc(records, func(r zone.Record) bool { return r.Type == typ })
 	}
-	return !has(zone.TypeCNAME) && (r.Type != zone.TypePTR || !has(zone.TypePTR)) && (r.Type != zone.TypeCNAME || len(records) == 0)
+	secondPTR := r.Type == zone.TypePTR && has(zone.TypePTR)
+	cnameWithOthers := r.Type == zone.TypeCNAME && len(records) > 0
+	return !has(zone.TypeCNAME) && !secondPTR && !cnameWithOthers
 }
 
 // config draws a zone.
 func (g *generator) config(t *rapid.T, origin string) zone.Config {
 	cfg := zone.Config{Origin: origin, Serial: rapid.Uint32().Draw(t, "serial"), TTL: 30}
+	// Placeholder records prevent CNAMEs at the origin and at the name servers' names.
 	owners := map[string][]zone.Record{dns.CanonicalName(origin): {zone.Text(origin, "here")}}
 	for range rapid.IntRange(1, 3).Draw(t, "servers") {
 		ns := zone.NameServer{Name: g.name.Draw(t, "server"), Addresses: rapid.SliceOfN(g.address, 0, 2).Draw(t, "addresses")}
@@ -105,7 +109,7 @@ func (g *generator) config(t *rapid.T, origin string) zone.Config {
 			continue
 		}
 		for _, r := range g.records(t, name, 3) {
-			if owner := dns.CanonicalName(name); fits(owners[owner], r) {
+			if owner := dns.CanonicalName(name); canCoexist(owners[owner], r) {
 				owners[owner] = append(owners[owner], r)
 				cfg.Records = append(cfg.Records, r)
 			}

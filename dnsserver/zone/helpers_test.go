@@ -44,7 +44,8 @@ func service(name string, priority, weight, port uint16, target string) zone.Rec
 	return r
 }
 
-func sample() []zone.Config {
+// sampleConfigs returns the configurations of the forward zone example.test and of a matching reverse zone.
+func sampleConfigs() []zone.Config {
 	addr := netip.MustParseAddr
 	ns := []zone.NameServer{{Name: "ns-a.example.test", Addresses: []netip.Addr{addr("10.0.0.1"), addr("fd00::1")}}}
 	return []zone.Config{
@@ -75,13 +76,13 @@ func sample() []zone.Config {
 
 func sampleSet(t rapid.TB) *zone.Set {
 	var zones []*zone.Zone
-	for _, cfg := range sample() {
+	for _, cfg := range sampleConfigs() {
 		zones = append(zones, mustBuild(t, cfg))
 	}
 	return mustSet(t, zones...)
 }
 
-// respond answers a message as a server would, with TCP's or UDP's bounds.
+// respond answers a message as a server would, with the size limit of TCP or UDP.
 func respond(dst, query []byte, s *zone.Set, tcp bool) ([]byte, zone.Verdict, zone.Outcome) {
 	var queries [1]zone.Query
 	var verdicts [1]zone.Verdict
@@ -106,7 +107,7 @@ func respond(dst, query []byte, s *zone.Set, tcp bool) ([]byte, zone.Verdict, zo
 	return answer, verdict, outcome
 }
 
-// ask packs a question, has the set answer it and unpacks the answer.
+// ask returns the set's response to m, or nil if the message is dropped.
 func ask(t rapid.TB, s *zone.Set, m *dns.Msg, tcp bool) *dns.Msg {
 	t.Helper()
 	answer, verdict, _ := respond(nil, pack(t, m), s, tcp)

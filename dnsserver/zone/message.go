@@ -89,7 +89,7 @@ const MaxUDP = 1232
 // MaxMessage is the largest DNS message, in octets.
 const MaxMessage = 65535
 
-// Reply holds the size limit and EDNS options for an answer.
+// Reply contains the size limit and EDNS options for an answer.
 type Reply struct {
 	// Max is the answer's size limit in octets. To fit, parts are dropped in this order: optional records, records (setting TC),
 	// options, OPT, the question.
@@ -105,24 +105,24 @@ const (
 	additionalCount = 10
 )
 
-// count adds n to the header's counter at offset off.
-func count(msg []byte, off, n int) {
+// addToCount adds n to the header's counter at offset off.
+func addToCount(msg []byte, off, n int) {
 	binary.BigEndian.PutUint16(msg[off:], binary.BigEndian.Uint16(msg[off:])+uint16(n))
 }
 
-// begin appends the header and, where one was read and there is room, the question.
-func (q *Query) begin(dst []byte, code Rcode, flags byte, limit int) []byte {
+// appendHeader appends the response header. It also appends the question, if the query had a valid one and it fits within limit.
+func (q *Query) appendHeader(dst []byte, code Rcode, flags byte, limit int) []byte {
 	flags |= flagQR | q.msg[2]&(maskOpcode|flagRD)
 	dst = append(dst, q.msg[0], q.msg[1], flags, byte(code&0xf), 0, 0, 0, 0, 0, 0, 0, 0)
 	if q.end > 0 && int(q.end) <= limit {
-		dst[len(dst)-headerSize+5] = 1
+		dst[len(dst)-headerSize+5] = 1 // QDCOUNT
 		dst = append(dst, q.msg[headerSize:q.end]...)
 	}
 	return dst
 }
 
-// finish appends an OPT record to the message at dst[start:], if the query had one and it fits.
-func (q *Query) finish(dst []byte, start int, code Rcode, r *Reply) []byte {
+// appendOPT appends an OPT record to the message at dst[start:], if the query had one and it fits.
+func (q *Query) appendOPT(dst []byte, start int, code Rcode, r *Reply) []byte {
 	room := r.Max - (len(dst) - start)
 	if !q.edns || int(q.end) > r.Max || room < optSize {
 		return dst
@@ -131,7 +131,7 @@ func (q *Query) finish(dst []byte, start int, code Rcode, r *Reply) []byte {
 	if room < optSize+len(options) {
 		options = nil
 	}
-	dst[start+11]++
+	dst[start+11]++ // ARCOUNT
 	var do byte
 	if q.do {
 		do = ednsDO >> 8
@@ -146,7 +146,9 @@ func WithOptions(msg, options []byte) []byte {
 		return msg
 	}
 	opt := msg[len(msg)-optSize:]
-	if opt[0] != 0 || opt[1] != 0 || opt[2] != byte(typeOPT) || opt[9] != 0 || opt[10] != 0 {
+	isOPT := opt[0] == 0 && opt[1] == 0 && opt[2] == byte(typeOPT) // The root name, then the type.
+	isEmpty := opt[9] == 0 && opt[10] == 0
+	if !isOPT || !isEmpty {
 		return msg
 	}
 	msg = append(msg[:len(msg):len(msg)], options...)
@@ -154,17 +156,17 @@ func WithOptions(msg, options []byte) []byte {
 	return msg
 }
 
-// Refuse appends an answer with a code and no records. It appends nothing for a message with the verdict Drop.
+// Refuse appends a response with any given code and no records to dst. It appends nothing if [Parse] returned [Drop].
 func (q *Query) Refuse(dst []byte, code Rcode, r *Reply) []byte {
 	if len(q.msg) < headerSize {
 		return dst
 	}
 	start := len(dst)
-	return q.finish(q.begin(dst, code, 0, r.Max), start, code, r)
+	return q.appendOPT(q.appendHeader(dst, code, 0, r.Max), start, code, r)
 }
 
-// Failure appends an answer to msg that holds nothing but the code; it appends nothing where msg is not a query.
-// Malformed queries and unknown opcodes get their own code instead.
+// Failure parses the query msg and appends a response with the given code and no records to dst. If [Parse] returns [Fail], as for a
+// malformed query or an unknown opcode, the code from [Query.Code] is used instead. If msg is not a query, nothing is appended.
 func Failure(dst, msg []byte, code Rcode) []byte {
 	var q Query
 	switch Parse(msg, &q) {
@@ -197,11 +199,11 @@ func Key(msg []byte) (key string, question int) {
 	if Parse(msg, &q) != Ask {
 		return "", 0
 	}
-	last := msg[3] & flagCD
+	flags := msg[3] & flagCD
 	for i, is := range [...]bool{q.edns, q.do, q.compact} {
 		if is {
-			last |= 1 << i
+			flags |= 1 << i
 		}
 	}
-	return string(append(append(q.Name(), msg[q.end-questionTail:q.end]...), last)), int(q.end) - headerSize
+	return string(append(append(q.Name(), msg[q.end-questionTail:q.end]...), flags)), int(q.end) - headerSize
 }

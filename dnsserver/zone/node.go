@@ -16,11 +16,12 @@ const maxAnswer = MaxMessage - headerSize - maxName - questionTail - optSize
 // MaxAddresses is how many addresses of one family a name can have: as many as fit one message.
 const MaxAddresses = maxAnswer / 28
 
-// fixed is the size of a record without its data, whose owner is a compression pointer (RFC 1035 section 4.1.4).
-const fixed = 12
+// recordHeaderSize is the size of an encoded record without its data, given that its owner is a compression pointer (RFC 1035 section 4.1.4).
+const recordHeaderSize = 12
 
-// A node encodes a name's data: the number of its direct children (a varint; not counted at the apex), the number of RRsets, and the RRsets
-// in order of type. A node without RRsets is an empty non-terminal.
+// A node contains all records of one name, pre-encoded so that they can be copied into a response. It consists of the number of names
+// directly below it (a varint, always 0 at the apex), the number of RRsets (one byte), and the RRsets in order of type. A node without
+// RRsets is an empty non-terminal.
 type node string
 
 // sets returns where the RRsets begin, and their number.
@@ -66,12 +67,18 @@ func (n node) find(typ Type) rrset {
 	return ""
 }
 
-// An rrset is a header followed by records and signatures, encoded as in an answer with the question's name as owner. The header holds the
-// type, the records' count and total size, the size of one record if they may be rotated (else 0), and the signatures' count and total
-// size. The string may extend past the RRset.
+// An rrset is a header followed by records and their signatures, in wire format with the question's name as their owner. The string may
+// extend past the end of the RRset. The header's fields are, by offset:
+//
+//	0  type
+//	2  number of records
+//	4  total size of the records
+//	6  stride: the size of one record if the records may be rotated, else 0
+//	7  number of signatures
+//	8  total size of the signatures
 type rrset string
 
-const rrsetSize = 10
+const rrsetHeaderSize = 10
 
 func (s rrset) u16(off int) int { return int(s[off])<<8 | int(s[off+1]) }
 func (s rrset) typ() Type       { return Type(s.u16(0)) }
@@ -80,10 +87,10 @@ func (s rrset) size() int       { return s.u16(4) }
 func (s rrset) stride() int     { return int(s[6]) }
 func (s rrset) sigCount() int   { return int(s[7]) }
 func (s rrset) sigSize() int    { return s.u16(8) }
-func (s rrset) len() int        { return rrsetSize + s.size() + s.sigSize() }
+func (s rrset) len() int        { return rrsetHeaderSize + s.size() + s.sigSize() }
 
-func (s rrset) records() string    { return string(s[rrsetSize : rrsetSize+s.size()]) }
-func (s rrset) signatures() string { return string(s[rrsetSize+s.size() : s.len()]) }
+func (s rrset) records() string    { return string(s[rrsetHeaderSize : rrsetHeaderSize+s.size()]) }
+func (s rrset) signatures() string { return string(s[rrsetHeaderSize+s.size() : s.len()]) }
 
 // dataSize returns the RDLENGTH of an encoded record.
 func dataSize(record string) int { return int(record[10])<<8 | int(record[11]) }
@@ -92,24 +99,25 @@ func ttlOf(record string) uint32 {
 	return uint32(record[6])<<24 | uint32(record[7])<<16 | uint32(record[8])<<8 | uint32(record[9])
 }
 
-// encode returns the node for a name's records, which must have passed check. It reorders them. ttl is the zone's.
-func encode(records []Record, ttl, children uint32) (node, error) {
+// encodeNode returns the node for one name's records, which must have passed Record.check. It reorders the slice. ttl is the zone's default
+// TTL.
+func encodeNode(records []Record, ttl, children uint32) (node, error) {
 	slices.SortStableFunc(records, compareRecords)
 	records = slices.CompactFunc(records, func(a, b Record) bool { return compareRecords(a, b) == 0 })
-	if err := checkTogether(records); err != nil {
+	if err := checkConflicts(records); err != nil {
 		return "", err
 	}
 	dst := append(binary.AppendUvarint(make([]byte, 0, 128), uint64(children)), 0)
-	sets := len(dst) - 1
+	setCountOffset := len(dst) - 1
 	for len(records) > 0 {
 		n := 1
-		for n < len(records) && setOf(records[n]) == setOf(records[0]) {
+		for n < len(records) && rrsetType(records[n]) == rrsetType(records[0]) {
 			n++
 		}
-		if dst[sets] == math.MaxUint8 {
+		if dst[setCountOffset] == math.MaxUint8 {
 			return "", errors.New("more than 255 types")
 		}
-		dst[sets]++
+		dst[setCountOffset]++
 		var err error
 		if dst, err = appendSet(dst, records[:n], ttl); err != nil {
 			return "", err
@@ -119,8 +127,8 @@ func encode(records []Record, ttl, children uint32) (node, error) {
 	return node(dst), nil
 }
 
-// setOf returns the type of the RRset that a record belongs to or, if it is a signature, covers.
-func setOf(r Record) Type {
+// rrsetType returns the type of the RRset that a record belongs to or, if it is a signature, covers.
+func rrsetType(r Record) Type {
 	if r.Type == TypeRRSIG {
 		return Type(binary.BigEndian.Uint16(r.Data))
 	}
@@ -129,19 +137,20 @@ func setOf(r Record) Type {
 
 // compareRecords sorts by RRset and data, with each RRset's signatures last.
 func compareRecords(a, b Record) int {
-	signs := func(r Record) Type { return r.Type ^ setOf(r) }
-	return cmp.Or(cmp.Compare(setOf(a), setOf(b)), cmp.Compare(signs(a), signs(b)), bytes.Compare(a.Data, b.Data))
+	// The XOR is 0 for an ordinary record and non-zero for its signature.
+	signatureRank := func(r Record) Type { return r.Type ^ rrsetType(r) }
+	return cmp.Or(cmp.Compare(rrsetType(a), rrsetType(b)), cmp.Compare(signatureRank(a), signatureRank(b)), bytes.Compare(a.Data, b.Data))
 }
 
 // appendSet appends a sorted RRset with its signatures. They all get its smallest TTL (RFC 2181 section 5.2).
 func appendSet(dst []byte, records []Record, zoneTTL uint32) ([]byte, error) {
-	typ, ttl := setOf(records[0]), uint32(math.MaxUint32)
+	typ, ttl := rrsetType(records[0]), uint32(math.MaxUint32)
 	var count, size, sigCount, sigSize, stride int
 	for _, r := range records {
 		if r.Type == TypeRRSIG {
-			sigCount, sigSize = sigCount+1, sigSize+fixed+len(r.Data)
+			sigCount, sigSize = sigCount+1, sigSize+recordHeaderSize+len(r.Data)
 		} else {
-			count, size = count+1, size+fixed+len(r.Data)
+			count, size = count+1, size+recordHeaderSize+len(r.Data)
 			ttl = min(ttl, cmp.Or(r.TTL, zoneTTL))
 		}
 	}
@@ -166,8 +175,8 @@ func appendSet(dst []byte, records []Record, zoneTTL uint32) ([]byte, error) {
 	return dst, nil
 }
 
-// checkTogether rejects records that cannot coexist at one name. They must be distinct.
-func checkTogether(records []Record) error {
+// checkConflicts rejects records that cannot coexist at one name. They must be distinct.
+func checkConflicts(records []Record) error {
 	pointers, aliases, others := 0, 0, 0
 	for _, r := range records {
 		switch r.Type {

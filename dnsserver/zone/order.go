@@ -7,8 +7,9 @@ import (
 	"github.com/google/btree"
 )
 
-// order is the names with data in canonical order (RFC 4034 section 6.1), as sort keys, in a tree whose nodes versions share. The
-// origin, whose key is empty, is not in it.
+// order lists the names that have records in DNSSEC canonical order (RFC 4034 section 6.1), to find a name's neighbours in the NSEC
+// chain. It stores sort keys (see appendSortKey) in a copy-on-write B-tree that versions of a zone share. The origin, whose key is
+// empty, is not stored.
 type order struct{ keys *btree.BTreeG[[]byte] }
 
 // clone returns an order that may be changed while o is read or cloned.
@@ -20,7 +21,7 @@ func (o order) clone() order {
 	return order{shallow.Clone()}
 }
 
-// set records whether a relative name has data.
+// set adds or removes a name. rel is in wire format, without the origin.
 func (o order) set(rel string, present bool) {
 	if key := appendSortKey(make([]byte, 0, len(rel)), []byte(rel)); present {
 		o.keys.ReplaceOrInsert(key)
@@ -29,7 +30,7 @@ func (o order) set(rel string, present bool) {
 	}
 }
 
-// pivots are buffers for the keys that are searched for. The tree would move those of its callers to the heap.
+// pivots pools buffers for search keys. Passing the caller's key to the B-tree would make it escape to the heap.
 var pivots = sync.Pool{New: func() any { return new([maxName + 2]byte) }}
 
 // before returns the last key that is less than the given one; empty if there is none.
@@ -54,8 +55,10 @@ func (o order) after(key []byte) (found []byte) {
 	return found
 }
 
-// appendSortKey appends a key whose byte order is the canonical order of relative names: the labels in reverse, each followed by a zero
-// octet. A zero octet within a label becomes 1; no zone has names with either. The key is as long as the name.
+// appendSortKey appends a key whose byte order is the canonical order of relative names. It consists of the labels in reverse, each
+// followed by a zero byte: "www.eu" becomes "eu\x00www\x00". The key is as long as the name in wire format.
+//
+// A zero byte within a label becomes 1. That cannot cause a collision, because the names in a zone contain neither byte.
 func appendSortKey(dst, rel []byte) []byte {
 	var starts [maxName / 2]uint8
 	n := 0

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// withCookie gives a question a cookie of so many octets, and further options behind it.
+// withCookie adds a cookie option of size bytes to m, followed by the further options.
 func withCookie(m *dns.Msg, size int, further ...dns.EDNS0) *dns.Msg {
 	m.SetEdns0(1232, false)
 	data := bytes.Repeat([]byte{7}, size)
@@ -33,11 +33,11 @@ func TestParse(t *testing.T) {
 	}{
 		{"plain", plain(), zone.Ask, zone.Success},
 		{"cookie of the client", withCookie(plain(), 8), zone.Ask, zone.Success},
-		{"cookie of both", withCookie(plain(), 24), zone.Ask, zone.Success},
+		{"client and server cookie", withCookie(plain(), 24), zone.Ask, zone.Success},
 		{"longest cookie", withCookie(plain(), 40), zone.Ask, zone.Success},
 		{"empty cookie", withCookie(plain(), 0), zone.Fail, zone.FormatError},
 		{"short cookie", withCookie(plain(), 7), zone.Fail, zone.FormatError},
-		{"cookie between", withCookie(plain(), 9), zone.Fail, zone.FormatError},
+		{"short server cookie", withCookie(plain(), 9), zone.Fail, zone.FormatError},
 		{"too long cookie", withCookie(plain(), 41), zone.Fail, zone.FormatError},
 		{"nothing but a cookie", withCookie(new(dns.Msg), 8), zone.Fail, zone.Success},
 		{"nothing", new(dns.Msg), zone.Fail, zone.FormatError},
@@ -46,7 +46,7 @@ func TestParse(t *testing.T) {
 			m.SetTsig("key.", dns.HmacSHA256, 300, 0)
 			m.Extra = append(m.Extra, &dns.OPT{Hdr: dns.RR_Header{Name: ".", Rrtype: dns.TypeOPT}})
 		}), zone.Fail, zone.FormatError},
-		{"signed of version 1", edit(func(m *dns.Msg) {
+		{"signed with EDNS version 1", edit(func(m *dns.Msg) {
 			m.SetEdns0(1232, false)
 			m.IsEdns0().SetVersion(1)
 			m.SetTsig("key.", dns.HmacSHA256, 300, 0)
@@ -68,7 +68,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestAccessors: what is said of one query says nothing of the next.
+// The accessors return what Parse read, and a reused Query keeps nothing from the previous message.
 func TestAccessors(t *testing.T) {
 	type accessors struct {
 		Name                               string
@@ -86,10 +86,14 @@ func TestAccessors(t *testing.T) {
 	full := withCookie(question("zK.Example.test", dns.TypeAAAA), 16, &dns.EDNS0_NSID{Code: dns.EDNS0NSID})
 	full.IsEdns0().SetUDPSize(4096)
 	full.IsEdns0().SetDo()
-	full.IsEdns0().Hdr.Ttl |= 0x4000
+	full.IsEdns0().Hdr.Ttl |= 0x4000 // Compact Answers OK
 	full.SetTsig("key.", dns.HmacSHA256, 300, 0)
 	msg := pack(t, full)
-	want := accessors{"\x02zk\x07example\x04test\x00", zone.TypeAAAA, true, true, true, true, true, 4096, 0, 16, len(msg), 0}
+	want := accessors{
+		Name: "\x02zk\x07example\x04test\x00", Type: zone.TypeAAAA,
+		EDNS: true, DO: true, Compact: true, NSID: true, Signed: true,
+		Size: 4096, Cookie: 16, Length: len(msg),
+	}
 	if diff := cmp.Diff(want, parsed(msg)); diff != "" {
 		t.Error(diff)
 	}
@@ -99,7 +103,7 @@ func TestAccessors(t *testing.T) {
 	}
 }
 
-// TestReply: an answer never exceeds its bound; its options come where there is room.
+// A response never exceeds Reply.Max, and is complete, including its EDNS options, whenever it fits.
 func TestReply(t *testing.T) {
 	s := sampleSet(t)
 	m := question("zk.example.test", dns.TypeA)
@@ -107,22 +111,25 @@ func TestReply(t *testing.T) {
 	query := pack(t, m)
 	option := []byte{0xff, 0xf0, 0, 2, 1, 2}
 	var q zone.Query
-	for most := 12; most < 200; most++ {
+	for limit := 12; limit < 200; limit++ {
 		zone.Parse(query, &q)
 		for _, tt := range []struct {
-			name   string
-			answer []byte
-			whole  int
+			name     string
+			answer   []byte
+			fullSize int
 		}{
-			{"code", q.Refuse(nil, zone.BadCookie, &zone.Reply{Max: most, Options: option}), 12 + 21 + 11 + 6},
-			{"answer", first(s.Answer(nil, &q, &zone.Reply{Max: most, Options: option})), 12 + 21 + 2*16 + 11 + 6},
+			// The sizes are: header 12, question 21, each A record 16, OPT record 11, option 6.
+			{"code", q.Refuse(nil, zone.BadCookie, &zone.Reply{Max: limit, Options: option}), 12 + 21 + 11 + 6},
+			{"answer", first(s.Answer(nil, &q, &zone.Reply{Max: limit, Options: option})), 12 + 21 + 2*16 + 11 + 6},
 		} {
 			var r dns.Msg
-			if err := r.Unpack(tt.answer); err != nil || len(tt.answer) > most {
-				t.Fatalf("%s of %d octets, most %d: %v", tt.name, len(tt.answer), most, err)
+			if err := r.Unpack(tt.answer); err != nil || len(tt.answer) > limit {
+				t.Fatalf("%s of %d octets, limit %d: %v", tt.name, len(tt.answer), limit, err)
 			}
-			if whole := len(tt.answer) == tt.whole; whole != (most >= tt.whole) || whole != (r.IsEdns0() != nil && len(r.IsEdns0().Option) == 1 && !r.Truncated) {
-				t.Fatalf("%s of %d octets, most %d: %v", tt.name, len(tt.answer), most, &r)
+			fits := limit >= tt.fullSize
+			complete := r.IsEdns0() != nil && len(r.IsEdns0().Option) == 1 && !r.Truncated
+			if (len(tt.answer) == tt.fullSize) != fits || complete != fits {
+				t.Fatalf("%s of %d octets, limit %d: want complete = %t, got %v", tt.name, len(tt.answer), limit, fits, &r)
 			}
 		}
 	}
@@ -130,11 +137,11 @@ func TestReply(t *testing.T) {
 
 func first(answer []byte, _ zone.Outcome) []byte { return answer }
 
-// TestOneTTL: the records of one name and type have the smallest TTL, and so have their signatures.
+// All records of an RRset, and its signatures, get the smallest TTL in the set.
 func TestOneTTL(t *testing.T) {
-	cfg := sample()[0]
+	cfg := sampleConfigs()[0]
 	cfg.Mode = zone.Presigned
-	sig := signature("t.example.test", zone.TypeTXT, "example.test")
+	sig := fakeSignature("t.example.test", zone.TypeTXT, "example.test")
 	sig.TTL = 99
 	for i, ttl := range []uint32{20, 10, 0} {
 		r := zone.Text("t.example.test", string(rune('a'+i)))
@@ -147,10 +154,10 @@ func TestOneTTL(t *testing.T) {
 	for r := range z.Records("T.example.test") {
 		n++
 		if r.TTL != 10 {
-			t.Errorf("type %d: TTL %d", r.Type, r.TTL)
+			t.Errorf("type %d: TTL %d, want 10", r.Type, r.TTL)
 		}
 	}
 	if n != 4 {
-		t.Errorf("%d records", n)
+		t.Errorf("%d records, want 4", n)
 	}
 }

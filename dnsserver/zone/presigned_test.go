@@ -13,16 +13,16 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// canonical compares names as RFC 4034 section 6.1 says: label by label from the right.
-func canonical(a, b string) int {
+// compareCanonical compares names as RFC 4034 section 6.1 says: label by label from the right.
+func compareCanonical(a, b string) int {
 	x, y := dns.SplitDomainName(a), dns.SplitDomainName(b)
 	slices.Reverse(x)
 	slices.Reverse(y)
 	return slices.Compare(x, y)
 }
 
-// signature makes a record with the form of an RRSIG.
-func signature(name string, covered zone.Type, origin string) zone.Record {
+// fakeSignature returns a well-formed RRSIG record with an all-zero signature.
+func fakeSignature(name string, covered zone.Type, origin string) zone.Record {
 	data := binary.BigEndian.AppendUint16(nil, uint16(covered))
 	data = append(data, 13, byte(dns.CountLabel(dns.Fqdn(name))))
 	data = append(data, make([]byte, 14)...)
@@ -30,13 +30,13 @@ func signature(name string, covered zone.Type, origin string) zone.Record {
 	return zone.Record{Name: name, Type: zone.TypeRRSIG, Data: append(data, make([]byte, 64)...)}
 }
 
-// signed returns the changes that give an unsigned zone signatures of no worth and a chain of NSEC records.
-func signed(z *zone.Zone) []zone.Change {
+// fakeSigningChanges returns the changes that add fake signatures and an NSEC chain to an unsigned zone.
+func fakeSigningChanges(z *zone.Zone) []zone.Change {
 	owners := map[string][]zone.Record{}
 	for r := range z.All() {
 		owners[r.Name] = append(owners[r.Name], r)
 	}
-	names := slices.SortedFunc(maps.Keys(owners), canonical)
+	names := slices.SortedFunc(maps.Keys(owners), compareCanonical)
 	var changes []zone.Change
 	for i, name := range names {
 		change := zone.Change{Name: name}
@@ -50,7 +50,7 @@ func signed(z *zone.Zone) []zone.Change {
 		next := named(name, zone.TypePTR, names[(i+1)%len(names)])
 		change.Records = append(change.Records, zone.Record{Name: name, Type: zone.TypeNSEC, TTL: 10, Data: append(next.Data, 0, 1, 0x40)})
 		for typ := range types {
-			change.Records = append(change.Records, signature(name, typ, z.Origin()))
+			change.Records = append(change.Records, fakeSignature(name, typ, z.Origin()))
 		}
 		changes = append(changes, change)
 	}
@@ -61,15 +61,15 @@ func presigned(t rapid.TB, cfg zone.Config) *zone.Zone {
 	t.Helper()
 	cfg.Mode = zone.Presigned
 	z := mustBuild(t, cfg)
-	z, err := z.With(cfg.Serial, signed(z))
+	z, err := z.With(cfg.Serial, fakeSigningChanges(z))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return z
 }
 
-// TestPresigned: answers of signed zones hold the signatures of all that they hold, and their denials prove what they
-// say; without DO they are those of an unsigned zone.
+// With the DNSSEC OK bit, every RRset in a response has a signature, and negative answers have the right NSEC records. Without the bit,
+// the responses are the same as those of an unsigned zone.
 func TestPresigned(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g := newGenerator(t)
@@ -78,8 +78,8 @@ func TestPresigned(t *testing.T) {
 		z := presigned(t, cfg)
 		ref, s := newReference([]zone.Config{cfg}), mustSet(t, z)
 		for range 20 {
-			m := question(g.asked(t), g.typ(t))
-			compare(t, ref, s, m)
+			m := question(g.queryName(t), g.typ(t))
+			assertMatchesReference(t, ref, s, m)
 			want := ref.answer(m.Question[0].Name, m.Question[0].Qtype)
 			m.SetEdns0(4096, true)
 			r := ask(t, s, m, true)
@@ -115,7 +115,7 @@ func assertSigned(t rapid.TB, section []dns.RR) {
 		}
 	}
 	if !maps.Equal(sets, sigs) {
-		t.Fatalf("sets %v, signatures %v", sets, sigs)
+		t.Fatalf("sets %v, signatures %v; want a signature for each set and no others", sets, sigs)
 	}
 }
 
@@ -144,7 +144,7 @@ func assertDenial(t rapid.TB, z *zone.Zone, m, r *dns.Msg) {
 	covers := func(name string) bool {
 		return slices.ContainsFunc(nsecs, func(n *dns.NSEC) bool {
 			last := dns.CanonicalName(n.NextDomain) == z.Origin()
-			return canonical(dns.CanonicalName(n.Hdr.Name), name) < 0 && (last || canonical(name, dns.CanonicalName(n.NextDomain)) < 0)
+			return compareCanonical(dns.CanonicalName(n.Hdr.Name), name) < 0 && (last || compareCanonical(name, dns.CanonicalName(n.NextDomain)) < 0)
 		})
 	}
 	matches := slices.ContainsFunc(nsecs, func(n *dns.NSEC) bool { return dns.CanonicalName(n.Hdr.Name) == name })
@@ -166,9 +166,9 @@ func assertDenial(t rapid.TB, z *zone.Zone, m, r *dns.Msg) {
 	}
 }
 
-// TestNeighbours compares with the whole list, sorted naively.
+// TestNeighbours checks Neighbours against a sorted list of all names.
 func TestNeighbours(t *testing.T) {
-	cfg := sample()[0]
+	cfg := sampleConfigs()[0]
 	cfg.Mode = zone.Presigned
 	for _, name := range []string{"a", "b.a", "z.a", "a-", "a-b.a", "yljkjljk.a", "z", "zabc.a.z", "b.z", "0", "aa.b.z"} {
 		cfg.Records = append(cfg.Records, zone.Text(name+".example.test", "x"))
@@ -178,7 +178,7 @@ func TestNeighbours(t *testing.T) {
 	for r := range z.All() {
 		names = append(names, r.Name)
 	}
-	slices.SortFunc(names, canonical)
+	slices.SortFunc(names, compareCanonical)
 	names = slices.Compact(names)
 	for i, name := range names {
 		before, after := z.Neighbours(name)
@@ -190,14 +190,14 @@ func TestNeighbours(t *testing.T) {
 		}
 	}
 	before, after := z.Neighbours("in.the.example.test")
-	if canonical(before, "in.the.example.test.") >= 0 || after != "deep.in.the.example.test." {
-		t.Errorf("neighbours of an empty name: %s, %s", before, after)
+	if compareCanonical(before, "in.the.example.test.") >= 0 || after != "deep.in.the.example.test." {
+		t.Errorf("neighbours of an empty non-terminal: %s, %s; want an earlier name and its child", before, after)
 	}
 }
 
-// TestWildcardDenial: names around the wildcard that there might be.
+// The NSEC record that denies a wildcard is correct even if the zone has names that sort just before and after "*".
 func TestWildcardDenial(t *testing.T) {
-	cfg := sample()[0]
+	cfg := sampleConfigs()[0]
 	for _, name := range []string{"!", "*a", "+", "0", "!.zk-1", "*a.zk-1"} {
 		cfg.Records = append(cfg.Records, zone.Text(name+".example.test", "x"))
 	}
@@ -210,44 +210,43 @@ func TestWildcardDenial(t *testing.T) {
 	}
 }
 
-// TestOddQuestions: names that no zone can hold are covered all the same.
+// Queries for names that a zone cannot contain still get NXDOMAIN with NSEC records.
 func TestOddQuestions(t *testing.T) {
-	z := presigned(t, sample()[0])
+	z := presigned(t, sampleConfigs()[0])
 	s := mustSet(t, z)
 	for _, name := range []string{`\000.example.test.`, `\001\000zk.example.test.`, `zk-1\000.example.test.`, `\255.example.test.`, `a\.b.zk.example.test.`, `*.example.test.`} {
 		m := question(name, dns.TypeA)
 		m.SetEdns0(4096, true)
 		r := ask(t, s, m, true)
-		proofs := 0
+		nsecs := 0
 		for _, rr := range r.Ns {
 			if rr.Header().Rrtype == dns.TypeNSEC {
-				proofs++
+				nsecs++
 			}
 		}
-		if r.Rcode != dns.RcodeNameError || proofs == 0 {
-			t.Errorf("%s: code %d, %d proofs", name, r.Rcode, proofs)
+		if r.Rcode != dns.RcodeNameError || nsecs == 0 {
+			t.Errorf("%s: code %d, %d NSEC records; want NXDOMAIN with at least one", name, r.Rcode, nsecs)
 		}
 	}
 }
 
-// TestOnline: a zone that signs online leaves to others what is to be signed, and nothing else.
+// An online-signed zone answers a query itself unless the query requests signatures.
 func TestOnline(t *testing.T) {
-	cfgs := sample()
+	cfgs := sampleConfigs()
 	cfgs[0].Mode = zone.Online
 	s := mustSet(t, mustBuild(t, cfgs[0]), mustBuild(t, cfgs[1]))
 	m := question("zk-1.example.test", dns.TypeA)
 	if _, _, outcome := respond(nil, pack(t, m), s, false); outcome != zone.Positive {
-		t.Errorf("outcome %d without DO", outcome)
+		t.Errorf("outcome %d without DO, want Positive", outcome)
 	}
 	m.SetEdns0(1232, true)
 	if _, _, outcome := respond(nil, pack(t, m), s, false); outcome != zone.Sign {
-		t.Errorf("outcome %d with DO", outcome)
+		t.Errorf("outcome %d with DO, want Sign", outcome)
 	}
 }
 
-// TestSignedDoesNotAllocate: denial and signatures included.
 func TestSignedDoesNotAllocate(t *testing.T) {
-	s := mustSet(t, presigned(t, sample()[0]))
+	s := mustSet(t, presigned(t, sampleConfigs()[0]))
 	for _, name := range []string{"zk.example.test", "none.example.test", "store.example.test", "lost.example.test", "in.the.example.test", "_zk._tcp.zk.example.test"} {
 		m := question(name, dns.TypeSRV)
 		m.SetEdns0(1232, true)

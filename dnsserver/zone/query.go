@@ -6,7 +6,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 )
 
-// Query is a parsed query. It aliases its message, and may be reused.
+// Query is a query parsed by [Parse]. It refers to the message's bytes without copying them. It can be reused for another message.
 type Query struct {
 	msg    []byte
 	cookie []byte
@@ -25,21 +25,21 @@ type Query struct {
 	name [maxName]byte
 }
 
-// Verdict says what a message is.
+// Verdict is the result of [Parse]. It says how a message must be handled.
 type Verdict uint8
 
 const (
-	// Drop: not a query; it gets no answer.
+	// Drop means that the message is not a query and gets no response.
 	Drop Verdict = iota
-	// Fail: a query that is answered with nothing but [Query.Code].
+	// Fail means that the query gets a response with [Query.Code] and no records.
 	Fail
-	// Ask: a well-formed question, to be looked up.
+	// Ask means that the message is an ordinary, well-formed query. Pass it to [Set.Answer].
 	Ask
-	// Special: a well-formed transfer, NOTIFY or message with a TSIG record.
+	// Special means that the message is a well-formed transfer request, NOTIFY or TSIG-signed message.
 	Special
 )
 
-// Parse reads a query into q, whose former content does not matter. It does not allocate.
+// Parse parses msg into q, overwriting its previous contents. It does not allocate.
 func Parse(msg []byte, q *Query) Verdict {
 	*q = Query{}
 	if len(msg) < headerSize || len(msg) > MaxMessage || msg[2]&flagQR != 0 {
@@ -48,9 +48,17 @@ func Parse(msg []byte, q *Query) Verdict {
 	q.msg = msg
 	opcode := q.Opcode()
 	questions := binary.BigEndian.Uint16(msg[4:])
-	// There is at most one question (RFC 9619). An error has the question and an OPT record if they were read (RFC 6891 section 7).
 	known := opcode == OpcodeQuery || opcode == OpcodeNotify
-	wellFormed := (questions == 0 && known || questions == 1 && q.parseQuestion()) && q.parseRecords()
+	// There is at most one question (RFC 9619). It is parsed even for an unknown opcode, because an error response includes the
+	// question and an OPT record if they could be read (RFC 6891 section 7).
+	var wellFormed bool
+	switch questions {
+	case 0:
+		wellFormed = known && q.parseRecords()
+	case 1:
+		wellFormed = q.parseQuestion() && q.parseRecords()
+	}
+	onlyCookie := questions == 0 && opcode == OpcodeQuery && q.cookie != nil
 	switch {
 	case !known:
 		q.cookie = nil
@@ -58,8 +66,8 @@ func Parse(msg []byte, q *Query) Verdict {
 	case !wellFormed:
 		q.cookie = nil
 		return q.fail(FormatError)
-	case questions == 0 && opcode == OpcodeQuery && q.cookie != nil && q.version == 0 && !q.signed:
-		return q.fail(Success) // RFC 7873 section 5.4: a question for nothing but a cookie.
+	case onlyCookie && q.version == 0 && !q.signed:
+		return q.fail(Success) // The client only requests a server cookie (RFC 7873 section 5.4).
 	case questions == 0:
 		return q.fail(FormatError)
 	case q.signed:
@@ -83,7 +91,7 @@ func (q *Query) parseQuestion() bool {
 	if !ok || off+questionTail > len(q.msg) {
 		return false
 	}
-	// Label lengths are below 'A', and stay unchanged.
+	// The whole name can be lower-cased, because its length bytes are less than 'A'.
 	for i, c := range q.msg[headerSize:off] {
 		q.name[i] = lower(c)
 	}
@@ -101,14 +109,16 @@ func (q *Query) parseRecords() bool {
 			q.signed = r.Additional && r.Last
 			return q.signed
 		case typeOPT:
-			return !q.edns && r.Additional && q.msg[r.Start] == 0 && q.parseOPT(q.msg[r.Fields:r.End])
+			// There can be only one OPT record, in the additional section and with the root as its owner.
+			allowed := !q.edns && r.Additional && q.msg[r.Start] == 0
+			return allowed && q.parseOPT(q.msg[r.Fields:r.End])
 		}
 		return true
 	})
 	return ok && end == len(q.msg)
 }
 
-// parseOPT reads an OPT record (RFC 6891 section 6.1.2) from its type on.
+// parseOPT parses an OPT record (RFC 6891 section 6.1.2) without its owner name, and reports whether it is well-formed.
 func (q *Query) parseOPT(record []byte) bool {
 	q.edns = true
 	q.size = binary.BigEndian.Uint16(record[2:])
@@ -127,7 +137,8 @@ func (q *Query) parseOPT(record []byte) bool {
 		case OptionNSID:
 			q.nsid = true
 		case OptionCookie:
-			// RFC 7873 section 5.2: 8 octets of the client and 0 or 8 to 32 of the server; the first option counts.
+			// An 8-octet client cookie may be followed by a server cookie of 8 to 32 octets. Only the first option is used (RFC 7873
+			// section 5.2).
 			if size != 8 && (size < 16 || size > 40) {
 				return false
 			}
@@ -140,7 +151,7 @@ func (q *Query) parseOPT(record []byte) bool {
 	return true
 }
 
-// Code returns the code that a query with the verdict Fail is answered with.
+// Code returns the response code for a query for which [Parse] returned [Fail].
 func (q *Query) Code() Rcode { return q.code }
 
 // Name returns the question's name in wire form and lower case. It is valid until the next Parse.
@@ -158,7 +169,7 @@ func (q *Query) Len() int { return len(q.msg) }
 // EDNS reports whether the query has an OPT record.
 func (q *Query) EDNS() bool { return q.edns }
 
-// DO reports whether signatures are asked for (RFC 3225).
+// DO reports whether the DNSSEC OK bit is set, which requests signatures (RFC 3225).
 func (q *Query) DO() bool { return q.do }
 
 // Compact reports whether the sender understands compact denial (RFC 9824 section 5.1).

@@ -15,13 +15,15 @@ type Record struct {
 	// Name is absolute, in any case; a final dot is optional. Escapes are not supported.
 	Name string
 	Type Type
-	// TTL in seconds, at most 2^31-1 (RFC 2181 section 8). Zero means the zone's. An RRset and its signatures get its smallest TTL.
+	// TTL is in seconds, at most 2^31-1 (RFC 2181 section 8). Zero means the zone's default. All records of an RRset, and its
+	// signatures, are served with the smallest TTL in the set.
 	TTL uint32
 	// Data is the rdata in wire form; names in it are uncompressed and in lower case.
 	Data []byte
 }
 
-// Address makes an A or AAAA record. Mapped addresses count as IPv4. A zone refuses the record of an invalid address.
+// Address returns an A or AAAA record. IPv4-mapped addresses give A records. If addr is invalid, [Build] and [Zone.With] reject the
+// record.
 func Address(name string, addr netip.Addr) Record {
 	addr = addr.Unmap().WithZone("")
 	typ := TypeA
@@ -31,7 +33,7 @@ func Address(name string, addr netip.Addr) Record {
 	return Record{Name: name, Type: typ, Data: addr.AsSlice()}
 }
 
-// Named makes a record whose data is an absolute name: PTR, NS, CNAME.
+// Named returns a record whose data is the absolute name target, such as a PTR, NS or CNAME record.
 func Named(name string, typ Type, target string) (Record, error) {
 	data, err := AppendName(nil, target)
 	return Record{Name: name, Type: typ, Data: data}, err
@@ -47,7 +49,7 @@ func Service(name string, priority, weight, port uint16, target string) (Record,
 	return Record{Name: name, Type: TypeSRV, Data: data}, err
 }
 
-// Text makes a TXT record. A string of more than 255 octets becomes several; no string at all becomes an empty one.
+// Text returns a TXT record. Strings longer than 255 octets are split. Without any texts, the record contains one empty string.
 func Text(name string, texts ...string) Record {
 	var data []byte
 	for _, text := range texts {
@@ -77,7 +79,8 @@ func CAA(name string, flags uint8, tag, value string) Record {
 	return Record{Name: name, Type: TypeCAA, Data: append(append([]byte{flags, byte(len(tag))}, tag...), value...)}
 }
 
-// check refuses data that is not of the record's type, and types that a zone cannot hold. Types without a rule are opaque.
+// check returns an error if the record's data is malformed for its type, a zone cannot contain the type, or the TTL is too large. The
+// data of types not listed here is treated as opaque.
 func (r Record) check() error {
 	ok := len(r.Data) <= math.MaxUint16
 	switch r.Type {
@@ -94,7 +97,7 @@ func (r Record) check() error {
 	case TypeRRSIG:
 		ok = ok && len(r.Data) > 18
 	}
-	meta := r.Type == 0 || r.Type == typeOPT || r.Type >= 128 && r.Type <= 255 // Query types and meta-types (RFC 6895 section 3.1).
+	meta := r.Type == 0 || r.Type == typeOPT || (r.Type >= 128 && r.Type <= 255) // Query types and meta-types (RFC 6895 section 3.1).
 	switch {
 	case meta, r.Type == TypeSOA, r.Type == TypeDNAME:
 		return fmt.Errorf("type %d is not for records", r.Type)

@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// reference answers by walking a list of records: what RFC 1034 section 4.3.2, RFC 2308 and RFC 6604 say, written naively.
+// reference is a deliberately naive implementation of RFC 1034 section 4.3.2, RFC 2308 and RFC 6604, which answers by scanning a list
+// of records. Tests compare the real answers with its answers.
 type reference struct {
 	origins []string
 	records map[string][]dns.RR
@@ -43,19 +44,19 @@ func newReference(configs []zone.Config) *reference {
 			text("%s %d IN NS %s", origin, cfg.TTL, dns.Fqdn(ns.Name))
 			for _, a := range ns.Addresses {
 				if dns.IsSubDomain(origin, dns.CanonicalName(ns.Name)) {
-					add(parsed(zone.Address(ns.Name, a), cfg.TTL))
+					add(toRR(zone.Address(ns.Name, a), cfg.TTL))
 				}
 			}
 		}
 		for _, r := range cfg.Records {
-			add(parsed(r, cfg.TTL))
+			add(toRR(r, cfg.TTL))
 		}
 	}
 	return ref
 }
 
-// parsed is a record as the reference's library reads it from the wire.
-func parsed(r zone.Record, ttl uint32) dns.RR {
+// toRR converts a record to the representation of miekg/dns. ttl is the default TTL.
+func toRR(r zone.Record, ttl uint32) dns.RR {
 	wire := make([]byte, 255)
 	end, err := dns.PackDomainName(dns.CanonicalName(r.Name), wire, 0, nil, false)
 	if err != nil {
@@ -74,7 +75,7 @@ func parsed(r zone.Record, ttl uint32) dns.RR {
 	return rr
 }
 
-// originOf returns the longest origin that a name lies in, or nothing.
+// originOf returns the longest origin that contains name, or "".
 func (ref *reference) originOf(name string) (origin string) {
 	for _, o := range ref.origins {
 		if dns.IsSubDomain(o, name) && len(o) > len(origin) {
@@ -116,7 +117,7 @@ func (ref *reference) answer(name string, typ uint16) expected {
 	for {
 		origin := ref.originOf(name)
 		if origin == "" || seen[name] {
-			return expected{dns.RcodeSuccess, folded(chain), []string{}, []string{}}
+			return expected{dns.RcodeSuccess, normalize(chain), []string{}, []string{}}
 		}
 		seen[name] = true
 		found, exists, data := ref.find(origin, name, typ)
@@ -124,7 +125,7 @@ func (ref *reference) answer(name string, typ uint16) expected {
 			return expected{dns.RcodeSuccess, []string{name + ` 30 in hinfo "rfc8482" ""`}, []string{}, []string{}}
 		}
 		if len(found) > 0 {
-			return expected{dns.RcodeSuccess, folded(append(chain, found...)), []string{}, folded(ref.extra(found))}
+			return expected{dns.RcodeSuccess, normalize(append(chain, found...)), []string{}, normalize(ref.extra(found))}
 		}
 		if alias, _, _ := ref.find(origin, name, dns.TypeCNAME); len(alias) == 1 {
 			chain, name = append(chain, alias[0]), dns.CanonicalName(alias[0].(*dns.CNAME).Target)
@@ -136,11 +137,11 @@ func (ref *reference) answer(name string, typ uint16) expected {
 		if !exists {
 			code = dns.RcodeNameError
 		}
-		return expected{code, folded(chain), folded([]dns.RR{soa}), []string{}}
+		return expected{code, normalize(chain), normalize([]dns.RR{soa}), []string{}}
 	}
 }
 
-// extra is the addresses of what SRV and NS records name, once each.
+// extra returns the additional section: the addresses of each distinct SRV or NS target.
 func (ref *reference) extra(found []dns.RR) (extra []dns.RR) {
 	seen := map[string]bool{}
 	for _, rr := range found {
@@ -164,7 +165,8 @@ func (ref *reference) extra(found []dns.RR) (extra []dns.RR) {
 	return extra
 }
 
-func folded(rrs []dns.RR) []string {
+// normalize returns the records other than OPT as sorted, lower-case text.
+func normalize(rrs []dns.RR) []string {
 	out := []string{}
 	for _, rr := range rrs {
 		if rr.Header().Rrtype != dns.TypeOPT {
@@ -175,10 +177,10 @@ func folded(rrs []dns.RR) []string {
 	return out
 }
 
-func compare(t rapid.TB, ref *reference, s *zone.Set, m *dns.Msg) {
+func assertMatchesReference(t rapid.TB, ref *reference, s *zone.Set, m *dns.Msg) {
 	t.Helper()
 	r := ask(t, s, m, true)
-	got := expected{r.Rcode, folded(r.Answer), folded(r.Ns), folded(r.Extra)}
+	got := expected{r.Rcode, normalize(r.Answer), normalize(r.Ns), normalize(r.Extra)}
 	if diff := gocmp.Diff(ref.answer(m.Question[0].Name, m.Question[0].Qtype), got); diff != "" {
 		t.Fatalf("%s (-want +got):\n%s", m.Question[0].String(), diff)
 	}
@@ -198,9 +200,9 @@ func TestAgainstReference(t *testing.T) {
 		}
 		ref, s := newReference(configs), mustSet(t, zones...)
 		for range 30 {
-			m := question(g.asked(t), g.typ(t))
+			m := question(g.queryName(t), g.typ(t))
 			m.Id = rapid.Uint16().Draw(t, "id")
-			compare(t, ref, s, m)
+			assertMatchesReference(t, ref, s, m)
 		}
 	})
 }

@@ -26,9 +26,11 @@ func reverse(addr netip.Addr, bits int) string {
 	return name[start:]
 }
 
-// ReverseZones returns the origins, with final dot, of the reverse zones that together hold a prefix: on octet boundaries
-// for IPv4 and nibble boundaries for IPv6. A prefix between two boundaries takes several zones at the longer one; a
-// prefix longer than 24 bits of IPv4 (124 of IPv6) shares the zone of that length with its neighbours.
+// ReverseZones returns the origins, with a trailing dot, of the reverse zones that cover a prefix. Zones end on octet boundaries for
+// IPv4 and on nibble boundaries for IPv6.
+//
+// A prefix between two boundaries needs several zones: 10.0.0.0/23 gives 0.0.10.in-addr.arpa. and 1.0.10.in-addr.arpa. A prefix longer
+// than /24 (/124 for IPv6) gets the enclosing zone of that length, which it shares with its neighbours.
 func ReverseZones(prefix netip.Prefix) []string {
 	prefix = prefix.Masked()
 	step, longest := 8, 24
@@ -42,7 +44,7 @@ func ReverseZones(prefix netip.Prefix) []string {
 	var zones []string
 	for addr := prefix.Addr(); ; {
 		zones = append(zones, reverse(addr, bits))
-		next, ok := advance(addr, bits)
+		next, ok := nextPrefix(addr, bits)
 		if !ok || !prefix.Contains(next) {
 			return zones
 		}
@@ -50,8 +52,8 @@ func ReverseZones(prefix netip.Prefix) []string {
 	}
 }
 
-// advance adds 1 at the last of the first bits of an address; ok is false when it wraps.
-func advance(addr netip.Addr, bits int) (next netip.Addr, ok bool) {
+// nextPrefix returns the corresponding address in the next prefix of length bits: 10.0.0.0 and 24 give 10.0.1.0. ok is false on overflow.
+func nextPrefix(addr netip.Addr, bits int) (next netip.Addr, ok bool) {
 	octets := addr.AsSlice()
 	carry := 1 << ((8 - bits%8) % 8)
 	for i := (bits - 1) / 8; i >= 0 && carry != 0; i-- {

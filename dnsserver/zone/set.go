@@ -10,7 +10,7 @@ type Set struct {
 	sizes [maxName/64 + 1]uint64
 }
 
-// NewSet makes a set. Origins must differ; one may lie within another and then answers for its names.
+// NewSet returns a set of the zones, whose origins must be distinct. Zones may be nested, in which case the most specific zone answers.
 func NewSet(zones []*Zone) (*Set, error) {
 	s := &Set{zones: zones, origins: make(map[string]*Zone, len(zones))}
 	for _, z := range zones {
@@ -31,7 +31,7 @@ func (s *Set) Zones() []*Zone {
 	return s.zones
 }
 
-// Zone returns the zone that answers for the question of a query: the one with the longest origin. Nil if there is none.
+// Zone returns the most specific zone that contains the queried name, or nil if there is none or the query's class is not IN.
 func (s *Set) Zone(q *Query) *Zone {
 	if q.class != classIN {
 		return nil
@@ -40,8 +40,8 @@ func (s *Set) Zone(q *Query) *Zone {
 	return z
 }
 
-// Covers reports whether the question of a query lies in a zone of the set, whether or not its name exists.
-// Anything that is not a well-formed question does not.
+// Covers reports whether the name that msg queries is within a zone of the set, whether or not the name exists. It returns false if msg
+// is not an ordinary, well-formed query.
 func (s *Set) Covers(msg []byte) bool {
 	var q Query
 	return Parse(msg, &q) == Ask && s.Zone(&q) != nil

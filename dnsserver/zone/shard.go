@@ -7,15 +7,20 @@ import (
 	"slices"
 )
 
-// A shard is the names of one hash range in one block of memory without pointers: their number (2 octets), the low octet
-// of each name's hash, the offset of each entry (4 octets), and the entries: length of the name, name, node. So a lookup
-// touches the head and the entry, and a change copies a dozen names. The empty shard has no names.
+// A shard is one bucket of a directory. It stores its names and their nodes (encoded records) in one block of memory without pointers,
+// so a lookup touches only the header and one entry, and a change copies only about a dozen names. The empty string is a shard without
+// names. With n names, the layout is:
+//
+//	2 bytes     n
+//	n bytes     the low byte of each name's hash
+//	4*n bytes   the offset of each entry
+//	n entries   the name's length (1 byte), the name, its node
 type shard string
 
-// meanMost and meanLeast bound the mean number of names per shard. Beyond them, the directory is resized.
+// The directory is resized when the mean number of names per shard leaves this range.
 const (
-	meanMost  = 16
-	meanLeast = 4
+	maxLoad = 16
+	minLoad = 4
 )
 
 func (s shard) len() int {
@@ -66,7 +71,8 @@ const pageSize = 64
 
 type page [pageSize]shard
 
-// A directory finds shards by the top bits of a name's hash. Its pages are shared by versions and never change.
+// A directory is a copy-on-write hash table from the names of a zone, relative to its origin, to their nodes. The top bits of a name's
+// hash select its shard. Pages are immutable, so versions of a zone can share them.
 type directory struct {
 	seed  maphash.Seed
 	pages []*page
@@ -75,7 +81,7 @@ type directory struct {
 }
 
 func newDirectory(seed maphash.Seed, count int) directory {
-	d := directory{seed: seed, bits: bits.Len(uint(max(count-1, 0) / meanMost)), count: count}
+	d := directory{seed: seed, bits: bits.Len(uint(max(count-1, 0) / maxLoad)), count: count}
 	d.pages = make([]*page, (1<<d.bits+pageSize-1)/pageSize)
 	for i := range d.pages {
 		d.pages[i] = new(page)
@@ -113,15 +119,17 @@ func (d *directory) find(rel []byte) (node, bool) {
 	return "", false
 }
 
-// with returns the directory with changed nodes, of which empty ones remove their names, and count names in all. It shares what they
-// do not touch, unless it needs another number of shards.
+// with returns a copy of d with the changed nodes. An empty node removes its name. count is the resulting number of names. The copy
+// shares all unchanged pages and shards with d, unless it has to be resized.
 func (d *directory) with(changed map[string]node, count int) directory {
 	next := directory{seed: d.seed, bits: d.bits, count: count, pages: slices.Clone(d.pages)}
-	resize := count > meanMost<<d.bits || d.bits > 0 && count < meanLeast<<d.bits
+	tooFull := count > maxLoad<<d.bits
+	tooSparse := d.bits > 0 && count < minLoad<<d.bits
+	resize := tooFull || tooSparse
 	if resize {
 		next = newDirectory(d.seed, count)
 	}
-	// shards holds the entries of each shard that is written anew.
+	// shards collects the entries of each shard that must be rebuilt.
 	shards := map[int][]entry{}
 	add := func(rel string, n node) {
 		hash := maphash.String(d.seed, rel)
@@ -144,6 +152,7 @@ func (d *directory) with(changed map[string]node, count int) directory {
 		d.all(keep)
 	}
 	for i := range shards {
+		// Copy a shared page before its first change.
 		if p := i / pageSize; !resize && next.pages[p] == d.pages[p] {
 			next.pages[p] = new(*d.pages[p])
 		}

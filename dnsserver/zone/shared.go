@@ -5,8 +5,9 @@ import (
 	"net/netip"
 )
 
-// MaxShared is the maximum number of machines behind a shared name. The ready machines with the lowest ranks are chosen, so all
-// servers pick the same ones and the choice is stable as other machines come and go.
+// MaxShared is the maximum number of machines behind a shared name, a DNS name that resolves to several machines, such as a pool's
+// name. The ready machines with the lowest [Rank] are chosen, so all servers pick the same machines and the choice is stable as other
+// machines come and go.
 const MaxShared = 24
 
 // Rank orders the machines that share a name pseudo-randomly; ties are broken by name. All servers must agree on it, so it must
@@ -25,20 +26,22 @@ func Rank(machine string) uint64 {
 // first [MaxShared] machines it takes as many addresses per family as fit in 512 octets, which every resolver accepts (RFC 1035
 // section 4.2.1), together with the question and an OPT record with a cookie.
 func Shared(name string, machines iter.Seq[[]netip.Addr]) []Record {
-	const cookie, address, address6 = 28, fixed + 4, fixed + 16
-	room := MinUDP - headerSize - (len(name) + 2 + questionTail) - optSize - cookie
-	four, six, left := min(room/address, MaxShared), min(room/address6, MaxShared), MaxShared
+	const cookieOptionSize, aSize, aaaaSize = 28, recordHeaderSize + 4, recordHeaderSize + 16
+	room := MinUDP - headerSize - (len(name) + 2 + questionTail) - optSize - cookieOptionSize
+	v4Left := min(room/aSize, MaxShared)
+	v6Left := min(room/aaaaSize, MaxShared)
+	machinesLeft := MaxShared
 	var records []Record
 	for addrs := range machines {
-		if left--; left < 0 {
+		if machinesLeft--; machinesLeft < 0 {
 			break
 		}
 		for _, addr := range addrs {
-			family := &six
+			left := &v6Left
 			if addr.Unmap().Is4() {
-				family = &four
+				left = &v4Left
 			}
-			if *family--; *family >= 0 {
+			if *left--; *left >= 0 {
 				records = append(records, Address(name, addr))
 			}
 		}

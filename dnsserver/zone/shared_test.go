@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// TestRank: what servers and machines of all versions agree on.
+// TestRank pins the hash values, because servers and machines of all versions must compute the same ranks.
 func TestRank(t *testing.T) {
 	for machine, want := range map[string]uint64{"": 0xf52a15e9a9b5e89b, "web-1": 0xf576b188329f7edd, "web-2": 0x81e7362e94882ea} {
 		if got := zone.Rank(machine); got != want {
@@ -19,6 +19,8 @@ func TestRank(t *testing.T) {
 	}
 }
 
+// Shared uses only the first MaxShared machines, and only as many addresses per family as fit in 512 bytes. A longer name leaves less
+// room. One machine in this test has no addresses.
 func TestShared(t *testing.T) {
 	machines := func(yield func([]netip.Addr) bool) {
 		for i := range 40 {
@@ -32,8 +34,8 @@ func TestShared(t *testing.T) {
 		}
 	}
 	for _, tt := range []struct {
-		name      string
-		four, six int
+		name           string
+		wantV4, wantV6 int
 	}{
 		{"web.example.test", zone.MaxShared - 1, 15},
 		{strings.Repeat("a", 63) + ".example.test", 23, 13},
@@ -44,19 +46,20 @@ func TestShared(t *testing.T) {
 			addr, _ := netip.AddrFromSlice(r.Data)
 			got = append(got, addr)
 		}
-		four := len(slices.DeleteFunc(slices.Clone(got), netip.Addr.Is6))
-		if four != tt.four || len(got)-four != tt.six {
-			t.Errorf("%s has %d and %d addresses, want %d and %d", tt.name, four, len(got)-four, tt.four, tt.six)
+		gotV4 := len(slices.DeleteFunc(slices.Clone(got), netip.Addr.Is6))
+		if gotV4 != tt.wantV4 || len(got)-gotV4 != tt.wantV6 {
+			t.Errorf("%s has %d and %d addresses, want %d and %d", tt.name, gotV4, len(got)-gotV4, tt.wantV4, tt.wantV6)
 		}
 		if got[0] != netip.MustParseAddr("10.0.0.0") || slices.Contains(got, netip.MustParseAddr("10.0.0.24")) {
-			t.Errorf("%s has %v", tt.name, got)
+			t.Errorf("%s has %v, want only the first 24 machines, starting with 10.0.0.0", tt.name, got)
 		}
 	}
 }
 
-// TestKey: queries that are answered in different ways have different keys.
+// The cache key depends on the flags that change the answer, but not on the query's ID, letter case or UDP size.
 func TestKey(t *testing.T) {
 	keys := map[string]int{}
+	// The bits of i select the flags CD (1), DO (2) and CO (4), and an OPT record without flags (8).
 	for i := range 1 << 4 {
 		m := question("a.example.test", 1)
 		m.CheckingDisabled = i&1 != 0
@@ -71,11 +74,11 @@ func TestKey(t *testing.T) {
 		m.Id++
 		m.Question[0].Name = "A.example.test."
 		if again, _ := zone.Key(pack(t, m)); again != key || size != len("a.example.test")+2+4 {
-			t.Errorf("keys %q and %q, a question of %d octets", key, again, size)
+			t.Errorf("keys %q and %q, a question of %d octets; want equal keys and 20", key, again, size)
 		}
 	}
-	// No OPT record or one with any of two flags, and CD or not.
+	// CD is set or clear, and there is either no OPT record or one of the four combinations of DO and CO.
 	if len(keys) != 2*5 {
-		t.Errorf("%d keys", len(keys))
+		t.Errorf("%d keys, want 10", len(keys))
 	}
 }

@@ -17,17 +17,17 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// contents is all records of a zone, sorted.
-func contents(records iter.Seq[zone.Record]) []zone.Record {
+// sortedRecords returns the records sorted by name, type and data.
+func sortedRecords(records iter.Seq[zone.Record]) []zone.Record {
 	return slices.SortedFunc(records, func(a, b zone.Record) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.Type, b.Type), bytes.Compare(a.Data, b.Data))
 	})
 }
 
-// assertSame compares a zone with one that was built at once.
+// assertSame checks that two zones have the same records and properties.
 func assertSame(t rapid.TB, want, got *zone.Zone) {
 	t.Helper()
-	if diff := gocmp.Diff(contents(want.All()), contents(got.All())); diff != "" {
+	if diff := gocmp.Diff(sortedRecords(want.All()), sortedRecords(got.All())); diff != "" {
 		t.Fatalf("records (-want +got):\n%s", diff)
 	}
 	if want.Len() != got.Len() || want.Serial() != got.Serial() || want.Mode() != got.Mode() || want.Origin() != got.Origin() {
@@ -35,13 +35,13 @@ func assertSame(t rapid.TB, want, got *zone.Zone) {
 	}
 	for first := range got.All() {
 		if first.Type != zone.TypeSOA {
-			t.Fatalf("the first record is of type %d", first.Type)
+			t.Fatalf("the first record is of type %d, want SOA", first.Type)
 		}
 		break
 	}
 }
 
-// model is what a zone is to have, by name.
+// model contains the expected records of a zone, by name.
 type model map[string][]zone.Record
 
 func (m model) config(origin string, serial uint32, mode zone.Signing) zone.Config {
@@ -52,8 +52,7 @@ func (m model) config(origin string, serial uint32, mode zone.Signing) zone.Conf
 	return cfg
 }
 
-// TestWithIsBuild: a zone after any changes is the one that is built of what they leave, in records, names and answers;
-// and the one before is as it was.
+// A zone derived by With has the same records, names and answers as a zone built from scratch. The previous version stays unchanged.
 func TestWithIsBuild(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g := newGenerator(t)
@@ -66,7 +65,7 @@ func TestWithIsBuild(t *testing.T) {
 		}
 		z := mustBuild(t, m.config("z.test", 0, mode))
 		for serial := range uint32(rapid.IntRange(1, 6).Draw(t, "versions")) {
-			before, last := contents(z.All()), z
+			before, last := sortedRecords(z.All()), z
 			var changes []zone.Change
 			for range rapid.IntRange(0, 5).Draw(t, "changes") {
 				name := g.name.Draw(t, "name")
@@ -86,17 +85,17 @@ func TestWithIsBuild(t *testing.T) {
 			assertSame(t, want, next)
 			ref, s := newReference([]zone.Config{cfg}), mustSet(t, next)
 			for range 5 {
-				compare(t, ref, s, question(g.asked(t), g.typ(t)))
+				assertMatchesReference(t, ref, s, question(g.queryName(t), g.typ(t)))
 			}
 			for range 3 {
 				name := g.name.Draw(t, "neighbour")
 				assertNeighbours(t, want, next, name)
-				if diff := gocmp.Diff(contents(want.Records(name)), contents(next.Records(name))); diff != "" {
+				if diff := gocmp.Diff(sortedRecords(want.Records(name)), sortedRecords(next.Records(name))); diff != "" {
 					t.Fatalf("%s (-want +got):\n%s", name, diff)
 				}
 			}
-			if diff := gocmp.Diff(before, contents(last.All())); diff != "" {
-				t.Fatalf("the zone before changed (-want +got):\n%s", diff)
+			if diff := gocmp.Diff(before, sortedRecords(last.All())); diff != "" {
+				t.Fatalf("the previous version changed (-want +got):\n%s", diff)
 			}
 			z = next
 		}
@@ -111,8 +110,7 @@ func assertNeighbours(t rapid.TB, want, got *zone.Zone, name string) {
 	}
 }
 
-// TestWithGrowsAndShrinks goes from nothing to thousands of names and back, so that directories, shards and the order are
-// divided and put together.
+// TestWithGrowsAndShrinks grows a zone to thousands of names and empties it again, so that its hash table and B-tree grow and shrink.
 func TestWithGrowsAndShrinks(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	m := model{}
@@ -167,8 +165,8 @@ func TestWithGrowsAndShrinks(t *testing.T) {
 	check()
 }
 
-// TestBuiltParents: names that exist for what is below them go with the last of it, also where they were built.
-func TestBuiltParents(t *testing.T) {
+// An empty non-terminal that Build created disappears when With removes the last name below it.
+func TestEmptyNonTerminalsAreRemoved(t *testing.T) {
 	m := model{}
 	for _, name := range []string{"a.p.z.test", "b.p.z.test", "c.q.p.z.test"} {
 		m[name] = []zone.Record{zone.Text(name)}
@@ -186,14 +184,14 @@ func TestBuiltParents(t *testing.T) {
 }
 
 func TestWithRefuses(t *testing.T) {
-	z := mustBuild(t, sample()[0])
+	z := mustBuild(t, sampleConfigs()[0])
 	tests := []struct {
 		name   string
 		change zone.Change
 		want   string
 	}{
 		{"outside", zone.Change{Name: "a.other.test"}, "not within"},
-		{"another's", zone.Change{Name: "a.example.test", Records: []zone.Record{zone.Text("b.example.test")}}, "not of the name"},
+		{"wrong owner", zone.Change{Name: "a.example.test", Records: []zone.Record{zone.Text("b.example.test")}}, "not of the name"},
 		{"two pointers", zone.Change{Name: "a.example.test", Records: []zone.Record{
 			named("a.example.test", zone.TypePTR, "x."), named("a.example.test", zone.TypePTR, "y."),
 		}}, "second PTR"},
@@ -211,9 +209,9 @@ func TestWithRefuses(t *testing.T) {
 	}
 }
 
-// TestSerial: the SOA in answers, positive and negative, follows.
+// The serial passed to With appears in the SOA record of both positive and negative answers.
 func TestSerial(t *testing.T) {
-	z, err := mustBuild(t, sample()[0]).With(4_000_000_000, nil)
+	z, err := mustBuild(t, sampleConfigs()[0]).With(4_000_000_000, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +219,7 @@ func TestSerial(t *testing.T) {
 	for _, name := range []string{"example.test", "none.example.test"} {
 		r := ask(t, s, question(name, dns.TypeSOA), false)
 		if soa := append(r.Answer, r.Ns...)[0].(*dns.SOA); soa.Serial != 4_000_000_000 {
-			t.Errorf("%s: serial %d", name, soa.Serial)
+			t.Errorf("%s: serial %d, want 4000000000", name, soa.Serial)
 		}
 	}
 }

@@ -11,50 +11,51 @@ type Signing uint8
 const (
 	// Unsigned zones have no signatures.
 	Unsigned Signing = iota
-	// Presigned zones hold their signatures and NSEC records, which are added to answers where they are asked for.
+	// Presigned zones store their signatures and NSEC records, which are added to an answer if the query requests them.
 	Presigned
-	// Online zones are signed answer by answer, by another package: see [Sign].
+	// Online zones are signed at query time by package dnssec. See [Sign].
 	Online
 )
 
-// Config is what a zone is built from.
+// Config is the input of [Build].
 type Config struct {
 	// Origin is the zone's name; a final dot is optional.
 	Origin string
-	// Serial of the SOA.
+	// Serial is the serial number of the SOA record.
 	Serial uint32
-	// TTL of all records in seconds, at most 2^31-1 (RFC 2181 section 8).
+	// TTL is the default TTL of the records in seconds, at most 2^31-1 (RFC 2181 section 8).
 	TTL uint32
-	// NegativeTTL is how long resolvers may cache a negative answer, in seconds. Zero means the smaller of TTL and 10, because names appear
-	// whenever machines do.
+	// NegativeTTL is how long resolvers may cache a negative answer, in seconds. Zero means the smaller of TTL and 10, so that the name
+	// of a new machine resolves quickly.
 	NegativeTTL uint32
 	// NS are the zone's name servers; the first is the SOA's primary. At least one, unless Partial.
 	NS []NameServer
-	// Records of the zone, in any order, without the apex' SOA and NS. Equal ones count once.
+	// Records are the zone's records in any order, without the SOA and NS records of the apex. Duplicates are ignored.
 	Records []Record
-	// Partial marks a zone that holds only the address and PTR records of some of its names. Other questions, including those for the SOA
-	// and NS, are Foreign instead of negative.
+	// Partial marks a zone that has only the address and PTR records of some names in its domain. Other queries, including those for
+	// SOA and NS, have the outcome [Foreign] instead of a negative answer, so that the caller can forward them.
 	Partial bool
 	// Mode selects how the zone is signed. The zero value is Unsigned.
 	Mode Signing
 }
 
-// NameServer is a name server with its addresses, which become records where its name is within the zone.
+// NameServer is a name server of a zone. If its name is within the zone, its addresses are added as A and AAAA records.
 type NameServer struct {
 	Name      string
 	Addresses []netip.Addr
 }
 
-// Timers of the SOA in seconds (RFC 1912 section 2.2, shortened: zones change with every machine).
+// Timers of the SOA record in seconds. They are shorter than RFC 1912 section 2.2 recommends, because a zone changes with every
+// machine.
 const (
 	soaRefresh = 60
 	soaRetry   = 10
 	soaExpire  = 604800
 )
 
-// Zone is an immutable zone.
+// Zone is one immutable version of a DNS zone. Create it with [Build], and derive later versions with [Zone.With].
 type Zone struct {
-	// These fields are the same in all versions. ns holds the origin's NS records.
+	// These fields are the same in all versions. ns contains the origin's NS records.
 	origin  []byte
 	ttl     uint32
 	mode    Signing
@@ -62,7 +63,8 @@ type Zone struct {
 	ns      []Record
 
 	serial uint32
-	// soa is the SOA's data, apex the origin's node, and names all other nodes. Only presigned zones have an order.
+	// soa is the SOA record's data. apex has the encoded records of the origin, and names has those of all other names. order sorts the
+	// names for the NSEC chain, and is filled only in presigned zones.
 	soa   []byte
 	apex  node
 	names directory
@@ -101,8 +103,8 @@ func (z *Zone) SOA() Record {
 	return Record{Name: z.Origin(), Type: TypeSOA, TTL: z.ttl, Data: z.soa}
 }
 
-// Records returns the records of one name, in order of type and data, signatures last; those of the origin include SOA and
-// NS. The records belong to the caller.
+// Records yields the records of one name, sorted by type and data, with signatures last. The origin's records include SOA and NS. The
+// records are copies, which the caller may modify.
 func (z *Zone) Records(name string) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		wire, err := AppendName(nil, name)
@@ -115,8 +117,8 @@ func (z *Zone) Records(name string) iter.Seq[Record] {
 	}
 }
 
-// All returns all records: the SOA, the others of the origin, and those of all names in no particular order, each name's
-// together.
+// All yields all records of the zone: first the SOA, then the origin's other records, then the remaining names in no particular order.
+// The records of each name are consecutive.
 func (z *Zone) All() iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		if !z.partial && !yield(z.SOA()) {
@@ -144,8 +146,8 @@ func (n node) all(name string, yield func(Record) bool) bool {
 				records = s.signatures()
 			}
 			for records != "" {
-				end := fixed + dataSize(records)
-				r := Record{Name: name, Type: Type(uint16(records[2])<<8 | uint16(records[3])), TTL: ttlOf(records), Data: []byte(records[fixed:end])}
+				end := recordHeaderSize + dataSize(records)
+				r := Record{Name: name, Type: Type(uint16(records[2])<<8 | uint16(records[3])), TTL: ttlOf(records), Data: []byte(records[recordHeaderSize:end])}
 				if records = records[end:]; !yield(r) {
 					return false
 				}

@@ -16,7 +16,7 @@ import (
 func TestAnswers(t *testing.T) {
 	s := sampleSet(t)
 	soa := "%s 10 IN SOA ns-a.example.test. hostmaster.%s 7 60 10 604800 10"
-	forward := fmt.Sprintf(soa, "example.test.", "example.test.")
+	forwardSOA := fmt.Sprintf(soa, "example.test.", "example.test.")
 	tests := []struct {
 		name, ask         string
 		typ               uint16
@@ -25,22 +25,34 @@ func TestAnswers(t *testing.T) {
 	}{
 		{"address", "zk-1.example.test", dns.TypeA, dns.RcodeSuccess, []string{"zk-1.example.test. 30 IN A 10.0.0.11"}, nil},
 		{"mixed case comes back", "zK-1.eXample.Test", dns.TypeA, dns.RcodeSuccess, []string{"zK-1.eXample.Test. 30 IN A 10.0.0.11"}, nil},
-		{"each address once", "zk.example.test", dns.TypeA, dns.RcodeSuccess, []string{"zk.example.test. 30 IN A 10.0.0.11", "zk.example.test. 30 IN A 10.0.0.12"}, nil},
-		{"six", "deep.in.the.example.test", dns.TypeAAAA, dns.RcodeSuccess, []string{"deep.in.the.example.test. 30 IN AAAA fd00::2"}, nil},
-		{"no data", "zk-1.example.test", dns.TypeAAAA, dns.RcodeSuccess, nil, []string{forward}},
-		{"no name", "zk-3.example.test", dns.TypeA, dns.RcodeNameError, nil, []string{forward}},
-		{"empty non-terminal", "in.the.example.test", dns.TypeA, dns.RcodeSuccess, nil, []string{forward}},
-		{"below an existing name", "x.zk-1.example.test", dns.TypeA, dns.RcodeNameError, nil, []string{forward}},
+		{
+			"each address once", "zk.example.test", dns.TypeA, dns.RcodeSuccess,
+			[]string{"zk.example.test. 30 IN A 10.0.0.11", "zk.example.test. 30 IN A 10.0.0.12"}, nil,
+		},
+		{"ipv6", "deep.in.the.example.test", dns.TypeAAAA, dns.RcodeSuccess, []string{"deep.in.the.example.test. 30 IN AAAA fd00::2"}, nil},
+		{"no data", "zk-1.example.test", dns.TypeAAAA, dns.RcodeSuccess, nil, []string{forwardSOA}},
+		{"no name", "zk-3.example.test", dns.TypeA, dns.RcodeNameError, nil, []string{forwardSOA}},
+		{"empty non-terminal", "in.the.example.test", dns.TypeA, dns.RcodeSuccess, nil, []string{forwardSOA}},
+		{"below an existing name", "x.zk-1.example.test", dns.TypeA, dns.RcodeNameError, nil, []string{forwardSOA}},
 		{"name servers", "example.test", dns.TypeNS, dns.RcodeSuccess, []string{"example.test. 30 IN NS ns-a.example.test."}, nil},
-		{"soa", "example.test", dns.TypeSOA, dns.RcodeSuccess, []string{"example.test. 30 IN SOA ns-a.example.test. hostmaster.example.test. 7 60 10 604800 10"}, nil},
+		{
+			"soa", "example.test", dns.TypeSOA, dns.RcodeSuccess,
+			[]string{"example.test. 30 IN SOA ns-a.example.test. hostmaster.example.test. 7 60 10 604800 10"}, nil,
+		},
 		{"server's address", "ns-a.example.test", dns.TypeAAAA, dns.RcodeSuccess, []string{"ns-a.example.test. 30 IN AAAA fd00::1"}, nil},
 		{"pointer", "11.0.0.10.in-addr.arpa", dns.TypePTR, dns.RcodeSuccess, []string{"11.0.0.10.in-addr.arpa. 30 IN PTR zk-1.example.test."}, nil},
-		{"no pointer", "12.0.0.10.in-addr.arpa", dns.TypePTR, dns.RcodeNameError, nil, []string{fmt.Sprintf(soa, "0.0.10.in-addr.arpa.", "0.0.10.in-addr.arpa.")}},
+		{
+			"no pointer", "12.0.0.10.in-addr.arpa", dns.TypePTR, dns.RcodeNameError, nil,
+			[]string{fmt.Sprintf(soa, "0.0.10.in-addr.arpa.", "0.0.10.in-addr.arpa.")},
+		},
 		{"any is minimal", "zk.example.test", dns.TypeANY, dns.RcodeSuccess, []string{`zk.example.test. 30 IN HINFO "RFC8482" ""`}, nil},
-		{"any of nothing", "the.example.test", dns.TypeANY, dns.RcodeSuccess, nil, []string{forward}},
+		{"any at an empty non-terminal", "the.example.test", dns.TypeANY, dns.RcodeSuccess, nil, []string{forwardSOA}},
 		{"text", "zk-1.example.test", dns.TypeTXT, dns.RcodeSuccess, []string{`zk-1.example.test. 30 IN TXT "pool=zk" "os=debian"`}, nil},
-		{"host key", "zk-1.example.test", dns.TypeSSHFP, dns.RcodeSuccess, []string{"zk-1.example.test. 30 IN SSHFP 4 2 010203" + strings.Repeat("00", 29)}, nil},
-		{"no authority may", "example.test", dns.TypeCAA, dns.RcodeSuccess, []string{`example.test. 30 IN CAA 0 issue ";"`}, nil},
+		{
+			"host key", "zk-1.example.test", dns.TypeSSHFP, dns.RcodeSuccess,
+			[]string{"zk-1.example.test. 30 IN SSHFP 4 2 010203" + strings.Repeat("00", 29)}, nil,
+		},
+		{"caa", "example.test", dns.TypeCAA, dns.RcodeSuccess, []string{`example.test. 30 IN CAA 0 issue ";"`}, nil},
 		{"service", "_zk._tcp.zk.example.test", dns.TypeSRV, dns.RcodeSuccess, []string{
 			"_zk._tcp.zk.example.test. 30 IN SRV 0 1 2181 zk-1.example.test.", "_zk._tcp.zk.example.test. 30 IN SRV 0 1 2181 zk-2.example.test.",
 		}, nil},
@@ -48,10 +60,16 @@ func TestAnswers(t *testing.T) {
 			"Store.example.test. 30 IN CNAME zk.example.test.", "zk.example.test. 30 IN A 10.0.0.11", "zk.example.test. 30 IN A 10.0.0.12",
 		}, nil},
 		{"alias itself", "store.example.test", dns.TypeCNAME, dns.RcodeSuccess, []string{"store.example.test. 30 IN CNAME zk.example.test."}, nil},
-		{"alias without data", "store.example.test", dns.TypeTXT, dns.RcodeSuccess, []string{"store.example.test. 30 IN CNAME zk.example.test."}, []string{forward}},
+		{
+			"alias without data", "store.example.test", dns.TypeTXT, dns.RcodeSuccess,
+			[]string{"store.example.test. 30 IN CNAME zk.example.test."}, []string{forwardSOA},
+		},
 		{"alias to elsewhere", "away.example.test", dns.TypeA, dns.RcodeSuccess, []string{"away.example.test. 30 IN CNAME www.example.com."}, nil},
-		{"alias to nothing", "lost.example.test", dns.TypeA, dns.RcodeNameError, []string{"lost.example.test. 30 IN CNAME nobody.example.test."}, []string{forward}},
-		{"ring of aliases", "round.example.test", dns.TypeA, dns.RcodeSuccess, []string{
+		{
+			"alias to nothing", "lost.example.test", dns.TypeA, dns.RcodeNameError,
+			[]string{"lost.example.test. 30 IN CNAME nobody.example.test."}, []string{forwardSOA},
+		},
+		{"alias loop", "round.example.test", dns.TypeA, dns.RcodeSuccess, []string{
 			"round.example.test. 30 IN CNAME about.example.test.", "about.example.test. 30 IN CNAME round.example.test.",
 		}, nil},
 		{"alias into another zone", "back.example.test", dns.TypePTR, dns.RcodeSuccess, []string{
@@ -80,7 +98,7 @@ func TestAnswers(t *testing.T) {
 				t.Errorf("authority (-want +got):\n%s", diff)
 			}
 			if !r.Response || r.RecursionAvailable || !r.RecursionDesired || r.Authoritative != (tt.code != dns.RcodeRefused) {
-				t.Errorf("flags: %+v", r.MsgHdr)
+				t.Errorf("flags: %+v, want QR and RD, no RA, and AA unless refused", r.MsgHdr)
 			}
 			if diff := cmp.Diff(m.Question, r.Question); diff != "" {
 				t.Errorf("question (-want +got):\n%s", diff)
@@ -101,10 +119,10 @@ func TestProtocol(t *testing.T) {
 	s := sampleSet(t)
 	base := func() *dns.Msg { return question("zk-1.example.test", dns.TypeA) }
 	tests := []struct {
-		name string
-		edit func(*dns.Msg)
-		code int
-		none bool
+		name    string
+		edit    func(*dns.Msg)
+		code    int
+		dropped bool
 	}{
 		{"a response is dropped", func(m *dns.Msg) { m.Response = true }, 0, true},
 		{"status", func(m *dns.Msg) { m.Opcode = dns.OpcodeStatus }, dns.RcodeNotImplemented, false},
@@ -121,8 +139,8 @@ func TestProtocol(t *testing.T) {
 			m := base()
 			tt.edit(m)
 			r := ask(t, s, m, false)
-			if (r == nil) != tt.none {
-				t.Fatalf("answer %v", r)
+			if (r == nil) != tt.dropped {
+				t.Fatalf("answer %v, want dropped = %t", r, tt.dropped)
 			}
 			if r == nil {
 				return
@@ -131,7 +149,7 @@ func TestProtocol(t *testing.T) {
 				t.Errorf("code %d, want %d", r.Rcode, tt.code)
 			}
 			if opt := r.IsEdns0(); opt != nil && (opt.Version() != 0 || opt.UDPSize() != zone.MaxUDP || opt.Do() != m.IsEdns0().Do()) {
-				t.Errorf("opt %v", opt)
+				t.Errorf("opt %v, want version 0, size MaxUDP and the query's DO bit", opt)
 			}
 			if m.IsEdns0() != nil && r.Rcode != dns.RcodeFormatError && r.IsEdns0() == nil {
 				t.Error("no OPT in the answer")
@@ -140,8 +158,9 @@ func TestProtocol(t *testing.T) {
 	}
 }
 
+// 100 addresses exceed MaxUDP, so they are truncated over UDP whatever size the client advertises. Over TCP they are complete.
 func TestTruncation(t *testing.T) {
-	cfg := sample()[0]
+	cfg := sampleConfigs()[0]
 	for i := range 100 {
 		cfg.Records = append(cfg.Records, zone.Address("many.example.test", netip.AddrFrom4([4]byte{10, 1, 0, byte(i)})))
 	}
@@ -158,12 +177,12 @@ func TestTruncation(t *testing.T) {
 		}
 		r := ask(t, s, m, tt.tcp)
 		if len(r.Answer) != tt.want || r.Truncated != (tt.want == 0) {
-			t.Errorf("size %d tcp %v: %d answers, truncated %v", tt.size, tt.tcp, len(r.Answer), r.Truncated)
+			t.Errorf("size %d tcp %v: %d answers, truncated %v; want %d answers", tt.size, tt.tcp, len(r.Answer), r.Truncated, tt.want)
 		}
 	}
 }
 
-func TestRotation(t *testing.T) {
+func TestAddressesRotateByQueryID(t *testing.T) {
 	s := sampleSet(t)
 	first := map[string]int{}
 	for id := range uint16(10) {
@@ -171,7 +190,7 @@ func TestRotation(t *testing.T) {
 		m.Id = id
 		r := ask(t, s, m, false)
 		if len(r.Answer) != 2 {
-			t.Fatalf("%d answers", len(r.Answer))
+			t.Fatalf("%d answers, want 2", len(r.Answer))
 		}
 		first[r.Answer[0].(*dns.A).A.String()]++
 	}
@@ -180,8 +199,9 @@ func TestRotation(t *testing.T) {
 	}
 }
 
+// A partial zone answers address queries for its own names. Other names and types are Foreign, rather than negative.
 func TestPartial(t *testing.T) {
-	cfg := sample()[0]
+	cfg := sampleConfigs()[0]
 	cfg.Partial, cfg.NS = true, nil
 	cfg.Records = cfg.Records[:6]
 	s := mustSet(t, mustBuild(t, cfg))
@@ -190,7 +210,8 @@ func TestPartial(t *testing.T) {
 		typ  uint16
 		want zone.Outcome
 	}{
-		{"zk-1.example.test", dns.TypeA, zone.Positive}, {"zk-1.example.test", dns.TypeAAAA, zone.NoData}, {"zk-1.example.test", dns.TypeTXT, zone.Foreign},
+		{
+			"zk-1.example.test", dns.TypeA, zone.Positive}, {"zk-1.example.test", dns.TypeAAAA, zone.NoData}, {"zk-1.example.test", dns.TypeTXT, zone.Foreign},
 		{"zk-9.example.test", dns.TypeA, zone.Foreign}, {"example.test", dns.TypeSOA, zone.Foreign}, {"the.example.test", dns.TypeA, zone.Foreign},
 	} {
 		query := pack(t, question(tt.name, tt.typ))
@@ -227,7 +248,7 @@ func TestBuildRefuses(t *testing.T) {
 		{"question's type", with(zone.Record{Name: "a.example.test", Type: zone.TypeANY}), "not for records"},
 		{"wildcard", with(zone.Address("*.example.test", addr)), "wildcard"},
 		{"invalid address", with(zone.Address("a.example.test", netip.Addr{})), "malformed"},
-		{"open text", with(zone.Record{Name: "a.example.test", Type: zone.TypeTXT, Data: []byte{3, 'a'}}), "malformed"},
+		{"incomplete text", with(zone.Record{Name: "a.example.test", Type: zone.TypeTXT, Data: []byte{3, 'a'}}), "malformed"},
 		{"capital target", with(zone.Record{Name: "a.example.test", Type: zone.TypePTR, Data: []byte{1, 'A', 0}}), "malformed"},
 		{"signature of nothing", with(zone.Record{Name: "a.example.test", Type: zone.TypeRRSIG, Data: make([]byte, 30)}), "signature of type"},
 		{"record's ttl", with(zone.Record{Name: "a.example.test", Type: zone.TypeA, TTL: 1 << 31, Data: make([]byte, 4)}), "ttl"},
@@ -243,21 +264,21 @@ func TestBuildRefuses(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			cfg := sample()[0]
+			cfg := sampleConfigs()[0]
 			tt.edit(&cfg)
 			if _, err := zone.Build(cfg); err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("error %v, want one with %q", err, tt.want)
 			}
 		})
 	}
-	if _, err := zone.NewSet([]*zone.Zone{mustBuild(t, sample()[0]), mustBuild(t, sample()[0])}); err == nil {
-		t.Error("a zone twice in one set")
+	if _, err := zone.NewSet([]*zone.Zone{mustBuild(t, sampleConfigs()[0]), mustBuild(t, sampleConfigs()[0])}); err == nil {
+		t.Error("NewSet accepted the same origin twice")
 	}
 }
 
-// TestLargestAnswer: a name with as many addresses as are promised to fit does fit, over TCP, with the longest question.
+// MaxAddresses IPv6 addresses fit in one TCP response, even with the longest possible name.
 func TestLargestAnswer(t *testing.T) {
-	cfg := sample()[0]
+	cfg := sampleConfigs()[0]
 	name := strings.Repeat(strings.Repeat("a", 63)+".", 3) + strings.Repeat("b", 48) + ".example.test"
 	for i := range zone.MaxAddresses {
 		cfg.Records = append(cfg.Records, zone.Address(name, netip.AddrFrom16([16]byte{0xfd, 14: byte(i >> 8), 15: byte(i)})))
@@ -273,10 +294,10 @@ func TestEmptySet(t *testing.T) {
 	var s *zone.Set
 	for _, set := range []*zone.Set{s, mustSet(t)} {
 		if r := ask(t, set, question("a.test", dns.TypeA), false); r.Rcode != dns.RcodeRefused {
-			t.Errorf("code %d", r.Rcode)
+			t.Errorf("code %d, want REFUSED", r.Rcode)
 		}
 	}
 	if slices.Collect(slices.Values(s.Zones())) != nil {
-		t.Error("zones of the empty set")
+		t.Error("the nil set has zones, want none")
 	}
 }

@@ -1,5 +1,6 @@
-// Package wire connects messages and record data, which the other packages keep as octets, with github.com/miekg/dns.
+// Package wire has helpers for the DNS wire format. It converts between raw bytes, which the other dnsserver packages use, and the
+// types of github.com/miekg/dns. It also locates the records in a message without decoding them.
 //
-// Record data passes through the library uninterpreted, so what a zone holds is what gets signed and transferred. Walking a message
-// costs time in proportion to its length, because no compression pointer is followed.
+// Record data passes through miekg/dns uninterpreted, so exactly the bytes stored in a zone are signed and transferred. Walking a
+// message takes linear time, because compression pointers are not followed.
 package wire

@@ -12,18 +12,18 @@ const (
 	MaxName  = 255
 	MaxLabel = 63
 	Header   = 12
-	// QuestionTail is a question without its name, and Fixed a record without its owner and data.
+	// QuestionTail is the size of a question's type and class. Fixed is the size of a record's type, class, TTL and data length.
 	QuestionTail = 4
 	Fixed        = 10
 )
 
-// RR returns a record of class IN for the library. The name is in presentation form, with final dot.
+// RR wraps raw record data in a dns.RR of class IN. The name is in presentation form, with a trailing dot.
 func RR(name string, typ uint16, ttl uint32, data []byte) dns.RR {
 	return &dns.RFC3597{Hdr: dns.RR_Header{Name: name, Rrtype: typ, Class: dns.ClassINET, Ttl: ttl}, Rdata: hex.EncodeToString(data)}
 }
 
-// Append appends an uncompressed record, and sets its Rdlength. It panics if the record cannot be packed: it must not come unchecked
-// from outside.
+// Append appends rr to dst without compression, and sets its Rdlength. It panics if the record cannot be packed, so it must not be
+// called with unvalidated input.
 func Append(dst []byte, rr dns.RR) []byte {
 	packed := append(dst, make([]byte, dns.Len(rr)+1)...)
 	end, err := dns.PackRR(rr, packed, len(dst), nil, false)
@@ -33,7 +33,7 @@ func Append(dst []byte, rr dns.RR) []byte {
 	return packed[:end]
 }
 
-// Data returns the data of a record, under the conditions of Append.
+// Data returns the RDATA of rr. Like [Append], it panics if the record cannot be packed.
 func Data(rr dns.RR) []byte {
 	packed := Append(nil, rr)
 	return packed[len(packed)-int(rr.Header().Rdlength):]
@@ -62,25 +62,30 @@ type Record struct {
 	Additional, Last bool
 }
 
-// Walk visits the records of a message and returns the offset after them. It fails if the message is cut or visit returns false.
+// Walk visits the records of a message and returns the offset after them. It fails if the message is too short or visit returns false.
 func Walk(msg []byte, visit func(Record) bool) (off int, ok bool) {
 	if len(msg) < Header {
 		return 0, false
 	}
 	u16 := func(at int) int { return int(binary.BigEndian.Uint16(msg[at:])) }
+	questions, answers, authorities, additionals := u16(4), u16(6), u16(8), u16(10)
 	off = Header
-	for range u16(4) {
+	for range questions {
 		off, ok = SkipName(msg, off)
 		if off += QuestionTail; !ok || off > len(msg) {
 			return 0, false
 		}
 	}
-	for left := u16(6) + u16(8) + u16(10); left > 0; left-- {
+	for left := answers + authorities + additionals; left > 0; left-- {
 		fields, ok := SkipName(msg, off)
 		if !ok || fields+Fixed > len(msg) {
 			return 0, false
 		}
-		r := Record{Start: off, Fields: fields, End: fields + Fixed + u16(fields+8), Type: uint16(u16(fields)), Additional: left <= u16(10), Last: left == 1}
+		dataLen := u16(fields + 8)
+		r := Record{
+			Start: off, Fields: fields, End: fields + Fixed + dataLen,
+			Type: uint16(u16(fields)), Additional: left <= additionals, Last: left == 1,
+		}
 		if off = r.End; off > len(msg) || !visit(r) {
 			return 0, false
 		}
