@@ -1,7 +1,8 @@
-// Package examples holds the manifests that come with the command line and the console, and adapts them to a name and a provider.
+// Package examples embeds the recipes, the example manifests that the command line and the console offer. It adapts them to the user's
+// pool name and provider.
 //
-// It edits their text, so that comments and layout stay. The files therefore keep to one layout, which the tests hold: objects are
-// separated by "---", and a pool's provider and operating system take one line each.
+// It edits the manifests as text, to preserve comments and layout. The files must therefore follow one layout, which the tests enforce:
+// objects are separated by "---", and a pool's provider and operating system each take one line.
 package examples
 
 import (
@@ -49,7 +50,7 @@ func Recipes() []Recipe {
 	}
 }
 
-// Find returns the recipe of a name.
+// Find returns the recipe with the given name.
 func Find(name string) (Recipe, error) {
 	var names []string
 	for _, r := range Recipes() {
@@ -63,17 +64,17 @@ func Find(name string) (Recipe, error) {
 
 // Options adapt a recipe.
 type Options struct {
-	// Pool is the name of the main pool, and the prefix of the others. Default: the recipe's own.
+	// Pool is the name of the main pool, and the prefix of the other pools' names. Default: the recipe's own.
 	Pool string
 	// Provider is an existing provider for the pools.
 	Provider *provisionrv1.Provider
 	// Kind, one of [Kinds], adds a Provider of that name and its Network, unless Provider is set. Default: local, which adds nothing.
 	Kind string
-	// File is what the commands in the comments call the manifest. Default: the pool's name and .yaml.
+	// File is the manifest's file name, as shown in the commands in its comments. Default: the pool's name plus .yaml.
 	File string
 }
 
-// poolName leaves room for the suffixes of a recipe's other pools and of their machines.
+// poolName matches valid pool names. Its length limit leaves room for the suffixes of a recipe's other pools and of their machines.
 var poolName = regexp.MustCompile(`^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$`)
 
 // Text returns the manifest of a recipe.
@@ -87,31 +88,31 @@ func Text(recipe string, o Options) (string, error) {
 		return "", errs.New(errs.Invalid, "cannot name a pool %q", name).
 			WithHint("use up to 40 lower-case letters, digits and hyphens, beginning with a letter, for example web-eu")
 	}
-	at, err := placeFor(o)
+	target, err := targetProviderFor(o)
 	if err != nil {
 		return "", err
 	}
-	header, objects := read(r.Name)
+	header, objects := readExample(r.Name)
 	for i, object := range objects {
-		objects[i] = at.adapt(object)
+		objects[i] = target.adapt(object)
 	}
 	body := rename(strings.Join(objects, separator), r.Pool, name)
-	header = strings.NewReplacer("examples/"+r.Name+".yaml", cmp.Or(o.File, name+".yaml"), "examples/", "", "docs/", manual).Replace(header)
+	header = strings.NewReplacer("examples/"+r.Name+".yaml", cmp.Or(o.File, name+".yaml"), "examples/", "", "docs/", manualURL).Replace(header)
 	if name != r.Pool {
 		header = strings.NewReplacer("//"+r.Pool+".", "//"+name+".", "extends: "+r.Pool, "extends: "+name).Replace(header)
 	}
-	return header + at.objects + body, nil
+	return header + target.objects + body, nil
 }
 
 const (
 	separator = "---\n"
-	// manual is where a reader without a checkout finds docs/.
-	manual = "https://github.com/provisionr/provisionr/blob/main/docs/"
+	// manualURL replaces "docs/" in comments, so that the links work without a checkout.
+	manualURL = "https://github.com/provisionr/provisionr/blob/main/docs/"
 )
 
-// read returns the opening comment and the objects of an embedded file.
-func read(name string) (header string, objects []string) {
-	data, _ := files.ReadFile(name + ".yaml") // The tests read every name that gets here.
+// readExample returns the opening comment and the objects of an embedded file.
+func readExample(name string) (header string, objects []string) {
+	data, _ := files.ReadFile(name + ".yaml") // The files are embedded, and tests cover every name.
 	text := string(data)
 	start := strings.Index(text, "apiVersion:")
 	return text[:start], strings.Split(text[start:], separator)
@@ -120,8 +121,8 @@ func read(name string) (header string, objects []string) {
 var (
 	objectName = regexp.MustCompile(`(?m)^metadata:(?: \{|\n  )name: ([-a-z0-9]+)`)
 	alias      = regexp.MustCompile(`(?m)^  aliases: \[([-a-z0-9]+)\]`)
-	// mentions are the ways in which a recipe refers to its objects: by a field, by a pool's first machine and by its DNS name. Packages,
-	// users and units often have a pool's name too, and must keep it.
+	// mentions match the places where a recipe refers to its objects: in a field, in the name of a pool's first machine, and in a
+	// pool's DNS name. A plain text replacement would be wrong, because packages, users and units often have the same name as a pool.
 	mentions = []*regexp.Regexp{
 		objectName, alias,
 		regexp.MustCompile(`\b(?:extends|pool): ?([-a-z0-9]+)`),
@@ -130,7 +131,8 @@ var (
 	}
 )
 
-// rename gives the main pool a new name, and makes it the prefix of the other names, so that two copies of a recipe can coexist.
+// rename gives the main pool a new name and makes it the prefix of the other names, so that two copies of a recipe can coexist. For
+// example, renaming "lb" to "shop" turns "lb-web" into "shop-web" and "cache" into "shop-cache".
 func rename(text, main, name string) string {
 	if name == main {
 		return text

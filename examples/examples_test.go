@@ -11,8 +11,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// existing returns a provider of every kind that the API has.
-func existing() (providers []*provisionrv1.Provider) {
+// providersOfEveryKind returns a provider of every kind that the API has.
+func providersOfEveryKind() (providers []*provisionrv1.Provider) {
 	fields := new(provisionrv1.ProviderSpec).ProtoReflect().Descriptor().Oneofs().ByName("type").Fields()
 	for i := range fields.Len() {
 		p := &provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "our-" + string(fields.Get(i).Name())}, Spec: &provisionrv1.ProviderSpec{}}
@@ -22,8 +22,9 @@ func existing() (providers []*provisionrv1.Provider) {
 	return providers
 }
 
-// valid returns a recipe's text and objects, checked as in a cluster that has only the provider of the options, or local.
-func valid(t *testing.T, recipe string, o examples.Options) (string, []*provisionrv1.Object) {
+// renderAndValidate renders a recipe and returns its text and objects. It fails the test on any validation error or warning, assuming a cluster
+// that has only the local provider and the provider in o.
+func renderAndValidate(t *testing.T, recipe string, o examples.Options) (string, []*provisionrv1.Object) {
 	t.Helper()
 	text, err := examples.Text(recipe, o)
 	if err != nil {
@@ -31,13 +32,13 @@ func valid(t *testing.T, recipe string, o examples.Options) (string, []*provisio
 	}
 	provider := func(name string) *provisionrv1.Provider {
 		if name == "local" {
-			return existing()[0]
+			return providersOfEveryKind()[0]
 		}
 		return o.Provider
 	}
 	objects, err := spec.ParseAll([]spec.Source{{Name: recipe, Data: []byte(text)}}, spec.Options{
 		Provider: provider,
-		Known:    func(kind, name string) bool { return kind != "Pool" || recipe == "spark" && name == "hadoop-master" },
+		Known:    func(kind, name string) bool { return kind != "Pool" || (recipe == "spark" && name == "hadoop-master") },
 		Warn: func(p spec.Problem) {
 			t.Errorf("%s on %s%s: warning: %v", recipe, o.Kind, spec.ProviderKind(o.Provider), p)
 		},
@@ -49,16 +50,16 @@ func valid(t *testing.T, recipe string, o examples.Options) (string, []*provisio
 }
 
 func TestEveryRecipeIsValidOnEveryProvider(t *testing.T) {
-	places := map[string]examples.Options{}
+	optionsByProvider := map[string]examples.Options{}
 	for _, kind := range examples.Kinds() {
-		places[kind] = examples.Options{Kind: kind}
+		optionsByProvider[kind] = examples.Options{Kind: kind}
 	}
-	for _, p := range existing() {
-		places[p.GetMetadata().GetName()] = examples.Options{Provider: p}
+	for _, p := range providersOfEveryKind() {
+		optionsByProvider[p.GetMetadata().GetName()] = examples.Options{Provider: p}
 	}
 	for _, r := range examples.Recipes() {
-		for name, o := range places {
-			_, objects := valid(t, r.Name, o)
+		for name, o := range optionsByProvider {
+			_, objects := renderAndValidate(t, r.Name, o)
 			for _, object := range objects {
 				if pool := object.GetPool(); pool != nil && spec.Providers(pool.GetSpec())[0] != name {
 					t.Errorf("%s: pool %s is on %v, want %s", r.Name, spec.Name(object), spec.Providers(pool.GetSpec()), name)
@@ -71,17 +72,20 @@ func TestEveryRecipeIsValidOnEveryProvider(t *testing.T) {
 	}
 }
 
+// A renamed recipe must not use or refer to any of the original's names, so that both can be applied to one cluster.
 func TestARenamedRecipeLeavesTheOriginalAlone(t *testing.T) {
 	for _, r := range examples.Recipes() {
-		original, before := valid(t, r.Name, examples.Options{})
-		text, after := valid(t, r.Name, examples.Options{Pool: "other"})
+		original, before := renderAndValidate(t, r.Name, examples.Options{})
+		text, after := renderAndValidate(t, r.Name, examples.Options{Pool: "other"})
 		for i, object := range after {
 			old := spec.Name(before[i])
 			for _, name := range append(object.GetPool().GetSpec().GetAliases(), spec.Name(object)) {
-				if !strings.HasPrefix(name, "other") || (name == "other") != (old == r.Pool && name == spec.Name(object)) {
-					t.Errorf("%s: %s became %s", r.Name, old, name)
+				isMainPool := old == r.Pool && name == spec.Name(object)
+				if !strings.HasPrefix(name, "other") || (name == "other") != isMainPool {
+					t.Errorf(`%s: %s became %s, want "other" for the main pool and that prefix for the rest`, r.Name, old, name)
 				}
 			}
+			// Look for the old name in a machine name (old-1), a DNS name (old.{{ ... }}) or a "pool:" field.
 			if left := regexp.MustCompile(`.*[^-\w](` + old + `(-\d\b[^.]|-\d\.[{$]|\.\{\{)|pool: ?` + old + `\b).*`).FindString(text); left != "" {
 				t.Errorf("%s still refers to %s: %s", r.Name, old, left)
 			}
@@ -95,7 +99,7 @@ func TestARenamedRecipeLeavesTheOriginalAlone(t *testing.T) {
 func TestPlaceholdersAreMarked(t *testing.T) {
 	placeholder := regexp.MustCompile(`example\.com|my-?(project|cloud)|0000-|192\.0\.2\.|region:`)
 	for _, kind := range examples.Kinds() {
-		text, _ := valid(t, "starter", examples.Options{Kind: kind})
+		text, _ := renderAndValidate(t, "starter", examples.Options{Kind: kind})
 		for line := range strings.Lines(text) {
 			if placeholder.MatchString(line) && !strings.Contains(line, "# "+examples.FillIn) {
 				t.Errorf("%s: not marked: %s", kind, line)

@@ -16,18 +16,19 @@ const FillIn = "FILL IN"
 
 const local = "local"
 
-// A kind is a provider that the file of the same name is an example of.
-type kind struct {
+// providerKind describes how to adapt a recipe (an example manifest) to one kind of provider. The Provider and Network objects come from the
+// embedded example file with the same name, such as aws.yaml.
+type providerKind struct {
 	name string
 	// placeholders are the fields of its Provider and Network that a user must set or confirm.
 	placeholders []string
-	// pool are the lines that a pool needs there.
-	pool []string
+	// poolLines are the YAML lines that a pool's spec needs on this provider. RELEASE is replaced with the pool's OS release.
+	poolLines []string
 }
 
 const publicAddress = "placement: {publicAddress: true} # the way out to packages; remove it if the network has another"
 
-var kinds = []kind{
+var kinds = []providerKind{
 	{"qemu", nil, nil},
 	{"aws", []string{"aws"}, []string{publicAddress}},
 	{"azure", []string{"azure"}, []string{publicAddress}},
@@ -42,7 +43,7 @@ var kinds = []kind{
 	{"static", []string{"cidr"}, nil},
 }
 
-// Kinds lists the providers that a manifest can be written for without a cluster.
+// Kinds returns the valid values of [Options.Kind]: the providers for which a manifest can be generated without contacting a cluster.
 func Kinds() []string {
 	names := []string{local}
 	for _, k := range kinds {
@@ -51,43 +52,44 @@ func Kinds() []string {
 	return names
 }
 
-// A place is where a recipe's pools go.
-type place struct {
+// targetProvider is the provider on which a recipe's pools will run. A nil provider leaves the recipe unchanged.
+type targetProvider struct {
 	provider *provisionrv1.Provider
-	// objects create the provider and its network, if they do not exist.
-	objects string
-	pool    []string
+	// objects is the YAML that defines the provider and its network. It is empty for an existing provider.
+	objects   string
+	poolLines []string
 }
 
-func placeFor(o Options) (place, error) {
+func targetProviderFor(o Options) (targetProvider, error) {
 	name := cmp.Or(o.Kind, local)
 	if o.Provider != nil || name == local {
-		return place{provider: o.Provider}, nil
+		return targetProvider{provider: o.Provider}, nil
 	}
-	i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })
+	i := slices.IndexFunc(kinds, func(k providerKind) bool { return k.name == name })
 	if i < 0 {
-		return place{}, errs.New(errs.NotFound, "there is no provider %q", name).WithHint("the kinds are %s", strings.Join(Kinds(), ", "))
+		return targetProvider{}, errs.New(errs.NotFound, "there is no provider %q", name).WithHint("the kinds are %s", strings.Join(Kinds(), ", "))
 	}
 	text := kinds[i].objects()
 	parsed, err := spec.Parse(name+".yaml", []byte(text))
 	if err != nil {
-		return place{}, err
+		return targetProvider{}, err
 	}
-	return place{provider: parsed[0].GetProvider(), objects: text, pool: kinds[i].pool}, nil
+	return targetProvider{provider: parsed[0].GetProvider(), objects: text, poolLines: kinds[i].poolLines}, nil
 }
 
 var (
 	nameOfProvider = regexp.MustCompile(`(metadata: \{name|provider): [-a-z0-9]+`)
-	// aboutThePool matches the first and the command lines of an example's opening comment.
+	// aboutThePool matches the parts of an example's opening comment that describe its pool: the title and the commands.
 	aboutThePool = regexp.MustCompile(`(?m)\A# .*\n#\n|^#(   .*)?\n`)
 )
 
-// objects returns the example's Provider and Network, both named after the kind, and what its comment says about them.
-func (k kind) objects() string {
-	header, objects := read(k.name)
+// objects returns the YAML of the example's Provider and Network, preceded by the relevant part of its opening comment. Both objects
+// are named after the kind, and their placeholder fields are marked with [FillIn].
+func (k providerKind) objects() string {
+	header, objects := readExample(k.name)
 	var b strings.Builder
 	if header = aboutThePool.ReplaceAllString(header, ""); header != "" {
-		b.WriteString("#\n" + strings.ReplaceAll(header, "docs/", manual))
+		b.WriteString("#\n" + strings.ReplaceAll(header, "docs/", manualURL))
 	}
 	for line := range strings.Lines(nameOfProvider.ReplaceAllString(objects[0]+separator+objects[1], "$1: "+k.name)) {
 		code, comment, commented := strings.Cut(strings.TrimSuffix(line, "\n"), " # ")
@@ -106,23 +108,26 @@ func (k kind) objects() string {
 var (
 	providerLine = regexp.MustCompile(`(?m)^  provider: .*\n`)
 	osLine       = regexp.MustCompile(`(?m)^  os: .*release: "(\d+)".*\n`)
-	// launching matches the settings that need a provider which launches machines.
-	launching = regexp.MustCompile(`(?m)^  (hardware|filesystems|machineTtl|scaling):.*\n(    .*\n)*`)
+	// launchSettings matches the settings that need a provider which launches machines.
+	launchSettings = regexp.MustCompile(`(?m)^  (hardware|filesystems|machineTtl|scaling):.*\n(    .*\n)*`)
 )
 
-// adapt moves an object to the place, if it is a pool. A pool without an operating system extends another, and follows it.
-func (p place) adapt(object string) string {
+// adapt rewrites the YAML of a pool to use the provider. If the provider only adopts existing machines, the launch settings are
+// commented out. A pool without an "os" line gets no provider line, because it inherits the provider from the pool that it extends.
+func (p targetProvider) adapt(object string) string {
 	if p.provider == nil {
 		return object
 	}
 	if spec.Traits(p.provider).GetNetworks() == provisionrv1.ProviderTraits_NETWORKS_ADOPTED {
-		object = launching.ReplaceAllStringFunc(object, func(setting string) string {
+		object = launchSettings.ReplaceAllStringFunc(object, func(setting string) string {
 			return "  # Not for adopted machines:" + strings.ReplaceAll("\n"+setting, "\n  ", "\n  # ")
 		})
 	}
 	object = providerLine.ReplaceAllString(object, "")
 	return osLine.ReplaceAllStringFunc(object, func(os string) string {
-		lines := slices.Concat([]string{"provider: " + p.provider.GetMetadata().GetName()}, p.pool)
-		return strings.ReplaceAll("  "+strings.Join(lines, "\n  ")+"\n", "RELEASE", osLine.FindStringSubmatch(os)[1]) + os
+		lines := slices.Concat([]string{"provider: " + p.provider.GetMetadata().GetName()}, p.poolLines)
+		indented := "  " + strings.Join(lines, "\n  ") + "\n"
+		release := osLine.FindStringSubmatch(os)[1]
+		return strings.ReplaceAll(indented, "RELEASE", release) + os
 	})
 }

@@ -1,4 +1,4 @@
-// Package workflows holds the workflows that come with the command line, ready to install.
+// Package workflows embeds the workflows that come with the command line, ready to install.
 package workflows
 
 import (
