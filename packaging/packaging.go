@@ -1,4 +1,5 @@
-// Package packaging holds the files of the Debian and RPM packages, and gives `cluster up` those that make a server a service.
+// Package packaging contains the files of the Debian and RPM packages. It embeds the two files that `provisionr cluster up` needs to
+// install a server as a systemd service.
 package packaging
 
 import _ "embed"
