@@ -9,18 +9,20 @@ import (
 	"github.com/miekg/dns"
 )
 
-// header is the octets of a message's header.
+// header is the size of a DNS message header in bytes.
 const header = 12
 
+// errCut means that a response is shorter than a header.
 var errCut = errors.New("it is cut")
 
-// check reads an answer whole and says what is wrong with it.
+// check parses answer and returns an error unless it is the correct, complete and authoritative response to the benchmark query q.
 func check(q *query, answer []byte) error {
 	var asked, m dns.Msg
 	if err := errors.Join(asked.Unpack(q.packet), m.Unpack(answer)); err != nil {
 		return err
 	}
 	right := false
+	// The empty cases reject the answer by leaving right false.
 	switch {
 	case !m.Response || !m.Authoritative || m.Truncated || m.IsEdns0() == nil || len(m.Question) != 1 || m.Question[0] != asked.Question[0]:
 	case q.kind == missing:

@@ -13,13 +13,14 @@ import (
 	"github.com/miekg/dns"
 )
 
-// zoneSize is how many hosts a zone has: as many as a Zone manifest takes.
+// zoneSize is the number of hosts per zone, the maximum that a Zone manifest allows.
 const zoneSize = 10000
 
 // ttl of all records, in seconds, and the SOA's serial.
 const ttl, serial = 30, 1
 
-// hosts are the names and addresses that every server serves. Host i is in zone i/zoneSize.
+// hosts is the number of hosts in the benchmark's data set. Names and addresses are derived from a host's index, so all servers get the
+// same data. Host i is in zone i/zoneSize.
 type hosts int
 
 func (n hosts) zones() int { return (int(n) + zoneSize - 1) / zoneSize }
@@ -30,7 +31,7 @@ func label(i int) string { return fmt.Sprintf("host-%06d", i) }
 
 func hostName(i int) string { return label(i) + "." + domain(i/zoneSize) }
 
-// network holds the addresses of all hosts.
+// network returns a prefix that contains the addresses of all hosts.
 func (n hosts) network() netip.Prefix {
 	length := 16
 	for 1<<(32-length) < int(n)+skipped {
@@ -39,7 +40,7 @@ func (n hosts) network() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10}), length)
 }
 
-// skipped are the first addresses of the network: its gateway is among them.
+// skipped is the number of addresses at the start of the network that no host uses. They include the gateway.
 const skipped = 256
 
 func address(i int) netip.Addr {
@@ -53,7 +54,7 @@ func reverse(addr netip.Addr) string {
 	return fmt.Sprintf("%d.%d.%d.%d.in-addr.arpa", b[3], b[2], b[1], b[0])
 }
 
-// writeZones writes the zone files that the other servers read, one at a time, to what create returns for an origin.
+// writeZones writes the zone files for NSD and Knot, one at a time. create opens the file for an origin.
 func (n hosts) writeZones(create func(origin string) (io.WriteCloser, error)) error {
 	write := func(origin, servers string, records func(w io.Writer)) error {
 		w, err := create(origin)
@@ -95,7 +96,7 @@ func (n hosts) writeZones(create func(origin string) (io.WriteCloser, error)) er
 	return nil
 }
 
-// reverseZones are the origins of the reverse zones, by the second octet of their addresses.
+// reverseZones returns the origins of the reverse zones, indexed by the second octet of their addresses.
 func (n hosts) reverseZones() []string {
 	var origins []string
 	for second := range 1 << (16 - n.network().Bits()) {
@@ -104,7 +105,7 @@ func (n hosts) reverseZones() []string {
 	return origins
 }
 
-// origins of all zones.
+// origins returns the origins of all forward and reverse zones.
 func (n hosts) origins() []string {
 	var all []string
 	for zone := range n.zones() {
@@ -113,7 +114,7 @@ func (n hosts) origins() []string {
 	return append(all, n.reverseZones()...)
 }
 
-// kind of a query.
+// kind is the type of a benchmark query: an A record, a PTR record, or a name that does not exist.
 type kind uint8
 
 const (
@@ -122,17 +123,17 @@ const (
 	missing
 )
 
-// query is a packet to send, with the id left to the sender.
+// query is a packed DNS query. The sender fills in the message ID.
 type query struct {
 	packet []byte
 	kind   kind
 	host   int
 }
 
-// queries makes so many: 70 % addresses, 20 % pointers, 10 % names that are not there, of hosts at random.
+// queries returns count queries for random hosts: 70% A, 20% PTR, and 10% for names that do not exist.
 func (n hosts) queries(count int) []query {
 	random := rand.New(rand.NewPCG(1, uint64(n)))
-	// All packets in one piece, so that sending them costs no more memory accesses than it must.
+	// Store all packets contiguously, to minimize memory accesses while sending.
 	arena := make([]byte, 0, count*80)
 	all := make([]query, count)
 	for k := range all {

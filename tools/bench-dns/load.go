@@ -11,30 +11,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sockets times window is how many queries are outstanding: 512.
+// sockets is the number of client sockets. Each has up to window (64) queries in flight, which makes 512 in total.
 const sockets = 8
 
-// lost is when a query without an answer is given up.
+// lost is the timeout after which an unanswered query is counted as lost.
 const lost = 300 * time.Millisecond
 
-// sampled is how often an answer is read whole; of the others the code is looked at.
+// One in sampled answers is fully verified. For the other answers, only the response code is checked.
 const sampled = 64
 
-// errSilent is the error of a load that nothing answered: the server begins only, or the host has much else to do.
+// errSilent means that no query was answered, because the server is still starting or the host is overloaded.
 var errSilent = errors.New("no answer came")
 
-// load is what to send.
+// load describes one load test: the queries are sent to a local UDP port, as fast as they are answered, for the duration length.
 type load struct {
 	port    int
 	queries []query
 	length  time.Duration
-	// cpu to stay on.
+	// cpu is the processor to which the sending thread is pinned.
 	cpu int
-	// sample is after how many answers one is read whole.
+	// One in sample answers is fully verified.
 	sample int
 }
 
-// outcome of a load.
+// outcome is the result of a load test.
 type outcome struct {
 	answered, lost int
 	took           time.Duration
@@ -42,7 +42,8 @@ type outcome struct {
 
 func (o *outcome) perSecond() float64 { return float64(o.answered) / o.took.Seconds() }
 
-// flight is a query on its way. Its id is slot | turn*window.
+// flight tracks one query in flight. Its DNS message ID modulo window is its index in lane.flights. The ID grows by window each time
+// the entry is reused, so that a late answer to an earlier query is recognized.
 type flight struct {
 	id    uint16
 	busy  bool
@@ -50,7 +51,7 @@ type flight struct {
 	since time.Duration
 }
 
-// lane is a socket with its flights.
+// lane is one socket with its queries in flight. free lists the unused indexes of flights.
 type lane struct {
 	*socket
 	flights [window]flight
@@ -68,7 +69,7 @@ type generator struct {
 	outcome
 }
 
-// run sends the load. Answers that are wrong are an error.
+// run runs the load test. It returns an error if an answer is wrong.
 func (l load) run() (*outcome, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -98,7 +99,7 @@ func (l load) run() (*outcome, error) {
 	return &g.outcome, err
 }
 
-// stayOn has this thread run on one processor.
+// stayOn pins the current thread to one processor.
 func stayOn(cpu int) error {
 	var set unix.CPUSet
 	set.Set(cpu)
@@ -108,7 +109,7 @@ func stayOn(cpu int) error {
 	return nil
 }
 
-// saturate keeps all slots busy. It never sleeps: waking it would be work of the server's.
+// saturate keeps the maximum number of queries in flight. It never sleeps, because waking it would use the server's CPU time.
 func (g *generator) saturate() error {
 	for now := time.Duration(0); now < g.length; now = time.Since(g.begin) {
 		for _, n := range g.lanes {
@@ -122,7 +123,7 @@ func (g *generator) saturate() error {
 	return nil
 }
 
-// fill sends a query for each free slot.
+// fill sends a query for each free entry of the lane.
 func (g *generator) fill(n *lane, now time.Duration) {
 	if len(n.free) == 0 {
 		return
@@ -143,7 +144,7 @@ func (g *generator) fill(n *lane, now time.Duration) {
 	g.next = (g.next + sent) % len(g.queries)
 }
 
-// collect takes what has come on a lane.
+// collect receives and checks the answers that have arrived on a lane.
 func (g *generator) collect(n *lane) error {
 	for i := range n.receive() {
 		answer := n.packet(i)
@@ -153,7 +154,7 @@ func (g *generator) collect(n *lane) error {
 		id := uint16(answer[0])<<8 | uint16(answer[1])
 		f := &n.flights[id%window]
 		if !f.busy || f.id != id {
-			// It was given up before.
+			// The query has already timed out.
 			continue
 		}
 		if err := g.judge(&g.queries[f.query], answer); err != nil {
@@ -166,6 +167,7 @@ func (g *generator) collect(n *lane) error {
 	return nil
 }
 
+// judge checks an answer: fully if it is sampled, and otherwise only for the response code, NOERROR (0) or NXDOMAIN (3).
 func (g *generator) judge(q *query, answer []byte) error {
 	if g.seen++; g.seen%g.sample == 0 {
 		return check(q, answer)
@@ -180,7 +182,7 @@ func (g *generator) judge(q *query, answer []byte) error {
 	return nil
 }
 
-// expire gives up what has no answer for long. It looks only now and then.
+// expire counts the queries that have timed out as lost and frees their entries. It scans at most eight times per timeout.
 func (g *generator) expire(now time.Duration) {
 	if now-g.swept < lost/8 {
 		return

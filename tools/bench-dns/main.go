@@ -1,6 +1,7 @@
 //go:build linux
 
-// Command bench-dns measures our DNS server beside NSD and Knot, on the same names and queries. tools/bench-dns/run starts it.
+// Command bench-dns compares the throughput and memory use of our DNS server with those of NSD and Knot, using the same zones and
+// queries. Start it with tools/bench-dns/run.
 package main
 
 import (
@@ -19,7 +20,7 @@ import (
 	"time"
 )
 
-// bench is what the flags say.
+// bench contains the benchmark's settings from the command line.
 type bench struct {
 	stage
 	ctx     context.Context
@@ -31,7 +32,7 @@ type bench struct {
 
 func main() {
 	log.SetFlags(0)
-	// Servers die with the thread that started them.
+	// The servers are terminated when the thread that started them exits (Pdeathsig), so stay on one thread.
 	runtime.LockOSThread()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -56,7 +57,7 @@ func main() {
 	}
 }
 
-// size measures with so many hosts.
+// size runs the whole benchmark for zones with n hosts.
 func (b bench) size(n hosts) error {
 	b.hosts = n
 	root := filepath.Join(b.dir, fmt.Sprint(int(n)))
@@ -89,10 +90,11 @@ func (b bench) size(n hosts) error {
 	})
 }
 
-// settle is how long a server is left alone before its memory is read.
+// settle is how long a server idles before its memory is measured.
 const settle = 10 * time.Second
 
-// empty returns the memory of each server that serves no names, and leaves ours with the names applied, in its data.
+// empty returns each server's memory use without any hosts, as a baseline. It also applies the zones to our server, which stores them
+// in its data directory for its next start.
 func (b bench) empty() (map[string]int, error) {
 	sizes, s := map[string]int{}, b.stage
 	s.hosts, s.dir = 0, filepath.Join(b.dir, "empty")
@@ -123,7 +125,7 @@ func (b bench) pause(d time.Duration) {
 	}
 }
 
-// with starts all servers, waits until each answers right, calls use, and ends them whatever happens.
+// with starts all servers, waits until each answers correctly, and calls use. It always stops the servers before returning.
 func (b bench) with(queries []query, use func([]*server) error) error {
 	var all []*server
 	defer func() {
@@ -147,7 +149,7 @@ func (b bench) with(queries []query, use func([]*server) error) error {
 		}
 	}
 	for _, s := range all {
-		// Every answer is read whole here.
+		// Verify every answer of one run before measuring.
 		if _, err := b.send(s, load{queries: queries, length: b.length, sample: 1}); err != nil {
 			return err
 		}

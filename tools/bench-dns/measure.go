@@ -9,10 +9,10 @@ import (
 	"slices"
 )
 
-// table holds what was measured, by server, a value for each round.
+// table contains the throughput measurements by server name, with one value per round.
 type table struct {
 	name string
-	// second is answers in a second, work answers in a second of the server's CPU.
+	// second is answers per second of wall time. work is answers per second of the server's CPU time.
 	second, work map[string][]float64
 }
 
@@ -20,7 +20,7 @@ func newTable(name string) *table {
 	return &table{name: name, second: map[string][]float64{}, work: map[string][]float64{}}
 }
 
-// throughput loads the servers in turn, each round beginning with the next one, with as much as they take.
+// throughput saturates each server once per round and records the results in t. Each round starts with a different server.
 func (b bench) throughput(t *table, all []*server, queries []query) error {
 	for round := range b.rounds {
 		for i := range all {
@@ -41,7 +41,7 @@ func (b bench) throughput(t *table, all []*server, queries []query) error {
 	return nil
 }
 
-// send sends a load to a server, again where nothing is answered.
+// send runs a load test against a server. It tries up to five times if no query is answered.
 func (b bench) send(s *server, l load) (o *outcome, err error) {
 	l.port, l.cpu = s.port, b.loadCPU
 	for range 5 {
@@ -55,7 +55,7 @@ func (b bench) send(s *server, l load) (o *outcome, err error) {
 	return o, b.ctx.Err()
 }
 
-// memory reports how much larger the servers are with the names than without.
+// memory prints how much more memory each server uses than its baseline in empty, which was measured without hosts.
 func (b bench) memory(t *table, all []*server, empty map[string]int) error {
 	b.pause(settle)
 	for _, s := range all {
@@ -68,10 +68,10 @@ func (b bench) memory(t *table, all []*server, empty map[string]int) error {
 	return nil
 }
 
-// floor is the least that we answer in a CPU second, as a multiple of the better of NSD and Knot.
+// floor is the goal for our answers per CPU second, as a multiple of the better result of NSD and Knot.
 const floor = 1.2
 
-// report prints what our server is in comparison.
+// report prints each server's median throughput, and the ratio of ours to that of the better competitor.
 func (t *table) report() {
 	for _, name := range slices.Sorted(maps.Keys(t.work)) {
 		result(t.name+"_rate_"+name, median(t.second[name]), "queries/s", 0)
@@ -89,7 +89,8 @@ func median(values []float64) float64 {
 	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
-// result prints a figure for those who compare runs. It is short if it is below least, where zero means no goal.
+// result prints a machine-readable RESULT line, which ends in "short" if value is below the goal least and in "ok" otherwise. A least
+// of zero means that there is no goal.
 func result(name string, value float64, unit string, least float64) {
 	target, verdict := fmt.Sprint(least), "ok"
 	switch {

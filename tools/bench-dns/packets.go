@@ -9,9 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file alone talks to the kernel by addresses: sendmmsg(2) and recvmmsg(2) have no other form.
+// This file sends and receives the benchmark's UDP packets in batches. It is the only file that uses unsafe pointers, which sendmmsg(2)
+// and recvmmsg(2) require.
 
-// window is how many queries each socket has on their way at most.
+// window is the maximum number of queries in flight on one socket.
 const window = 64
 
 // message is struct mmsghdr.
@@ -20,7 +21,7 @@ type message struct {
 	length uint32
 }
 
-// socket is a connected UDP socket with what it sends and receives in one call.
+// socket is a connected UDP socket with the buffers for one sendmmsg call and one recvmmsg call.
 type socket struct {
 	fd       int
 	out, in  [window]message
@@ -50,21 +51,22 @@ func openSocket(port int) (*socket, error) {
 
 func (s *socket) close() { _ = unix.Close(s.fd) }
 
-// put makes a packet the i-th to send.
+// put sets the ith packet of the next batch to send.
 func (s *socket) put(i int, packet []byte) {
 	s.outParts[i].Base = &packet[0]
 	s.outParts[i].SetLen(len(packet))
 }
 
-// send sends the first n packets and returns how many were taken.
+// send sends the first n packets and returns how many the kernel accepted.
 func (s *socket) send(n int) int { return s.call(unix.SYS_SENDMMSG, &s.out, n) }
 
-// receive returns how many packets there were; packet(i) is each.
+// receive reads the packets that have arrived and returns their number. Use packet to access them.
 func (s *socket) receive() int { return s.call(unix.SYS_RECVMMSG, &s.in, window) }
 
 func (s *socket) packet(i int) []byte { return s.room[i][:s.in[i].length] }
 
-// call does not tell errors: none is there but those of a server that does not listen or has no room, which show in the figures.
+// call runs sendmmsg or recvmmsg and returns the number of messages transferred, or 0 on an error. Errors are not reported, because
+// they only mean that the server is not listening or not keeping up, which shows in the results.
 func (s *socket) call(number uintptr, messages *[window]message, n int) int {
 	done, _, errno := unix.RawSyscall6(number, uintptr(s.fd), uintptr(unsafe.Pointer(messages)), uintptr(n), unix.MSG_DONTWAIT, 0, 0)
 	if errno != 0 {

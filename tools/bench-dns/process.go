@@ -15,15 +15,15 @@ import (
 	"time"
 )
 
-// process is a server that was started, with all that it forks.
+// process is a running DNS server under test, including its child processes.
 type process struct {
 	cmd   *exec.Cmd
 	log   string
 	ended chan error
 }
 
-// start runs a command on one processor. What it says goes to the file log. It dies with the thread that
-// starts it: that must be locked.
+// start runs a command pinned to one processor, with its output appended to the file log. The process is terminated when the calling
+// thread exits, so the caller must have called runtime.LockOSThread.
 func start(log string, cpu int, env []string, args ...string) (*process, error) {
 	args = append([]string{"taskset", "-c", strconv.Itoa(cpu)}, args...)
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -42,7 +42,7 @@ func start(log string, cpu int, env []string, args ...string) (*process, error) 
 	return p, nil
 }
 
-// stop ends the process and waits until it has.
+// stop sends SIGTERM and waits for the process to exit. After 20 seconds it kills the process and its descendants.
 func (p *process) stop() {
 	all := p.tree()
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
@@ -56,7 +56,7 @@ func (p *process) stop() {
 	}
 }
 
-// await calls done until it is true.
+// await polls until done returns true. It fails if the process exits or two minutes pass. what describes the condition in errors.
 func (p *process) await(what string, done func() bool) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -92,7 +92,7 @@ func (p *process) tree() []int {
 	return all
 }
 
-// tick of the kernel's CPU times (USER_HZ).
+// tick is the unit of the CPU times in /proc (USER_HZ).
 const tick = 10 * time.Millisecond
 
 // cpu returns the CPU time of all threads of the process and its descendants so far (proc_pid_stat(5): utime, stime).
@@ -111,7 +111,7 @@ func (p *process) cpu() time.Duration {
 	return sum
 }
 
-// memory returns the resident memory in bytes; what processes share is counted once (Pss).
+// memory returns the resident memory of the process and its descendants in bytes. It uses Pss, so shared pages are counted once.
 func (p *process) memory() (int, error) {
 	sum := 0
 	for _, pid := range p.tree() {

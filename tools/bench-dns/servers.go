@@ -11,25 +11,25 @@ import (
 	"strings"
 )
 
-// server is one of those compared.
+// server is one of the DNS servers being compared: Provisionr, NSD or Knot.
 type server struct {
 	name string
 	port int
 	*process
 }
 
-// stage is where servers are started: with so many hosts, on one processor.
+// stage contains the settings for starting the servers: a working directory, the number of hosts to serve, and the processor to run on.
 type stage struct {
 	dir   string
 	hosts hosts
-	// ports of our server, which stay: API, agents, members, DNS.
+	// ports are our server's API, agent, member and DNS ports. They stay the same across restarts.
 	ports [4]int
 	cpu   int
-	// provisionr is our program.
+	// provisionr is the path of our binary.
 	provisionr string
 }
 
-// path of a file in the stage's directory, which is made where missing.
+// path returns the path of a file in the working directory, and creates its parent directories.
 func (s stage) path(elements ...string) string {
 	path := filepath.Join(append([]string{s.dir}, elements...)...)
 	_ = os.MkdirAll(filepath.Dir(path), 0o755)
@@ -40,7 +40,7 @@ func (s stage) writeZones() error {
 	return s.hosts.writeZones(func(origin string) (io.WriteCloser, error) { return os.Create(s.path("zones", origin)) })
 }
 
-// each formats a piece of configuration for each zone: its origin, then its file.
+// each returns format repeated for every zone, with the zone's origin and file name as arguments.
 func (s stage) each(format string) string {
 	var b strings.Builder
 	if s.hosts > 0 {
@@ -51,7 +51,7 @@ func (s stage) each(format string) string {
 	return b.String()
 }
 
-// serve starts a server whose configuration is text, written to a file that the command's %s is.
+// serve writes the configuration text to a file and starts command, in which "%s" is replaced by the file's path.
 func (s stage) serve(name, text string, port int, command ...string) (*server, error) {
 	file := s.path(name, "config")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -64,7 +64,8 @@ func (s stage) serve(name, text string, port int, command ...string) (*server, e
 	return &server{name: name, port: port, process: p}, err
 }
 
-// nsd answers with as few records as ours, limits no rates, and has the larger buffer that it does not take by itself.
+// nsd starts NSD. For a fair comparison it sends minimal responses as we do, has no rate limit, and gets a larger receive buffer than
+// its default.
 func (s stage) nsd() (*server, error) {
 	port, err := freePort()
 	if err != nil {
@@ -91,7 +92,7 @@ remote-control:
 	return s.serve("nsd", text+s.each("zone:\n\tname: %q\n\tzonefile: %q\n"), port, "nsd", "-d", "-c", "%s")
 }
 
-// knot keeps no journal: it only answers.
+// knot starts Knot, without a journal because the zones do not change.
 func (s stage) knot() (*server, error) {
 	port, err := freePort()
 	if err != nil {
@@ -124,8 +125,9 @@ template:
 	return s.serve("knot", text+zones, port, "knotd", "-c", "%s")
 }
 
-// ours begins or continues a cluster of one member on loopback, whose data stays in the stage's directory. Nothing is switched off;
-// the load comes from a network that is not the cluster's, so that its answers are counted, against a limit above them.
+// ours starts Provisionr as a single-server cluster on loopback, reusing its data directory if there is one. No feature is disabled.
+// The queries come from outside the cluster's networks, so they pass through the rate limiter, whose limit is set too high to be
+// reached.
 func (s stage) ours() (*server, error) {
 	data := s.path("provisionr", "data")
 	p, err := start(s.path("provisionr", "log"), s.cpu, s.environment(), s.provisionr, "server", "--bootstrap", "--name", "bench", "--data", data,
@@ -149,7 +151,7 @@ func (s stage) environment() []string {
 	return []string{"PROVISIONR_CONFIG=" + s.path("provisionr", "config.yaml"), "NO_COLOR=1"}
 }
 
-// apply gives our server the zones as a user does: the network of the addresses, and a manifest for each zone.
+// apply loads the zones into our server as a user would: it applies a Network for the addresses and one manifest per zone.
 func (s stage) apply() error {
 	files := []string{s.path("provisionr", "network.yaml")}
 	err := os.WriteFile(files[0], fmt.Appendf(nil,

@@ -1,8 +1,9 @@
-// Command mutate breaks the decisions in mutations.json one at a time, and counts how many of them the short tests notice.
+// Command mutate runs mutation tests. It injects the bugs listed in mutations.json one at a time, and counts how many of them the short
+// tests detect.
 //
 //	go run -C tools ./mutate [NAME or AREA]...
 //
-// It changes no source file, and fails unless all are noticed.
+// It does not modify any source file. It fails unless every mutation is detected.
 package main
 
 import (
@@ -63,7 +64,8 @@ func run(names []string) error {
 	return nil
 }
 
-// choose returns the mutations with the given names or areas, or all if there are none.
+// choose returns the mutations with the given names or areas, or all mutations if names is empty. An area is the part of a name before
+// the slash.
 func choose(names []string) ([]mutation, error) {
 	var all []mutation
 	if err := json.Unmarshal(table, &all); err != nil {

@@ -11,13 +11,13 @@ import (
 	"strings"
 )
 
-// mutation is one way to break a decision. Paths are relative to the repository.
+// mutation is a deliberate bug, made by a text replacement, that the tests should detect. Paths are relative to the repository root.
 type mutation struct {
 	// Name is AREA/DECISION.
 	Name string
 	// New replaces Old, which must occur exactly once in File.
 	File, Old, New string
-	// Packages are those whose tests are tried, cheapest first.
+	// Packages lists the packages whose tests are run, fastest first.
 	Packages []string
 }
 

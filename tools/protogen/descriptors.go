@@ -23,7 +23,7 @@ func each[T any](list interface {
 	}
 }
 
-// option returns a nil field if the option is not set.
+// option returns the field and value of the named option of d. The field is nil if the option is not set.
 func option(d protoreflect.Descriptor, name protoreflect.FullName) (protoreflect.FieldDescriptor, protoreflect.Value) {
 	for field, value := range d.Options().ProtoReflect().Range {
 		if field.FullName() == name {
@@ -33,7 +33,7 @@ func option(d protoreflect.Descriptor, name protoreflect.FullName) (protoreflect
 	return nil, protoreflect.Value{}
 }
 
-// messageOption copies an option, which the compiler holds as a dynamic message, into its Go type.
+// messageOption copies an option, which the compiler stores as a dynamic message, into its Go type.
 func messageOption[M proto.Message](d protoreflect.Descriptor, name protoreflect.FullName, into M) M {
 	if field, value := option(d, name); field != nil {
 		wire, err := proto.Marshal(value.Message().Interface())

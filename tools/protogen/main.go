@@ -92,6 +92,7 @@ func protoFiles(dir string) ([]string, error) {
 	return files, err
 }
 
+// linkedIn resolves a .proto import from the descriptors that are linked into this program.
 func linkedIn(path string) (protocompile.SearchResult, error) {
 	d, err := protoregistry.GlobalFiles.FindFileByPath(path)
 	if err != nil {
@@ -126,6 +127,7 @@ func ordered(files linker.Files) []*descriptorpb.FileDescriptorProto {
 	return out
 }
 
+// generate runs a protoc plugin, at its pinned version, and writes the generated files below root.
 func generate(root, plugin, parameter string, files []string, all []*descriptorpb.FileDescriptorProto) error {
 	in, err := proto.Marshal(&pluginpb.CodeGeneratorRequest{FileToGenerate: files, Parameter: &parameter, ProtoFile: all})
 	if err != nil {

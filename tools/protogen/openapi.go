@@ -77,11 +77,14 @@ func (doc *openAPI) addService(service protoreflect.ServiceDescriptor) {
 // route is one HTTP binding of a method.
 type route struct {
 	id, verb, path, body string
-	// variables are the fields that the path sets. If it has a literal, that is the value of the field kind.
+	// variables are the request fields that are set from the path.
 	variables []string
-	literal   string
+	// literal is the fixed value that the path gives to the request's "kind" field, such as "zones" for {kind=zones}. It may be empty.
+	literal string
 }
 
+// pathVariable matches {name}, {record.name}, {name=**} and {kind=zones}. Its groups are the field path, its last element, and the
+// literal.
 var pathVariable = regexp.MustCompile(`\{((?:\w+\.)?(\w+))(?:=\*\*|=([\w-]+))?\}`)
 
 func parseRoute(rule *annotations.HttpRule) route {
@@ -105,7 +108,9 @@ func (r route) sets(field string) bool {
 	return slices.Contains(r.variables, field) || r.literal != "" && field == "kind"
 }
 
-// operationID becomes the function name in generated clients, so each binding gets one that says what it does.
+// operationID returns a descriptive ID for an HTTP binding, because the ID becomes the function name in generated clients. A binding
+// with a literal is named after it: DELETE on {kind=zones} gives DeleteZone. Otherwise the main binding has the method's name. An
+// additional binding appends "s" if it has no variables, or else "By" and the last element of its path.
 func operationID(method protoreflect.MethodDescriptor, r route, additional bool) string {
 	title := func(words string) (joined string) {
 		for word := range strings.SplitSeq(words, "-") {
@@ -144,7 +149,8 @@ func (doc *openAPI) operation(method protoreflect.MethodDescriptor, r route) obj
 	return op
 }
 
-// exampleNames is keyed by the collection in the path. The Schemathesis test creates these objects.
+// exampleNames gives an example value for a path parameter, keyed by the collection that precedes it in the path. The Schemathesis test
+// creates objects with these names.
 var exampleNames = map[string]string{
 	"pools": "web", "rollouts": "web", "machines": "web-1", "zones": "default", "records": "www", "networks": "local", "providers": "local",
 	"keys": "provisionr.internal", "vpns": "office", "vpn-peers": "ann", "users": "ann", "workflows": "restart", "workflow-runs": "restart-1",
@@ -177,7 +183,7 @@ func (doc *openAPI) parameters(request protoreflect.MessageDescriptor, r route) 
 	return parameters
 }
 
-// sharedParameters names the parameters of the base document that an operation takes.
+// sharedParameters returns the names of the common parameters in openapi_base.yaml that an operation accepts.
 func sharedParameters(method protoreflect.MethodDescriptor, r route) []string {
 	switch method.Name() {
 	case "Watch", "WatchEvents":

@@ -11,8 +11,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// place is where a value appears. One message needs different schemas: a response has every plain field and may gain new ones,
-// while a request may leave fields out, must follow the validation rules, and may have no others.
+// place says where a value appears: in a response, a request body or a URL. The same message needs a different OpenAPI schema in each.
+// A response includes every field without presence tracking, and may gain new fields. A request may omit fields, must follow the
+// validation rules, and must not have unknown fields.
 type place int
 
 const (
@@ -28,7 +29,7 @@ func (doc *openAPI) named(m protoreflect.MessageDescriptor, at place) object {
 		name += "Input"
 	}
 	if _, ok := schemas[name]; !ok {
-		schemas[name] = nil // Its fields may refer to it.
+		schemas[name] = nil // Reserve the name first, because the message may be recursive.
 		schemas[name] = doc.message(m, at, func(protoreflect.FieldDescriptor) bool { return true })
 	}
 	return ref("schemas", name)
@@ -63,7 +64,8 @@ func rulesOf(f protoreflect.FieldDescriptor) *validate.FieldRules {
 	return messageOption(f, "buf.validate.field", &validate.FieldRules{})
 }
 
-// mustBeSet reports whether a request is refused without the field. The objects of a manifest get defaults before validation.
+// mustBeSet reports whether validation rejects a request that omits the field. A pattern or a list of values that excludes "" makes a
+// field required only in request messages, because the objects of a manifest get their defaults before validation.
 func mustBeSet(f protoreflect.FieldDescriptor) bool {
 	r := rulesOf(f)
 	if f.HasPresence() || r.HasIgnore() {
@@ -73,10 +75,12 @@ func mustBeSet(f protoreflect.FieldDescriptor) bool {
 		strings.HasSuffix(string(f.Parent().Name()), "Request") && refusesEmpty(r.GetString())
 }
 
+// refusesEmpty reports whether the rules exclude the empty string, by a constant, a list of values or a pattern.
 func refusesEmpty(r *validate.StringRules) bool {
 	return r.HasConst() || len(r.GetIn()) > 0 && !slices.Contains(r.GetIn(), "") || !regexp.MustCompile(r.GetPattern()).MatchString("")
 }
 
+// orNull returns a schema that also accepts null.
 func orNull(schema object) object {
 	if name, ok := schema["type"].(string); ok && schema["enum"] == nil {
 		schema["type"] = []string{name, "null"}
@@ -180,7 +184,7 @@ func stringSchema(r *validate.StringRules, optional bool) object {
 	if r.HasConst() || len(r.GetIn()) > 0 {
 		return object{"type": "string", "enum": values}
 	}
-	// A text of so many bytes has at most so many characters.
+	// maxLength counts characters. A limit in bytes is a valid upper bound for it.
 	schema := object{"type": "string", "pattern": pattern, "maxLength": max(r.GetMaxLen(), r.GetMaxBytes())}
 	if !optional {
 		schema["minLength"] = r.GetMinLen()
