@@ -83,20 +83,24 @@ var oddQueries = []struct {
 	{name: "OPT cut", msg: rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), opt(0)[:8])...), code: dns.RcodeFormatError},
 	{name: "an unknown option", msg: rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), opt(0, 0xff, 0xf0, 0, 1, 7))...), code: 0, edns: true},
 	{
-		name: "an option longer than OPT", msg: rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), opt(0, 0, 3, 0, 9))...),
+		name: "an option longer than OPT",
+		msg:  rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), opt(0, 0, 3, 0, 9))...),
 		code: dns.RcodeFormatError, edns: true,
 	},
 	{
-		name: "a cookie of 7 octets", msg: rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), opt(0, 0, 10, 0, 7, 1, 2, 3, 4, 5, 6, 7))...),
+		name: "a cookie of 7 octets",
+		msg:  rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), opt(0, 0, 10, 0, 7, 1, 2, 3, 4, 5, 6, 7))...),
 		code: dns.RcodeFormatError, edns: true,
 	},
 	{
-		name: "a cookie of 12 octets", msg: rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), opt(0, 0, 10, 0, 12, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12))...),
+		name: "a cookie of 12 octets",
+		msg:  rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), opt(0, 0, 10, 0, 12, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12))...),
 		code: dns.RcodeFormatError, edns: true,
 	},
 	{name: "a record that is not there", msg: rawMsg(0, [4]uint16{1, 0, 0, 1}, host(1, 1)...), code: dns.RcodeFormatError},
 	{
-		name: "an additional record", msg: rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), []byte{0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 1, 2, 3, 4})...),
+		name: "an additional record",
+		msg:  rawMsg(0, [4]uint16{1, 0, 0, 1}, join(host(1, 1), []byte{0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 1, 2, 3, 4})...),
 		code: 0,
 	},
 	{name: "60000 records", msg: rawMsg(0, [4]uint16{1, 0, 0, 60000}, host(1, 1)...), code: dns.RcodeFormatError},

@@ -210,8 +210,9 @@ func TestPartial(t *testing.T) {
 		typ  uint16
 		want zone.Outcome
 	}{
-		{
-			"zk-1.example.test", dns.TypeA, zone.Positive}, {"zk-1.example.test", dns.TypeAAAA, zone.NoData}, {"zk-1.example.test", dns.TypeTXT, zone.Foreign},
+		{"zk-1.example.test", dns.TypeA, zone.Positive},
+		{"zk-1.example.test", dns.TypeAAAA, zone.NoData},
+		{"zk-1.example.test", dns.TypeTXT, zone.Foreign},
 		{"zk-9.example.test", dns.TypeA, zone.Foreign}, {"example.test", dns.TypeSOA, zone.Foreign}, {"the.example.test", dns.TypeA, zone.Foreign},
 	} {
 		query := pack(t, question(tt.name, tt.typ))
