@@ -1,0 +1,76 @@
+package agent
+
+import (
+	"bytes"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// setDesired installs a desired state. Only a new hash causes a new plan. With the same hash, it only updates DNS answers
+// and whether the machine has its turn.
+func (a *Agent) setDesired(s *desired.State) {
+	a.desiredMu.Lock()
+	defer a.desiredMu.Unlock()
+	if s.Machine.MachineId != a.identity.MachineID() {
+		a.reporter.failed(errs.New(errs.Invalid, "cannot use desired state: it is for machine %s", s.Machine.MachineId))
+		return
+	}
+	// A hold begins before a new plan can run, and ends when the old one no longer can.
+	if s.Hold != nil {
+		a.setHold(s.Hold)
+	} else {
+		defer a.setHold(nil)
+	}
+	old := a.state.Load()
+	same := old != nil && bytes.Equal(old.Hash, s.Hash)
+	if same && bytes.Equal(old.Revision, s.Revision) && old.Wait == s.Wait {
+		return
+	}
+	a.setCopy(s.Machine.GetCopy(), s.Machine.GetAddress())
+	s = besideCopy(s)
+	s.Secrets, s.Programs, s.HostCertifier, s.Initializations = a.secrets.For(s), a.programs.For(s), a.link, a.link
+	s.ServiceCertifier, s.Vitals = a.link, a.vitals
+	a.received = s
+	if err := a.decideAudit(s); err != nil {
+		a.config.Logger.Error("cannot record whether the machine only audits", "error", err)
+	}
+	s = audited(s, a.config.Host)
+	a.state.Store(s)
+	if a.config.Parts.Stub != nil {
+		if err := a.config.Parts.Stub.Set(s); err != nil {
+			a.config.Logger.Error("cannot answer names of the desired state", "error", err)
+		}
+	}
+	if same {
+		a.runner.SetWait(s.Wait)
+		return
+	}
+	a.config.Logger.Info("new desired state", "generation", s.PoolGeneration)
+	a.canary.move(s.Machine)
+	a.confirming.move(s.Machine)
+	a.noteSpot(s.Machine)
+	if err := a.setPlan(s); err != nil {
+		a.config.Logger.Error("cannot run the desired state", "error", err)
+		a.reporter.failed(err)
+	}
+}
+
+// setPlan passes the state's resources to the watcher and the runner. It turns a panic into an error, because the state is cached and
+// would crash the agent at every start, before a server could replace it.
+func (a *Agent) setPlan(s *desired.State) (err error) {
+	defer recoverAsError(&err)
+	resources := a.config.Parts.Resources(s, a.config.Host)
+	// Watch before the first check, so that no change is missed.
+	a.watchResources(converge.Triggers(resources))
+	a.vitals.Set(s.Machine.GetName(), s.Pool.GetServices())
+	return a.runner.Set(converge.Plan{Resources: resources, Epoch: s, Audit: s.Pool.GetAudit(), Wait: s.Wait})
+}
+
+// recoverAsError, when deferred, turns a panic into an error.
+func recoverAsError(err *error) {
+	if p := recover(); p != nil {
+		*err = errs.New(errs.Internal, "defect: %v", p)
+	}
+}

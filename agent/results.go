@@ -1,0 +1,73 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/resource/service"
+	"github.com/provisionr/provisionr/cloudinit"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// handleRun reports a finished run and schedules proofs.
+func (a *Agent) handleRun(r converge.Report) {
+	before := a.lastRun.Swap(r.Run)
+	if (before == nil || before.AwaitsLock()) && !r.Run.AwaitsLock() {
+		// Once a run is reported that did not wait for the package lock, the machine may serve.
+		if err := a.config.Host.Remove(cloudinit.FirstBootPath); err != nil {
+			a.config.Logger.Warn("cannot record the end of the first boot", "error", err)
+		}
+	}
+	s, _ := r.Epoch.(*desired.State)
+	a.proofs.applied.Store(s)
+	a.status.recordRun(r)
+	a.resources.recordRun(r.Run)
+	a.recordBoot(r.Run)
+	a.refreshVersions(s)
+	a.reporter.done(r)
+	if r.Run.Err() == nil {
+		a.copying.matches(s)
+		if err := service.Prune(a.config.Host); err != nil {
+			a.config.Logger.Warn("cannot remove the copies of earlier files", "error", err)
+		}
+	}
+	if len(r.Changes) > 0 || r.Run.Checked == len(r.Run.Outcomes) {
+		a.reportFacts(false)
+	}
+	if wait := a.settling.recordRun(r); wait > 0 {
+		time.AfterFunc(wait, a.proofs.requestRound)
+	}
+	// A resource that recovered by itself is not listed in r.Changes.
+	recovered := before != nil && before.Err() != nil && r.Run.Err() == nil
+	if s != nil && (r.First || recovered) && r.Run.Err() == nil {
+		if err := a.secrets.Prune(s); err != nil {
+			a.config.Logger.Warn("cannot remove old secrets", "error", err)
+		}
+	}
+	waitEnded := before != nil && before.AwaitsOthers() && !r.Run.AwaitsOthers()
+	if r.First || recovered || waitEnded || r.Unrepaired || len(r.Changes) > 0 {
+		a.proofs.requestRound()
+		if a.config.Parts.Settled != nil {
+			a.config.Parts.Settled()
+		}
+	}
+}
+
+func (a *Agent) proven(set []*agentv1.Proof, all bool, hash []byte) {
+	a.reporter.proven(set, all, hash)
+	a.status.proven(set)
+}
+
+// verify runs a full check and all proofs, on request.
+func (a *Agent) verify(ctx context.Context) {
+	if a.state.Load() == nil {
+		return
+	}
+	if _, err := a.runner.Now(ctx); err != nil {
+		return
+	}
+	a.reportFacts(false)
+	a.proofs.prove(ctx, true)
+}
