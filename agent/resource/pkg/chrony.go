@@ -87,10 +87,9 @@ func (a *apt) exchangeChrony(ctx context.Context, former formertime.Record) (err
 	if err != nil {
 		return err
 	}
-	for line := range strings.Lines(plan) {
-		// Only an installed package has a version in brackets after its name.
-		if f := strings.Fields(line); len(f) > 2 && slices.Contains([]string{"Inst", "Remv", "Purg"}, f[0]) && f[1] != chrony && f[2][0] == '[' {
-			return errs.New(errs.Conflict, "that also changes package %s", f[1])
+	for _, step := range packager.ParseAptSimulation(plan) {
+		if step.Name != chrony && step.OldVersion != "" {
+			return errs.New(errs.Conflict, "that also changes package %s", step.Name)
 		}
 	}
 	if former.HadConfig {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -50,13 +49,12 @@ func (p *packages) consequences(ctx context.Context, c *change) (lines []string)
 	return slices.Insert(lines, 0, "because of dependencies and conflicts:")
 }
 
-// aptOperation matches the lines that [parseSimulation] describes.
-var aptOperation = regexp.MustCompile(`(?m)^(?:Inst|Remv) (\S+)(?: \[\S+\])?(?: \((\S+))?`)
-
 func (a *apt) foresee(ctx context.Context, c *change) (all []operation, err error) {
 	said, err := a.simulateWithDependencies(ctx, c)
-	for _, m := range aptOperation.FindAllStringSubmatch(said, -1) {
-		all = append(all, operation{name: m[1], version: m[2]})
+	for _, step := range packager.ParseAptSimulation(said) {
+		if step.Action != packager.AptPurge {
+			all = append(all, operation{name: step.Name, version: step.NewVersion})
+		}
 	}
 	return all, err
 }

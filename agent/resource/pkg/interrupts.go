@@ -107,7 +107,7 @@ func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
 	if errs.Is(err, errs.Conflict) {
 		said, err = a.simulateWithDependencies(ctx, c)
 	}
-	return parseSimulation(said), err
+	return describeReplacedAndRemoved(said), err
 }
 
 // simulateWithDependencies returns what apt-get says that it would do once the pins have their dependencies.
@@ -120,19 +120,18 @@ func (a *apt) simulateWithDependencies(ctx context.Context, c *change) (string, 
 	return packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
 }
 
-// parseSimulation describes the replacements and removals in apt-get's output. Lines have the form "Remv NAME [OLD]" or "Inst NAME [OLD]
-// (NEW ARCHIVE [ARCHITECTURE])", without OLD for a new package.
-func parseSimulation(said string) []string {
-	var words []string
-	for line := range strings.Lines(said) {
-		f := strings.Fields(line)
+// describeReplacedAndRemoved returns a sorted phrase for each installed package that the output of apt-get --simulate replaces or
+// removes, such as "libc6 2.36-1 to 2.36-2" or "nano is removed".
+func describeReplacedAndRemoved(simulation string) []string {
+	var phrases []string
+	for _, step := range packager.ParseAptSimulation(simulation) {
 		switch {
-		case len(f) >= 2 && f[0] == "Remv":
-			words = append(words, f[1]+" is removed")
-		case len(f) >= 4 && f[0] == "Inst" && strings.HasPrefix(f[2], "["):
-			words = append(words, f[1]+" "+strings.Trim(f[2], "[]")+" to "+strings.TrimPrefix(f[3], "("))
+		case step.Action == packager.AptRemove:
+			phrases = append(phrases, step.Name+" is removed")
+		case step.Action == packager.AptInstall && step.OldVersion != "":
+			phrases = append(phrases, step.Name+" "+step.OldVersion+" to "+step.NewVersion)
 		}
 	}
-	slices.Sort(words)
-	return slices.Compact(words)
+	slices.Sort(phrases)
+	return slices.Compact(phrases)
 }

@@ -101,7 +101,7 @@ func (a *apt) lockedSideEffects(ctx context.Context, c *change) ([]string, error
 	if c.onlyAdditions && errs.Is(err, errs.Conflict) {
 		return []string{"other packages of the lock change"}, nil
 	}
-	return parseSimulation(said), err
+	return describeReplacedAndRemoved(said), err
 }
 
 // getLocked runs a transaction with the files of the lock, and fetches only those that apt-get is going to install.
@@ -151,16 +151,15 @@ func (a *apt) fetchPackages(ctx context.Context, needed []*agentv1.LockedPackage
 	return group.Wait()
 }
 
-// installedBy returns the packages that a simulation installs. See parseSimulation for the format.
+// installedBy returns the packages that a simulation installs.
 func (l *packageLock) installedBy(said string) (needed []*agentv1.LockedPackage, err error) {
-	for line := range strings.Lines(said) {
-		f := strings.Fields(line)
-		if len(f) < 3 || f[0] != "Inst" {
+	for _, step := range packager.ParseAptSimulation(said) {
+		if step.Action != packager.AptInstall {
 			continue
 		}
-		name, _, _ := strings.Cut(f[1], ":")
+		name, _, _ := strings.Cut(step.Name, ":")
 		at := slices.IndexFunc(l.Packages, func(p *agentv1.LockedPackage) bool {
-			return p.Name == name && len(p.Sha256) > 0 && strings.Contains(line, "["+p.Architecture+"])")
+			return p.Name == name && len(p.Sha256) > 0 && p.Architecture == step.Architecture
 		})
 		if at < 0 {
 			return nil, errs.New(errs.Conflict, "cannot install package lock %s: that would also change %s, which is not locked", l.Id, name).
@@ -175,9 +174,9 @@ func (l *packageLock) installedBy(said string) (needed []*agentv1.LockedPackage,
 
 // removedBy returns the names of the packages that a simulation removes.
 func removedBy(said string) (names []string) {
-	for line := range strings.Lines(said) {
-		if f := strings.Fields(line); len(f) > 1 && f[0] == "Remv" {
-			name, _, _ := strings.Cut(f[1], ":")
+	for _, step := range packager.ParseAptSimulation(said) {
+		if step.Action == packager.AptRemove {
+			name, _, _ := strings.Cut(step.Name, ":")
 			names = append(names, name)
 		}
 	}

@@ -34,8 +34,11 @@ func PinDependencies(ctx context.Context, apt Apt, targets []string) ([]string, 
 	if err != nil {
 		return nil, err
 	}
-	for _, removal := range removalLine.FindAllStringSubmatch(plan, -1) {
-		name := removal[1]
+	for _, step := range ParseAptSimulation(plan) {
+		if step.Action != AptRemove {
+			continue
+		}
+		name := step.Name
 		if slices.Contains(targets, name+"-") || s.version(name) != "" {
 			continue
 		}
@@ -232,8 +235,7 @@ func (s *pinSearch) lookUp(ctx context.Context, name string) error {
 
 var (
 	// policyLine matches a version with a positive priority in the table of apt-cache policy, which has the newest first.
-	policyLine  = regexp.MustCompile(`(?m)^ (?:\*\*\*|   ) (\S+) ([1-9]\d*)\b`)
-	removalLine = regexp.MustCompile(`(?m)^Remv (\S+)`)
+	policyLine = regexp.MustCompile(`(?m)^ (?:\*\*\*|   ) (\S+) ([1-9]\d*)\b`)
 	// unmetLine matches " app : Depends: lib (= 1.0) but 2.0 is to be installed". The following lines of one package omit its name, and
 	// alternatives omit the kind of dependency too.
 	unmetLine = regexp.MustCompile(`^ +(?:(\S+) : )?(?:([A-Za-z-]+): )?(\S+)(?: \(([<=>]+) (\S+)\))?`)

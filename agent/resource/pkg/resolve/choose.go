@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -182,8 +181,8 @@ func (j *job) after(plan string) set {
 	for name, v := range j.base {
 		result[name] = cmp.Or(j.withFile(name, v.Version), v)
 	}
-	for _, step := range planStep.FindAllStringSubmatch(plan, -1) {
-		name, number := step[1], step[2]
+	for _, step := range packager.ParseAptSimulation(plan) {
+		name, number := step.Name, step.NewVersion
 		if number == "" {
 			delete(result, name)
 		} else {
@@ -192,5 +191,3 @@ func (j *job) after(plan string) set {
 	}
 	return result
 }
-
-var planStep = regexp.MustCompile(`(?m)^(?:Inst|Remv|Purg) (\S+)(?: \[\S+\])?(?: \((\S+))?`)
