@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fsync"
 )
 
 // Paths are relative to the host's root.
@@ -287,11 +288,7 @@ func relink(h *host.Host, to string) error {
 	if err := os.Rename(at+".new", at); err != nil {
 		return err
 	}
-	d, err := os.Open(filepath.Dir(at))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return fsync.Dir(filepath.Dir(at))
 }
 
 // readRecord returns nil for a missing or corrupt record, which names no program to go back to.

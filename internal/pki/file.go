@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fsync"
 )
 
 // WriteFile replaces a file atomically and durably. The new file has mode 0600.
@@ -35,11 +36,7 @@ func writeFile(path string, data []byte) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return fsync.Dir(dir)
 }
 
 // LoadOrCreate reads a secret file, or makes it with what create returns. The directory must exist.

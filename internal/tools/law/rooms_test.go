@@ -16,7 +16,7 @@ var rooms = map[string][]string{
 }
 
 // basics are the packages of internal that all may import, and that import no room.
-var basics = []string{"errs", "linux", "pki", "port", "times", "version"}
+var basics = []string{"errs", "fsync", "linux", "pki", "port", "times", "version"}
 
 // TestRooms checks that a room imports only rooms below it, and only those that its doc.go names.
 func TestRooms(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/fsync"
 	"github.com/provisionr/provisionr/internal/linux"
 )
 
@@ -84,7 +85,7 @@ func createJournal(path string) (*journal, error) {
 		err = j.reset()
 	}
 	if err == nil {
-		err = errors.Join(os.Rename(file.Name(), path), syncDir(filepath.Dir(path)))
+		err = errors.Join(os.Rename(file.Name(), path), fsync.Dir(filepath.Dir(path)))
 	}
 	if err != nil {
 		return nil, errors.Join(err, file.Close())

@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/provisionr/provisionr/internal/fsync"
 )
 
 // journalLevel is the feature level of the first release that reads the journal.
@@ -80,7 +82,7 @@ func (l *logStore) recover() error {
 }
 
 func (l *logStore) removeJournal() error {
-	return errors.Join(os.Remove(l.journalPath), syncDir(filepath.Dir(l.journalPath)))
+	return errors.Join(os.Remove(l.journalPath), fsync.Dir(filepath.Dir(l.journalPath)))
 }
 
 func (l *logStore) usesJournal() bool { return l.snapshotLevel.Load() >= journalLevel }

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fsync"
 )
 
 const (
@@ -134,19 +135,11 @@ func markRestore(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(mark.Sync(), mark.Close(), syncDir(dir))
+	return errors.Join(mark.Sync(), mark.Close(), fsync.Dir(dir))
 }
 
 func unmarkRestore(dir string) error {
-	return errors.Join(os.Remove(filepath.Join(dir, restoreMark)), syncDir(dir))
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return errors.Join(os.Remove(filepath.Join(dir, restoreMark)), fsync.Dir(dir))
 }
 
 // guarded converts errors and panics from damaged files into an error with a remedy.

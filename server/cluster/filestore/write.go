@@ -12,12 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fsync"
 )
 
 // write stores content under its digest, unless accept returns an error.
 func (d *Disk) write(content io.Reader, accept func(digest []byte, size int64) error) (digest []byte, size int64, err error) {
 	if err = os.Mkdir(d.dir, 0o700); err == nil {
-		err = syncDir(filepath.Dir(d.dir))
+		err = fsync.Dir(filepath.Dir(d.dir))
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, 0, d.writeError(err)
@@ -90,7 +91,7 @@ func (p *partial) keepAs(name string) error {
 		d.markChecked(name, info)
 	}
 	d.mu.Unlock()
-	return errors.Join(err, syncDir(d.dir))
+	return errors.Join(err, fsync.Dir(d.dir))
 }
 
 // discard closes the file, and deletes it unless it was kept.
@@ -100,14 +101,6 @@ func (p *partial) discard() {
 	defer p.disk.mu.Unlock()
 	p.disk.total -= p.reserved
 	p.disk.remove(filepath.Base(p.file.Name()))
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 func (d *Disk) writeError(err error) error {
