@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -118,4 +119,14 @@ func LockFiles(lock *provisionrv1.PackageLock) iter.Seq[*provisionrv1.LockedFile
 		}
 	}
 	return slices.Values(distinct)
+}
+
+// LockHasFile reports whether one of a lock's [LockFiles] has the given SHA-256 digest. A nil lock has no files.
+func LockHasFile(lock *provisionrv1.PackageLock, digest []byte) bool {
+	for file := range LockFiles(lock) {
+		if bytes.Equal(file.GetSha256(), digest) {
+			return true
+		}
+	}
+	return false
 }

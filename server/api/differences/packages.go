@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	debversion "github.com/knqyf263/go-deb-version"
 	rpmversion "github.com/knqyf263/go-rpm-version"
 
+	"github.com/provisionr/provisionr/internal/machine/debindex"
 	"github.com/provisionr/provisionr/internal/machine/distro"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -86,12 +86,7 @@ func isNewer(distribution, a, b string) bool {
 	if distro.UsesDnf(distribution) {
 		return rpmversion.NewVersion(a).Compare(rpmversion.NewVersion(b)) > 0
 	}
-	x, errA := debversion.NewVersion(a)
-	y, errB := debversion.NewVersion(b)
-	if errA != nil || errB != nil {
-		return a > b
-	}
-	return x.Compare(y) > 0
+	return debindex.Compare(a, b) > 0
 }
 
 func levelCommand(pool string, names []string, newest versions) string {

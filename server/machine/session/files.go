@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"os"
@@ -84,10 +83,8 @@ func (f *fileService) GetFile(req *agentv1.GetFileRequest, stream grpc.ServerStr
 func poolHasFile(s *state.Snapshot, pool string, digest []byte) bool {
 	// The newest generation comes first, because it almost always has the file.
 	for _, revision := range slices.Backward(slices.Collect(s.Revisions(pool))) {
-		for file := range state.LockFiles(s.Lock(revision.GetPackageLock())) {
-			if bytes.Equal(file.GetSha256(), digest) {
-				return true
-			}
+		if state.LockHasFile(s.Lock(revision.GetPackageLock()), digest) {
+			return true
 		}
 	}
 	return false

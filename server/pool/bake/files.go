@@ -1,7 +1,6 @@
 package bake
 
 import (
-	"bytes"
 	"encoding/hex"
 	"net/http"
 	"time"
@@ -40,10 +39,5 @@ func recipeHasFile(s *state.Snapshot, b *raftlogv1.Bake, digest []byte) bool {
 	if proto.Unmarshal(b.GetRecipe(), recipe) != nil {
 		return false
 	}
-	for file := range state.LockFiles(s.Lock(recipe.GetPool().GetPackageLock().GetId())) {
-		if bytes.Equal(file.GetSha256(), digest) {
-			return true
-		}
-	}
-	return false
+	return state.LockHasFile(s.Lock(recipe.GetPool().GetPackageLock().GetId()), digest)
 }
