@@ -18,6 +18,9 @@ import (
 const shareFrom = 4 << 10
 
 // sharingCodec encodes like gRPC's codec, but refers to the immutable bodies that many agents get. gRPC would copy them for each agent.
+//
+// Sharing matters for memory: gRPC's codec takes a buffer of 1 MiB for a body of 40 KiB, so 1,000 queued messages would need about 1 GiB.
+// BenchmarkCodec compares the two codecs.
 type sharingCodec struct{ encoding.CodecV2 }
 
 func newSharingCodec() sharingCodec { return sharingCodec{encoding.GetCodecV2(grpcproto.Name)} }

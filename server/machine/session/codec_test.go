@@ -2,9 +2,11 @@ package session
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"testing"
 
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
@@ -29,5 +31,38 @@ func TestLargeBodyArrivesWithoutBeingCopied(t *testing.T) {
 		want := proto.Clone(m)
 		server.find(a.id).out.add(m)
 		a.hear(func(got *agentv1.ServerMessage) bool { return proto.Equal(got, want) })
+	}
+}
+
+// BenchmarkCodec compares sharingCodec with gRPC's codec. It encodes one component for 100 agents and frees the buffers only afterwards,
+// as when the messages wait for the network. queued-B/agent is the size of the buffers that each waiting message has to itself.
+func BenchmarkCodec(b *testing.B) {
+	const agents = 100
+	sharing := newSharingCodec()
+	for _, kib := range []int{8, 40, 500} {
+		body := make([]byte, kib<<10)
+		message := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: &agentv1.Component{Body: body}}}
+		for name, codec := range map[string]encoding.CodecV2{"sharing": sharing, "grpc": sharing.CodecV2} {
+			b.Run(fmt.Sprintf("%dKiB/%s", kib, name), func(b *testing.B) {
+				queuedBytes := 0
+				for b.Loop() {
+					var queued mem.BufferSlice
+					for range agents {
+						encoded, err := codec.Marshal(message)
+						if err != nil {
+							b.Fatal(err)
+						}
+						queued = append(queued, encoded...)
+					}
+					for _, buffer := range queued {
+						if data := buffer.ReadOnlyData(); len(data) > 0 && &data[0] != &body[0] {
+							queuedBytes += cap(data)
+						}
+					}
+					queued.Free()
+				}
+				b.ReportMetric(float64(queuedBytes)/float64(b.N*agents), "queued-B/agent")
+			})
+		}
 	}
 }
