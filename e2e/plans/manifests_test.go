@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/spectest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -23,7 +24,7 @@ func longFile(first, last string) string {
 }
 
 // poolChoices are the values of a pool's fields, besides leaving them out. SELF stands for the pool's name.
-var poolChoices = map[string][]string{
+var poolChoices = withSampleSettings(map[string][]string{
 	"size":     {"1", "2", "3"},
 	"hardware": {"{cpus: 2}", "{cpus: 4}"},
 	"files": {
@@ -51,26 +52,35 @@ var poolChoices = map[string][]string{
 		`[{name: app, content: "[Service]\nExecStart=/bin/a\n"}]`, `[{name: app, content: "[Service]\nExecStart=/bin/b\n", state: stopped}]`,
 		`[{name: app, override: "[Service]\nNice=1\n"}, {name: cron, masked: true, state: stopped}]`, `[{name: app, waitFor: [{pool: db, port: 5432}]}]`,
 	},
-	"ssh":                  {"{passwordLogin: true}", "{port: 2222}", "{certificatesDisabled: true, settings: {MaxAuthTries: '3'}}"},
-	"ntp":                  {"{servers: [192.0.2.1]}", "{pools: [pool.example.org], maxOffset: 1s}"},
-	"sysctl":               {"{vm.swappiness: '1'}", "{vm.swappiness: '2', net.core.somaxconn: '999'}"},
-	"modules":              {"[{name: dummy}]", "[{name: dummy, absent: true}]"},
-	"timezone":             {"UTC", "Europe/Berlin"},
-	"locale":               {"C.UTF-8"},
-	"swap":                 {"{sizeMib: 64}", "{sizeMib: 128}"},
-	"filesystems":          {"[{path: /data, device: /dev/vdb}]", "[{path: /srv, device: /dev/vdb}]"},
-	"networking":           {"{mtu: 1400, addresses: [192.0.2.7/32]}", "{routes: [{to: 198.51.100.0/24, via: 192.0.2.254}]}"},
-	"osPolicy":             {"{unattendedUpgrades: security}", "{apparmor: disabled}"},
-	"transparentHugePages": {"never"},
-	"commands":             {"[{name: c, run: a, creates: /made}]", "[{name: c, run: b, test: t, oncePer: pool}]"},
-	"backups":              {"{paths: [/srv/a]}", "{dump: a, load: b, schedule: '@hourly'}"},
-	"timers":               {"[{name: t, schedule: '@daily', run: a}]", "[{name: t, schedule: '0 3 1 * 7', run: b}]"},
-	"checks":               {"[{name: up, tcp: 80}]"},
-	"aliases":              {"[www-SELF]", "[www-SELF, shop-SELF]"},
-	"roles":                {"[app]", "[app, admin]", "[admin]"},
-	"endpoints":            {"[{service: http, port: 80}]"},
-	"records":              {"[{name: r-SELF, addresses: [192.0.2.1], text: [t]}]", "[{name: r-SELF, text: [t]}]"},
-	"vpn":                  {"{name: office}", "{name: office, gateway: true}"},
+	"ssh":         {"{passwordLogin: true}", "{port: 2222}", "{certificatesDisabled: true, settings: {MaxAuthTries: '3'}}"},
+	"ntp":         {"{servers: [192.0.2.1]}", "{pools: [pool.example.org], maxOffset: 1s}"},
+	"sysctl":      {"{vm.swappiness: '1'}", "{vm.swappiness: '2', net.core.somaxconn: '999'}"},
+	"modules":     {"[{name: dummy}]", "[{name: dummy, absent: true}]"},
+	"timezone":    {"UTC", "Europe/Berlin"},
+	"locale":      {"C.UTF-8"},
+	"swap":        {"{sizeMib: 64}", "{sizeMib: 128}"},
+	"filesystems": {"[{path: /data, device: /dev/vdb}]", "[{path: /srv, device: /dev/vdb}]"},
+	"networking":  {"{mtu: 1400, addresses: [192.0.2.7/32]}", "{routes: [{to: 198.51.100.0/24, via: 192.0.2.254}]}"},
+	"osPolicy":    {"{unattendedUpgrades: security}", "{apparmor: disabled}"},
+	"commands":    {"[{name: c, run: a, creates: /made}]", "[{name: c, run: b, test: t, oncePer: pool}]"},
+	"backups":     {"{paths: [/srv/a]}", "{dump: a, load: b, schedule: '@hourly'}"},
+	"timers":      {"[{name: t, schedule: '@daily', run: a}]", "[{name: t, schedule: '0 3 1 * 7', run: b}]"},
+	"checks":      {"[{name: up, tcp: 80}]"},
+	"aliases":     {"[www-SELF]", "[www-SELF, shop-SELF]"},
+	"roles":       {"[app]", "[app, admin]", "[admin]"},
+	"endpoints":   {"[{service: http, port: 80}]"},
+	"records":     {"[{name: r-SELF, addresses: [192.0.2.1], text: [t]}]", "[{name: r-SELF, text: [t]}]"},
+	"vpn":         {"{name: office}", "{name: office, gateway: true}"},
+})
+
+// withSampleSettings adds a sample value for each machine setting, such as transparentHugePages, that choices does not list.
+func withSampleSettings(choices map[string][]string) map[string][]string {
+	for field, value := range spectest.SampleSettings() {
+		if choices[field] == nil {
+			choices[field] = []string{value}
+		}
+	}
+	return choices
 }
 
 // notGenerated says why the other fields of a pool have no choices.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/provisionr/provisionr/e2e/support/spectest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -64,7 +66,7 @@ var policies = []string{
 }
 
 // settings reach machines in place.
-var settings = []string{
+var settings = withSampleSettings([]string{
 	"repositories: [{name: extra, uris: ['https://example.com/apt'], suites: [stable], components: [main], " +
 		"signedByUrl: 'https://example.com/key', signedBySha256: " + strings.Repeat("a", 64) + "}]",
 	"downloads: [{path: /opt/tool, urls: ['https://example.com/tool'], sha256: " + strings.Repeat("a", 64) + "}]",
@@ -73,11 +75,26 @@ var settings = []string{
 	"firewall: {rules: [{name: app, ports: ['80'], from: [any]}]}", "variables: {a: b}; structuredVariables: {c: '[1]'}",
 	"aliases: [app]; roles: [store]", "mode: enforce; skipInContainers: true", "size: null; keepSize: true", "ssh: {port: 2222}",
 	"verify: {unprovable: [clock], profiles: [hadoop], hadoopConfig: /etc/hadoop}", "vpn: <{name: office}|null>",
-	"sysctl: {vm.swappiness: '1'}; transparentHugePages: never; modules: [{name: overlay}]; swap: {sizeMib: 64}",
+	"sysctl: {vm.swappiness: '1'}; modules: [{name: overlay}]; swap: {sizeMib: 64}",
 	"timezone: Europe/Berlin; locale: C.UTF-8; networking: {mtu: 1400}; osPolicy: {reboot: coordinated}",
 	"records: [{name: extra, addresses: [192.0.2.1]}]; endpoints: [{service: app, protocol: tcp, port: 80}]",
 	"checks: <[{name: up, tcp: 80}]|null>", "commands: [{name: init, run: 'true', creates: /var/done}]",
 	"timers: [{name: nightly, schedule: '0 3 * * *', run: 'true'}]; certificates: [{path: /etc/tls}]; backups: {paths: [/srv/notes]}",
+})
+
+// withSampleSettings adds an edit for each machine setting, such as transparentHugePages, that no pattern sets. It appends them to the
+// pattern for sysctl, because a longer list of patterns would change the steps that every seed draws.
+func withSampleSettings(patterns []string) []string {
+	listed := "; " + strings.Join(patterns, "; ")
+	sysctl := slices.IndexFunc(patterns, func(pattern string) bool { return strings.HasPrefix(pattern, "sysctl: ") })
+	samples := spectest.SampleSettings()
+	delete(samples, "filesystems") // editDisks sets them together with their disks.
+	for _, field := range slices.Sorted(maps.Keys(samples)) {
+		if prefix := "; " + field + ": "; !strings.Contains(listed, prefix) {
+			patterns[sysctl] += prefix + samples[field]
+		}
+	}
+	return patterns
 }
 
 func edit(s *provisionrv1.PoolSpec, e string) {

@@ -118,18 +118,24 @@ func (d drillMachine) pool(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*p
 // drillSpec takes from a pool what makes a machine like its own. It leaves out all that names the machine, connects it, outlasts it or
 // needs its peers. A test has the reason for each field that it leaves out.
 func drillSpec(p *provisionrv1.PoolSpec, slot string) *provisionrv1.PoolSpec {
-	d := proto.CloneOf(&provisionrv1.PoolSpec{
+	d := &provisionrv1.PoolSpec{
 		Size: 1, Provider: p.Provider, Network: p.Network, Zone: p.Zone, Placement: p.Placement,
 		Os: p.Os, Hardware: p.Hardware, Image: p.Image, Bake: p.Bake, RebakeAfter: p.RebakeAfter, SkipInContainers: p.SkipInContainers,
-		Sysctl: p.Sysctl, TransparentHugePages: p.TransparentHugePages, Modules: p.Modules, Swap: p.Swap, Filesystems: p.Filesystems,
-		Timezone: p.Timezone, Locale: p.Locale, Ntp: p.Ntp, OsPolicy: p.OsPolicy, Ssh: p.Ssh, Users: p.Users, Groups: p.Groups,
-		Repositories: p.Repositories, Packages: p.Packages, Downloads: p.Downloads, Files: p.Files, Certificates: p.Certificates,
-		Variables: p.Variables, StructuredVariables: p.StructuredVariables, Services: p.Services, Commands: p.Commands, Backups: p.Backups,
+		Ntp: p.Ntp, OsPolicy: p.OsPolicy, Ssh: p.Ssh, Users: p.Users, Groups: p.Groups,
+		Packages: p.Packages, Files: p.Files,
+		Variables: p.Variables, StructuredVariables: p.StructuredVariables, Services: p.Services, Backups: p.Backups,
 
 		Firewall: &provisionrv1.Firewall{SshFrom: []string{"self"}},
 		Safety:   &provisionrv1.Safety{BootDeadline: p.Safety.GetBootDeadline(), ConvergeDeadline: p.Safety.GetConvergeDeadline()},
 		Verify:   &provisionrv1.VerifyPolicy{Unprovable: p.Verify.GetUnprovable()},
-	})
+	}
+	for _, field := range spec.MachineSettings() {
+		if p.ProtoReflect().Has(field) {
+			d.ProtoReflect().Set(field, p.ProtoReflect().Get(field))
+		}
+	}
+	d = proto.CloneOf(d) // The changes below must not modify the messages of p.
+
 	d.Backups.Drill = cmp.Or(d.Backups.Drill, &provisionrv1.Drill{})
 	d.Backups.Drill.Schedule, d.Backups.Drill.Of = "", slot
 	d.Commands = slices.DeleteFunc(d.Commands, func(c *provisionrv1.Command) bool { return len(c.After) > 0 || c.OncePer == "pool" })

@@ -106,3 +106,18 @@ func Fill(text string, value protoreflect.Value) string {
 		return v.String()
 	})
 }
+
+// MachineSettings returns the fields of PoolSpec that have a proof of their own and affect only the pool's machines, such as timezone and
+// sysctl. It selects them by the proto options assumption.proof and grantable, so callers need no change when such a field is added.
+func MachineSettings() []protoreflect.FieldDescriptor {
+	var settings []protoreflect.FieldDescriptor
+	fields := new(provisionrv1.PoolSpec).ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		field := fields.Get(i)
+		grantable := proto.GetExtension(field.Options(), provisionrv1.E_Grantable).(bool)
+		if grantable && OptionsOf(field).GetProof() != "" {
+			settings = append(settings, field)
+		}
+	}
+	return settings
+}

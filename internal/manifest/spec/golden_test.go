@@ -22,6 +22,10 @@ func TestMalformed(t *testing.T) {
 	if err != nil || len(files) < 45 {
 		t.Fatalf("%d malformed manifests, %v", len(files), err)
 	}
+	// Golden files have a placeholder for the list of all proofs, so that adding a proof does not change them.
+	proofs := spec.Assumptions()
+	last := len(proofs) - 1
+	allProofs := strings.Join(proofs[:last], ", ") + " and " + proofs[last]
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".yaml"), func(t *testing.T) {
 			data, err := os.ReadFile(file)
@@ -36,9 +40,10 @@ func TestMalformed(t *testing.T) {
 			if !errs.Is(err, errs.Invalid) || !errors.As(err, &problems) {
 				t.Fatalf("%T %v is not of kind invalid with problems", err, err)
 			}
+			got := strings.ReplaceAll(err.Error(), allProofs, "ALL_PROOFS") + "\n"
 			golden := strings.TrimSuffix(file, ".yaml") + ".golden"
 			if *update {
-				if err := os.WriteFile(golden, []byte(err.Error()+"\n"), 0o644); err != nil {
+				if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
 				}
 				return
@@ -47,7 +52,7 @@ func TestMalformed(t *testing.T) {
 			if readErr != nil {
 				t.Fatal(readErr)
 			}
-			if diff := cmp.Diff(string(want), err.Error()+"\n"); diff != "" {
+			if diff := cmp.Diff(string(want), got); diff != "" {
 				t.Error(diff)
 			}
 		})
