@@ -23,17 +23,18 @@ import (
 
 const (
 	publicEndpoint = "https://management.azure.com"
-	// userDataLimit is that of OSProfile.customData in the API's reference.
+	// userDataLimit is the maximum size of OSProfile.customData in bytes, according to the API reference.
 	userDataLimit = 65535
-	// listPage is how many machines one call lists. Azure documents no page sizes, and List needs three lists, so this is cautious.
+	// listPage estimates how many machines are listed per API call. The estimate is low, because Azure documents no page sizes and List
+	// reads three lists.
 	listPage = 50
-	// settleWindow bounds how long a call may take to act, and its effect to show in lists.
+	// settleWindow is the longest time that a request is assumed to need to take effect and become visible in lists.
 	settleWindow = 2 * time.Minute
 	// cacheTTL is how long sizes and images are cached.
 	cacheTTL = 10 * time.Minute
 )
 
-// Config of a provider.
+// Config configures a Provider.
 type Config struct {
 	// ClusterID marks this cluster's resources. Required.
 	ClusterID string
@@ -47,35 +48,35 @@ type Config struct {
 	Credential azcore.TokenCredential
 }
 
-// Provider is a resource group in a region. All methods may be called concurrently.
+// Provider manages machines in one Azure resource group and region. All methods may be called concurrently.
 type Provider struct {
 	driver.Instances[*armcompute.VirtualMachine]
 	provider.DiskKeeper
 	provider.Imager
 
-	cluster, subscription, group, region string
-	endpoint                             *url.URL
+	cluster, subscription, resourceGroup, region string
+	endpoint                                     *url.URL
 
 	limiter *provider.Limiter
 	// http sends no credentials.
 	http  *http.Client
 	cache provider.Cache
-	// editing is locked by the name of a network security group.
-	editing provider.Locks
+	// securityGroupLocks serializes changes to each pool's network security group.
+	securityGroupLocks provider.Locks
 
-	arm        *arm.Client
-	vms        *armcompute.VirtualMachinesClient
-	disks      *armcompute.DisksClient
-	images     *armcompute.ImagesClient
-	skus       *armcompute.ResourceSKUsClient
-	usage      *armcompute.UsageClient
-	interfaces *armnetwork.InterfacesClient
-	addresses  *armnetwork.PublicIPAddressesClient
-	filters    *armnetwork.SecurityGroupsClient
-	sources    *armnetwork.ApplicationSecurityGroupsClient
-	networks   *armnetwork.VirtualNetworksClient
-	backends   *armnetwork.LoadBalancerBackendAddressPoolsClient
-	balancing  *armnetwork.LoadBalancerLoadBalancingRulesClient
+	arm            *arm.Client
+	vms            *armcompute.VirtualMachinesClient
+	disks          *armcompute.DisksClient
+	images         *armcompute.ImagesClient
+	skus           *armcompute.ResourceSKUsClient
+	usage          *armcompute.UsageClient
+	interfaces     *armnetwork.InterfacesClient
+	addresses      *armnetwork.PublicIPAddressesClient
+	securityGroups *armnetwork.SecurityGroupsClient
+	appGroups      *armnetwork.ApplicationSecurityGroupsClient
+	networks       *armnetwork.VirtualNetworksClient
+	backendPools   *armnetwork.LoadBalancerBackendAddressPoolsClient
+	balancingRules *armnetwork.LoadBalancerLoadBalancingRulesClient
 }
 
 var (
@@ -97,13 +98,14 @@ func Kind() provider.Kind {
 // New returns a provider. It makes no API call and reads no credentials.
 func New(c Config) (*Provider, error) {
 	p := &Provider{
-		cluster: c.ClusterID, subscription: c.Spec.GetSubscription(), group: c.Spec.GetResourceGroup(), region: c.Spec.GetRegion(),
+		cluster: c.ClusterID, subscription: c.Spec.GetSubscription(), resourceGroup: c.Spec.GetResourceGroup(), region: c.Spec.GetRegion(),
 		limiter: newLimiter(c.CallsPerSecond),
 	}
-	if p.cluster == "" || p.subscription == "" || p.group == "" || p.region == "" {
+	if p.cluster == "" || p.subscription == "" || p.resourceGroup == "" || p.region == "" {
 		return nil, invalid("subscription, resourceGroup and region are required")
 	}
-	p.Instances, p.DiskKeeper = driver.NewInstances(driver.Opened(vmAPI{p})), driver.Disks(driver.Opened(diskAPI{p}))
+	p.Instances = driver.NewInstances(driver.Opened(vmAPI{p}))
+	p.DiskKeeper = driver.Disks(driver.Opened(diskAPI{p}))
 	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
 	var err error
 	p.endpoint, err = url.Parse(strings.TrimRight(cmp.Or(c.Spec.GetManagement().GetUrl(), publicEndpoint), "/"))
@@ -119,22 +121,23 @@ func New(c Config) (*Provider, error) {
 		}
 	}
 	p.http = &http.Client{
-		Transport:     &paced{next: provider.Limited{Base: c.Transport, Limiter: p.limiter, Class: classOf}},
+		Transport:     &perVMLimiter{next: provider.Limited{Base: c.Transport, Limiter: p.limiter, Class: classOf}},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	var credential azcore.TokenCredential
 	if !c.Spec.GetUnauthenticated() {
 		credential = newCredential(c.Credential, p.endpoint.Hostname())
 	}
-	if err := p.connect(credential); err != nil {
+	if err := p.createClients(credential); err != nil {
 		return nil, invalid("cannot set up the SDK: %w", err)
 	}
 	return p, nil
 }
 
-// connect creates the SDK's clients.
-func (p *Provider) connect(credential azcore.TokenCredential) error {
-	// Tokens are issued for the endpoint itself, so that a manifest cannot send one for Azure to another host.
+// createClients creates the SDK's clients.
+func (p *Provider) createClients(credential azcore.TokenCredential) error {
+	// The token's audience is the configured endpoint, so that a manifest cannot have a token that is valid for Azure sent to another
+	// host.
 	service := cloud.ServiceConfiguration{Endpoint: p.endpoint.String(), Audience: p.endpoint.Scheme + "://" + p.endpoint.Host}
 	options := &arm.ClientOptions{DisableRPRegistration: true, ClientOptions: policy.ClientOptions{
 		Cloud:     cloud.Configuration{Services: map[cloud.ServiceName]cloud.ServiceConfiguration{cloud.ResourceManager: service}},
@@ -149,12 +152,12 @@ func (p *Provider) connect(credential azcore.TokenCredential) error {
 	p.usage, errs[4] = armcompute.NewUsageClient(p.subscription, credential, options)
 	p.interfaces, errs[5] = armnetwork.NewInterfacesClient(p.subscription, credential, options)
 	p.addresses, errs[6] = armnetwork.NewPublicIPAddressesClient(p.subscription, credential, options)
-	p.filters, errs[7] = armnetwork.NewSecurityGroupsClient(p.subscription, credential, options)
-	p.sources, errs[8] = armnetwork.NewApplicationSecurityGroupsClient(p.subscription, credential, options)
+	p.securityGroups, errs[7] = armnetwork.NewSecurityGroupsClient(p.subscription, credential, options)
+	p.appGroups, errs[8] = armnetwork.NewApplicationSecurityGroupsClient(p.subscription, credential, options)
 	p.networks, errs[9] = armnetwork.NewVirtualNetworksClient(p.subscription, credential, options)
 	p.images, errs[10] = armcompute.NewImagesClient(p.subscription, credential, options)
-	p.backends, errs[11] = armnetwork.NewLoadBalancerBackendAddressPoolsClient(p.subscription, credential, options)
-	p.balancing, errs[12] = armnetwork.NewLoadBalancerLoadBalancingRulesClient(p.subscription, credential, options)
+	p.backendPools, errs[11] = armnetwork.NewLoadBalancerBackendAddressPoolsClient(p.subscription, credential, options)
+	p.balancingRules, errs[12] = armnetwork.NewLoadBalancerLoadBalancingRulesClient(p.subscription, credential, options)
 	return errors.Join(errs[:]...)
 }
 
@@ -163,10 +166,10 @@ func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: listPage, Start: true}
 }
 
-// Account implements provider.Identified: SUBSCRIPTION/GROUP/REGION, and @HOST outside the public cloud. Credentials play no part,
-// because every call names the subscription.
+// Account implements provider.Identified. It returns SUBSCRIPTION/GROUP/REGION, followed by @HOST outside the public cloud. The result
+// does not depend on the credentials, because every request names the subscription.
 func (p *Provider) Account(context.Context) (string, error) {
-	account := p.subscription + "/" + p.group + "/" + p.region
+	account := p.subscription + "/" + p.resourceGroup + "/" + p.region
 	if !strings.EqualFold(p.endpoint.String(), publicEndpoint) {
 		account += "@" + p.endpoint.Host
 	}

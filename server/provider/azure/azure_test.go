@@ -23,18 +23,18 @@ import (
 
 const cluster, machine = "c1", "m-one"
 
-// lab is a provider with a wish for one machine.
+// lab is a test fixture: a fake Azure, a provider that uses it, and the requirements (wish) of a pool with one machine.
 type lab struct {
-	world
+	fakeCloud
 	t    *testing.T
 	p    *Provider
 	wish *provisionrv1.Wish
 }
 
-// inLab runs a test in virtual time, with all permissions of the policy.
+// inLab runs a test in virtual time. The fake grants all permissions that the manual documents.
 func inLab(t *testing.T, test func(l *lab)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeCloud(t)
 		_, all := azuretest.Documented()
 		w.Allow(all...)
 		test(&lab{w, t, w.open(t, cluster, goodToken), &provisionrv1.Wish{
@@ -52,17 +52,17 @@ func (l *lab) must(err error) {
 	}
 }
 
-func (l *lab) same(what string, got, want any) {
+func (l *lab) wantEqual(what string, got, want any) {
 	l.t.Helper()
 	if diff := cmp.Diff(want, got); diff != "" {
 		l.t.Errorf("%s (-want +got):\n%s", what, diff)
 	}
 }
 
-func (l *lab) refused(err error, kind provider.ErrorKind, says string) {
+func (l *lab) wantError(err error, kind provider.ErrorKind, text string) {
 	l.t.Helper()
-	if provider.KindOf(err) != kind || !strings.Contains(err.Error(), says) || !strings.HasPrefix(err.Error(), "azure: ") {
-		l.t.Errorf("got %v (%s), want %s with %q", err, provider.KindOf(err), kind, says)
+	if provider.KindOf(err) != kind || !strings.Contains(err.Error(), text) || !strings.HasPrefix(err.Error(), "azure: ") {
+		l.t.Errorf("got %v (%s), want %s with %q", err, provider.KindOf(err), kind, text)
 	}
 }
 
@@ -73,13 +73,13 @@ func (l *lab) offer() *provisionrv1.Offer {
 	return offer
 }
 
-func (l *lab) unresolved(kind provider.ErrorKind, says string) {
+func (l *lab) wantResolveError(kind provider.ErrorKind, text string) {
 	l.t.Helper()
 	_, err := l.p.Resolve(l.t.Context(), l.wish)
-	l.refused(err, kind, says)
+	l.wantError(err, kind, text)
 }
 
-// launch makes an attempt with the choice of that number.
+// launch makes a launch attempt. Attempt n uses the nth choice of the offer, wrapping around. kept lists the numbers of the kept disks.
 func (l *lab) launch(id string, attempt uint32, kept ...uint32) error {
 	l.t.Helper()
 	choices := l.offer().GetChoices()
@@ -91,7 +91,7 @@ func (l *lab) launch(id string, attempt uint32, kept ...uint32) error {
 	return err
 }
 
-// states lists the machines once the lists have caught up.
+// states returns each machine's state from List, after waiting for caches and eventually consistent lists to catch up.
 func (l *lab) states() map[string]provider.State {
 	l.t.Helper()
 	time.Sleep(sweepEvery)
@@ -103,20 +103,23 @@ func (l *lab) states() map[string]provider.State {
 	return all
 }
 
-func TestRefusalFallsThroughAtOnce(t *testing.T) {
+// When a zone has no capacity, the next attempt succeeds without delay and reuses the interface, whether Azure rejected the first VM at
+// once or after accepting it.
+func TestNextChoiceLaunchesPromptlyAfterNoCapacity(t *testing.T) {
 	for _, atOnce := range []bool{true, false} {
 		inLab(t, func(l *lab) {
-			l.wish.Placement.PublicAddress, l.wish.Hardware.Disks = true, []*provisionrv1.Disk{{SizeGib: 10}, {SizeGib: 10, Keep: true}}
+			l.wish.Placement.PublicAddress = true
+			l.wish.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 10}, {SizeGib: 10, Keep: true}}
 			l.SellOut("1", atOnce)
 			began := time.Now()
-			l.refused(l.launch(machine, 1, 2), provider.NoCapacity, "zone")
-			l.same("left by the refusal", l.Unused(), []string{"interface pv-one"})
+			l.wantError(l.launch(machine, 1, 2), provider.NoCapacity, "zone")
+			l.wantEqual("left by the refusal", l.Unused(), []string{"interface pv-one"})
 			l.must(l.launch(machine, 2, 2))
 			if took := time.Since(began); took > 15*time.Second {
-				l.t.Errorf("the second choice ran after %s", took)
+				l.t.Errorf("the second choice ran after %s, want at most 15s", took)
 			}
-			l.same("left by both attempts", l.Unused(), []string(nil))
-			l.same("listed", l.states(), map[string]provider.State{machine: provider.Running})
+			l.wantEqual("left by both attempts", l.Unused(), []string(nil))
+			l.wantEqual("listed", l.states(), map[string]provider.State{machine: provider.Running})
 		})
 	}
 }
@@ -131,7 +134,7 @@ func TestListHasThePublicAddress(t *testing.T) {
 			l.must(err)
 			public = append(public, i.Public.Is4() && i.Public != i.Address)
 		}
-		l.same("has a public address", public, []bool{true})
+		l.wantEqual("has a public address", public, []bool{true})
 	})
 }
 
@@ -139,45 +142,46 @@ func TestReservedInterfaceIsRemovedLater(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.wish.Placement.PublicAddress = true
 		l.SellOut("1", false)
-		l.refused(l.launch(machine, 1), provider.NoCapacity, "ZonalAllocationFailed")
-		l.refused(l.p.Terminate(l.t.Context(), machine, ""), provider.Held, "180 seconds")
-		l.same("listed", l.states(), map[string]provider.State{machine: provider.Stopped})
+		l.wantError(l.launch(machine, 1), provider.NoCapacity, "ZonalAllocationFailed")
+		l.wantError(l.p.Terminate(l.t.Context(), machine, ""), provider.Held, "180 seconds")
+		l.wantEqual("listed", l.states(), map[string]provider.State{machine: provider.Stopped})
 		time.Sleep(azuretest.Reserved)
 		l.must(l.p.Terminate(l.t.Context(), machine, ""))
-		l.same("left", l.Unused(), []string(nil))
+		l.wantEqual("left", l.Unused(), []string(nil))
 	})
 }
 
-// The fake records a violation when a VM's bucket runs empty.
-func TestManyRefusalsKeepToTheBucketOfTheVM(t *testing.T) {
+// The fake records a violation, which fails the test, if the provider exceeds the rate limit of a VM.
+func TestManyFailedLaunchesStayWithinPerVMRateLimit(t *testing.T) {
 	inLab(t, func(l *lab) {
 		for _, zone := range []string{"1", "2", "3"} {
 			l.SellOut(zone, false)
 		}
 		for attempt := range uint32(16) {
-			l.refused(l.launch(machine, attempt+1), provider.NoCapacity, "")
+			l.wantError(l.launch(machine, attempt+1), provider.NoCapacity, "")
 		}
-		l.same("left", l.Unused(), []string{"interface pv-one"})
+		l.wantEqual("left", l.Unused(), []string{"interface pv-one"})
 	})
 }
 
-func TestVMOfAnotherAttempt(t *testing.T) {
+func TestOnlyALaterAttemptReplacesAVM(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.must(l.launch(machine, 1))
 		began := time.Now()
 		l.must(l.launch(machine, 2))
-		l.same("waited for a deletion on its way", time.Since(began) > settleWindow, true)
-		l.refused(l.launch(machine, 1), provider.Unknown, "a later attempt")
-		l.same("attempt of the VM", *l.VMs()["pv-one"].Tags[tagAttempt], "2")
+		l.wantEqual("waited for delete requests in flight", time.Since(began) > settleWindow, true)
+		l.wantError(l.launch(machine, 1), provider.Unknown, "a later attempt")
+		l.wantEqual("attempt of the VM", *l.VMs()["pv-one"].Tags[tagAttempt], "2")
 	})
 }
 
-func TestRequest(t *testing.T) {
+func TestLaunchPassesOptionsToAzure(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.wish.Spot, l.wish.Hardware.DiskGib = &provisionrv1.Spot{MaxPrice: "0.05"}, 20
+		l.wish.Spot = &provisionrv1.Spot{MaxPrice: "0.05"}
+		l.wish.Hardware.DiskGib = 20
 		l.wish.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 10, Keep: true}, {SizeGib: 11}}
 		l.wish.Placement.Group, l.wish.Placement.Identity = "near", "app"
-		l.unresolved(provider.Invalid, "placement.group near")
+		l.wantResolveError(provider.Invalid, "placement.group near")
 		group, identity := l.Add(proximityType+"/near", struct{}{}), l.Add(identityType+"/app", struct{}{})
 		l.must(l.launch(machine, 1, 1))
 		vm := l.VMs()["pv-one"]
@@ -185,26 +189,27 @@ func TestRequest(t *testing.T) {
 		for _, d := range p.StorageProfile.DataDisks {
 			luns[*d.Lun] = string(*d.DeleteOption)
 		}
-		l.same("LUNs", luns, map[int32]string{0: "Detach", 1: "Delete"})
-		l.same("custom data", *p.OSProfile.CustomData, base64.StdEncoding.EncodeToString([]byte("token")))
-		l.same("spot", []any{string(*p.EvictionPolicy), *p.BillingProfile.MaxPrice}, []any{"Delete", 0.05})
-		l.same("placement", []any{*p.ProximityPlacementGroup.ID, vm.Identity.UserAssignedIdentities[identity] != nil}, []any{group, true})
-		l.same("labels", []string{tag(vm.Tags, "example.com_team"), tag(vm.Tags, "team"), tag(vm.Tags, provider.TagMachine)},
+		l.wantEqual("LUNs", luns, map[int32]string{0: "Detach", 1: "Delete"})
+		l.wantEqual("custom data", *p.OSProfile.CustomData, base64.StdEncoding.EncodeToString([]byte("token")))
+		l.wantEqual("spot", []any{string(*p.EvictionPolicy), *p.BillingProfile.MaxPrice}, []any{"Delete", 0.05})
+		l.wantEqual("placement", []any{*p.ProximityPlacementGroup.ID, vm.Identity.UserAssignedIdentities[identity] != nil}, []any{group, true})
+		l.wantEqual("labels", []string{tag(vm.Tags, "example.com_team"), tag(vm.Tags, "team"), tag(vm.Tags, provider.TagMachine)},
 			[]string{"a", "c", machine})
 		console, err := l.p.Console(l.t.Context(), machine, "")
 		l.must(err)
-		l.same("console", console, "web-1 login: ")
+		l.wantEqual("console", console, "web-1 login: ")
 	})
 }
 
 func TestEvictionLeavesOnlyKeptDisks(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.wish.Spot, l.wish.Placement.PublicAddress = &provisionrv1.Spot{}, true
+		l.wish.Spot = &provisionrv1.Spot{}
+		l.wish.Placement.PublicAddress = true
 		l.wish.Hardware.RootDisk = &provisionrv1.Disk{Keep: true}
 		l.wish.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 10}, {SizeGib: 10, Keep: true, Type: "Premium_ZRS"}}
 		l.must(l.launch(machine, 1, 2))
 		l.Evict("pv-one")
-		l.same("listed", l.states(), map[string]provider.State{})
+		l.wantEqual("listed", l.states(), map[string]provider.State{})
 		l.must(l.p.Terminate(l.t.Context(), machine, ""))
 		disks, err := l.p.KeptDisks(l.t.Context(), "web-1")
 		l.must(err)
@@ -212,25 +217,25 @@ func TestEvictionLeavesOnlyKeptDisks(t *testing.T) {
 		for _, d := range disks {
 			zones[d.GetNumber()] = d.GetZone()
 		}
-		l.same("zones of the kept disks", zones, map[uint32]string{0: "1", 2: ""})
-		l.same("left", len(l.Unused()), 2)
+		l.wantEqual("zones of the kept disks", zones, map[uint32]string{0: "1", 2: ""})
+		l.wantEqual("left", len(l.Unused()), 2)
 	})
 }
 
-func TestAttachedDiskDoesNotPassFourTiB(t *testing.T) {
+func TestAttachedDiskCannotGrowBeyondFourTiB(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.wish.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 10, Keep: true}}
 		l.must(l.launch(machine, 1, 1))
 		disks, err := l.p.KeptDisks(l.t.Context(), "web-1")
 		l.must(err)
 		err = l.p.GrowKeptDisk(l.t.Context(), disks[0].GetId(), 4097)
-		if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), growDetached) {
+		if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), growDetachedHint) {
 			t.Errorf("got %v, want %s with the remedy", err, provider.Invalid)
 		}
 	})
 }
 
-func disk(tags map[string]string) armcompute.Disk {
+func diskWithTags(tags map[string]string) armcompute.Disk {
 	return armcompute.Disk{
 		Tags: tagsOf(tags), SKU: &armcompute.DiskSKU{Name: new(armcompute.DiskStorageAccountTypesStandardSSDZRS)},
 		Properties: &armcompute.DiskProperties{DiskSizeGB: new(int32(10))},
@@ -240,42 +245,42 @@ func disk(tags map[string]string) armcompute.Disk {
 func TestLeftoverDiskIsDeletedButNotACopy(t *testing.T) {
 	inLab(t, func(l *lab) {
 		tags := map[string]string{provider.TagCluster: cluster, provider.TagMachine: machine}
-		l.AddDisk("pv-one_OsDisk_1_0f", disk(tags))
-		l.AddDisk("copy", disk(tags))
-		l.same("listed", l.states(), map[string]provider.State{machine: provider.Stopped})
+		l.AddDisk("pv-one_OsDisk_1_0f", diskWithTags(tags))
+		l.AddDisk("copy", diskWithTags(tags))
+		l.wantEqual("listed", l.states(), map[string]provider.State{machine: provider.Stopped})
 		l.must(l.p.Terminate(l.t.Context(), machine, ""))
 		err := l.p.DeleteKeptDisk(l.t.Context(), "copy")
-		l.same("refusal", fmt.Sprint(provider.KindOf(err), ": ", err), `invalid: "copy" is not a kept disk of this cluster`)
-		l.same("left", l.Unused(), []string{"disk copy"})
-		l.same("listed", l.states(), map[string]provider.State{})
+		l.wantEqual("refusal", fmt.Sprint(provider.KindOf(err), ": ", err), `invalid: "copy" is not a kept disk of this cluster`)
+		l.wantEqual("left", l.Unused(), []string{"disk copy"})
+		l.wantEqual("listed", l.states(), map[string]provider.State{})
 	})
 }
 
-func TestStates(t *testing.T) {
+func TestListMapsPowerStates(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.must(l.launch(machine, 1))
 		for power, want := range map[string]provider.State{"stopped": provider.Stopped, "deallocated": provider.Stopped, "": provider.Running} {
 			l.ChangeVM("pv-one", func(vm *azuretest.VM) { vm.Power = power })
-			l.same("with power "+power, l.states()[machine], want)
+			l.wantEqual("with power "+power, l.states()[machine], want)
 		}
 		l.ChangeVM("pv-one", func(vm *azuretest.VM) { vm.Location = new("northeurope") })
-		l.same("VMs of another region", l.states()[machine], provider.Stopped) // only its interface is here
+		l.wantEqual("VMs of another region", l.states()[machine], provider.Stopped) // only its interface is here
 	})
 }
 
 func TestDefaultImages(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.wish.Os = &provisionrv1.OperatingSystem{Distribution: "rocky", Release: "9"}
-		l.unresolved(provider.Invalid, "az vm image terms accept --publisher resf --offer rockylinux-x86_64 --plan 9-base")
+		l.wantResolveError(provider.Invalid, "az vm image terms accept --publisher resf --offer rockylinux-x86_64 --plan 9-base")
 		l.AcceptTerms()
 		l.wish.Hardware.DiskGib = 40
 		for _, os := range []string{"debian 11", "debian 13", "ubuntu 22.04", "ubuntu 24.04", "rocky 9", "almalinux 9", "rhel 9"} {
 			l.wish.Os.Distribution, l.wish.Os.Release, _ = strings.Cut(os, " ")
-			l.same(os+" has the newest version", strings.HasSuffix(l.offer().Choices[0].Image, ":"+azuretest.NewVersion), true)
+			l.wantEqual(os+" has the newest version", strings.HasSuffix(l.offer().Choices[0].Image, ":"+azuretest.NewVersion), true)
 			l.must(l.launch("m-"+l.wish.Os.Distribution+l.wish.Os.Release, 1))
 		}
 		l.wish.Os.Distribution = "amzn"
-		l.unresolved(provider.Invalid, "set image.id")
+		l.wantResolveError(provider.Invalid, "set image.id")
 	})
 }
 
@@ -287,15 +292,15 @@ func TestImageByID(t *testing.T) {
 		l.wish.Image, l.wish.Hardware.DiskGib = &provisionrv1.Image{Id: version}, 10
 		l.must(l.launch(machine, 1))
 		storage := l.VMs()["pv-one"].Properties.StorageProfile
-		l.same("image and root disk", []any{*storage.ImageReference.ID, *storage.OSDisk.DiskSizeGB}, []any{version, int32(10)})
-		for id, says := range map[string]string{version + "1": "there is no image", "a:b:c:latest": "there is no image", "../x": "neither"} {
+		l.wantEqual("image and root disk", []any{*storage.ImageReference.ID, *storage.OSDisk.DiskSizeGB}, []any{version, int32(10)})
+		for id, wantText := range map[string]string{version + "1": "there is no image", "a:b:c:latest": "there is no image", "../x": "neither"} {
 			l.wish.Image.Id = id
-			l.unresolved(provider.Invalid, says)
+			l.wantResolveError(provider.Invalid, wantText)
 		}
 	})
 }
 
-func TestSizes(t *testing.T) {
+func TestResolveOffersSmallestUsableSizes(t *testing.T) {
 	inLab(t, func(l *lab) {
 		offered := func() (all []string) {
 			for _, c := range l.offer().GetChoices() {
@@ -304,20 +309,21 @@ func TestSizes(t *testing.T) {
 			return all
 		}
 		l.wish.Placement.Zones = []string{"3", "1"}
-		l.same("smallest open sizes", offered(), []string{"D2als_v6/3", "D2als_v6/1", "D2as_v5/1", "D2s_v5/3", "D2s_v5/1"})
+		l.wantEqual("smallest open sizes", offered(), []string{"D2als_v6/3", "D2als_v6/1", "D2as_v5/1", "D2s_v5/3", "D2s_v5/1"})
+		// The Debian 11 image does not support NVMe, which rules out the v6 size.
 		l.wish.Os.Release = "11"
 		l.SetQuota("standardDSv5Family", 0)
-		l.same("without NVMe and a family's quota", offered(), []string{"D2as_v5/1"})
+		l.wantEqual("without NVMe and a family's quota", offered(), []string{"D2as_v5/1"})
 		l.SetQuota("standardDASv5Family", 1)
-		l.unresolved(provider.QuotaExceeded, "standardDASv5Family")
-		for size, says := range map[string]string{"A2_v2": "generation V2", "D2als_v6": "disk controller", "D2ls_v5": "does not offer"} {
+		l.wantResolveError(provider.QuotaExceeded, "standardDASv5Family")
+		for size, wantText := range map[string]string{"A2_v2": "generation V2", "D2als_v6": "disk controller", "D2ls_v5": "does not offer"} {
 			l.wish.Hardware.Types = []string{"Standard_" + size}
-			l.unresolved(provider.Invalid, says)
+			l.wantResolveError(provider.Invalid, wantText)
 		}
 	})
 }
 
-// findings returns the subjects of a check's findings of an outcome.
+// findings runs Check and returns the sorted subjects of the findings with the given outcome.
 func (l *lab) findings(outcome provisionrv1.ProviderFinding_Outcome) (subjects []string) {
 	for _, f := range l.p.Check(l.t.Context(), l.wish, nil) {
 		if f.GetOutcome() == outcome {
@@ -330,7 +336,7 @@ func (l *lab) findings(outcome provisionrv1.ProviderFinding_Outcome) (subjects [
 
 const missing = provisionrv1.ProviderFinding_OUTCOME_MISSING
 
-func TestWayOut(t *testing.T) {
+func TestMissingOutboundRouteIsReported(t *testing.T) {
 	type subnet = armnetwork.SubnetPropertiesFormat
 	route := func(hop string) func(*lab, *subnet) {
 		return func(l *lab, s *subnet) {
@@ -338,8 +344,8 @@ func TestWayOut(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		change func(*lab, *subnet)
-		closed bool
+		change      func(*lab, *subnet)
+		wantNoRoute bool
 	}{
 		"new network":    {func(*lab, *subnet) {}, true},
 		"old network":    {func(_ *lab, s *subnet) { s.DefaultOutboundAccess = nil }, false},
@@ -355,8 +361,8 @@ func TestWayOut(t *testing.T) {
 					json.RawMessage(`{"properties": {"routes": [{"properties": {"addressPrefix": "0.0.0.0/0", "nextHopType": "`+hop+`"}}]}}`))
 			}
 			l.ChangeSubnet(func(s *subnet) { c.change(l, s) })
-			l.same(name+": warned", len(l.offer().GetWarnings()) > 0, c.closed)
-			l.same(name+": reported", slices.Contains(l.findings(missing), "packages"), c.closed)
+			l.wantEqual(name+": warned", len(l.offer().GetWarnings()) > 0, c.wantNoRoute)
+			l.wantEqual(name+": reported", slices.Contains(l.findings(missing), "packages"), c.wantNoRoute)
 		})
 	}
 }
@@ -366,50 +372,52 @@ func TestCheckNamesWhatIsMissing(t *testing.T) {
 		always, _ := azuretest.Documented()
 		l.wish.Network.Spec.HttpProxy = "http://proxy.test"
 		l.Allow("Microsoft.Storage/*")
-		l.same("with no permission", l.findings(missing), slices.Sorted(slices.Values(always)))
+		l.wantEqual("with no permission", l.findings(missing), slices.Sorted(slices.Values(always)))
 		l.Allow(always...)
-		l.same("with the manual's", l.findings(missing), []string(nil))
-		l.same("unknown", l.findings(provisionrv1.ProviderFinding_OUTCOME_UNKNOWN), []string(nil))
+		l.wantEqual("with the documented permissions", l.findings(missing), []string(nil))
+		l.wantEqual("unknown", l.findings(provisionrv1.ProviderFinding_OUTCOME_UNKNOWN), []string(nil))
 		l.Allow("*/read", "microsoft.compute/*", "Microsoft.Network/*")
 		l.wish.Placement.PublicAddress = true
 		l.SetQuota("cores", 1)
 		l.SetQuota("PublicIPAddresses", 0)
-		l.same("without quota", l.findings(missing), []string{"PublicIPAddresses", "cores"})
+		l.wantEqual("without quota", l.findings(missing), []string{"PublicIPAddresses", "cores"})
 	})
 }
 
-func TestCheckOfAPoolBehindABalancer(t *testing.T) {
+func TestCheckIncludesLoadBalancerPermissions(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.wish.Network.Spec.HttpProxy, l.wish.LoadBalancers = "http://proxy.test", []*provisionrv1.LoadBalancer{{Name: "web/pool"}}
+		l.wish.Network.Spec.HttpProxy = "http://proxy.test"
+		l.wish.LoadBalancers = []*provisionrv1.LoadBalancer{{Name: "web/pool"}}
 		l.Allow("Microsoft.Storage/*")
-		l.same("missing", l.findings(missing), permissions.Azure.With("load-balancers").Names())
+		l.wantEqual("missing", l.findings(missing), permissions.Azure.With("load-balancers").Names())
 	})
 }
 
-func TestRuleByHandIsNamedAndRemoved(t *testing.T) {
+func TestManuallyAddedRuleIsReportedAndRemoved(t *testing.T) {
 	inLab(t, func(l *lab) {
 		f := provider.Firewall{Pool: "web", Rules: []provider.FirewallRule{{Protocol: "112", Pool: "web"}}}
 		l.must(l.p.EnsureFirewall(l.t.Context(), f))
-		l.AddRule(groupName(cluster, "web"), byHand("VirtualNetwork", "*"))
+		l.AddRule(groupName(cluster, "web"), manualRule("VirtualNetwork", "*"))
+		// The first plan removes the rule. After EnsureFirewall, the second plan is empty.
 		for _, want := range [][]string{{"- allow inbound tcp from virtualnetwork port * to * port * at priority 1500"}, nil} {
 			plan, err := l.p.PlanFirewall(l.t.Context(), f)
 			l.must(err)
-			l.same("plan", plan.Lines(), want)
+			l.wantEqual("plan", plan.Lines(), want)
 			l.must(l.p.EnsureFirewall(l.t.Context(), f))
 		}
 		f.Rules = make([]provider.FirewallRule, 995)
-		l.refused(l.p.EnsureFirewall(l.t.Context(), f), provider.Invalid, "room for 994")
+		l.wantError(l.p.EnsureFirewall(l.t.Context(), f), provider.Invalid, "room for 994")
 	})
 }
 
-func TestEmptyAnswerProvesNothing(t *testing.T) {
+func TestEmptyResponseIsNotTakenAsAbsence(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.gate.Next = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) })
 		var last error
 		for _, last = range l.p.List(l.t.Context()) {
 		}
-		l.refused(last, provider.Unknown, "no list")
-		l.refused(l.p.Terminate(l.t.Context(), machine, ""), provider.Unknown, "empty")
+		l.wantError(last, provider.Unknown, "no list")
+		l.wantError(l.p.Terminate(l.t.Context(), machine, ""), provider.Unknown, "empty")
 	})
 }
 
@@ -425,9 +433,11 @@ func FuzzRefusal(f *testing.F) {
 	f.Add(409, "OperationNotAllowed", []byte(`{"error": {"message": "over\nthe quota", "details": [{"message": "x"}]}}`))
 	f.Add(503, "NotFound", []byte("<html>"))
 	f.Fuzz(func(t *testing.T, status int, code string, body []byte) {
-		err := refusal("act", status, code, messageOf(body))
-		if strings.Contains(err.Message, "\n") || len(err.Message) > 2*maxMessage || status >= 500 && err.Kind != provider.Unknown {
-			t.Errorf("status %d came to %s: %q", status, err.Kind, err.Message)
+		err := errorFromResponse("act", status, code, messageOf(body))
+		badMessage := strings.Contains(err.Message, "\n") || len(err.Message) > 2*maxMessage
+		badKind := status >= 500 && err.Kind != provider.Unknown
+		if badMessage || badKind {
+			t.Errorf("status %d gave %s: %q, want one short line, and Unknown for a server error", status, err.Kind, err.Message)
 		}
 	})
 }
@@ -437,9 +447,9 @@ func TestDeallocatedVMStartsOnceThereIsRoom(t *testing.T) {
 		l.must(l.launch(machine, 1))
 		l.ChangeVM(nameOf(machine), func(vm *azuretest.VM) { vm.Power = "deallocated" })
 		l.SetCapacity(0)
-		l.refused(l.p.Start(l.t.Context(), machine, ""), provider.NoCapacity, "start VM")
+		l.wantError(l.p.Start(l.t.Context(), machine, ""), provider.NoCapacity, "start VM")
 		l.SetCapacity(1)
 		l.must(l.p.Start(l.t.Context(), machine, ""))
-		l.same("power", l.VMs()[nameOf(machine)].Power, "running")
+		l.wantEqual("power", l.VMs()[nameOf(machine)].Power, "running")
 	})
 }

@@ -14,15 +14,16 @@ import (
 
 const (
 	imageType = "Microsoft.Compute/images"
-	// The tags of what a managed image does not record: when it was made, and the plan that its VMs must name.
+	// These tags store what a managed image does not record itself: its creation time, and the marketplace plan that its VMs must name.
 	tagCreated, tagPlan = "provisionr-created", "provisionr-plan"
-	// imagePoll is how often an unfinished image is worth asking about, within a VM's bucket of reads.
+	// imagePoll is the polling interval for an unfinished image. It stays within Azure's rate limit for reads of one VM.
 	imagePoll = 10 * time.Second
 )
 
-// capturable returns an image as its managed copy will be, or Invalid if it can have none ("Create a legacy managed image of a
-// generalized VM in Azure"). Such a copy has no features, so only sizes with a SCSI controller boot it.
-func capturable(i image) (image, error) {
+// asManagedImage returns the properties that a managed image captured from a VM of image i would have, or Invalid if such a VM cannot
+// be captured ("Create a legacy managed image of a generalized VM in Azure"). A managed image has no features, so only VM sizes with a
+// SCSI controller can boot it.
+func asManagedImage(i image) (image, error) {
 	const remedy = "set bake to false for this pool"
 	switch security := i.feature("SecurityType"); {
 	case goArch(i.Architecture) != "amd64":
@@ -34,21 +35,21 @@ func capturable(i image) (image, error) {
 	return i, nil
 }
 
-// imageAPI implements driver.ImageAPI.
+// imageAPI implements driver.ImageAPI. It stores baked images, which are captured from a configured machine, as Azure managed images.
 type imageAPI struct{ *Provider }
 
 func (p *Provider) openImages(context.Context) (driver.ImageAPI, error) { return imageAPI{p}, nil }
 
 func (p imageAPI) imageOf(i armcompute.Image) driver.Image {
-	properties := val(i.Properties)
-	state := val(properties.ProvisioningState)
+	properties := deref(i.Properties)
+	state := deref(properties.ProvisioningState)
 	image := driver.Image{
-		ID: p.idOf(imageType, val(i.Name)), Name: val(i.Name), Tags: map[string]string{}, Elsewhere: !p.here(i.Location),
+		ID: p.idOf(imageType, deref(i.Name)), Name: deref(i.Name), Tags: map[string]string{}, Elsewhere: !p.inRegion(i.Location),
 		Ready: state == "Succeeded", Busy: !slices.Contains([]string{"Succeeded", "Failed", "Deleting"}, state), Status: state,
-		Bytes: int64(val(val(val(properties.StorageProfile).OSDisk).DiskSizeGB)) << 30,
+		Bytes: int64(deref(deref(deref(properties.StorageProfile).OSDisk).DiskSizeGB)) << 30,
 	}
 	for key, value := range i.Tags {
-		image.Tags[strings.ToLower(key)] = val(value)
+		image.Tags[strings.ToLower(key)] = deref(value)
 	}
 	image.Created, _ = time.Parse(time.RFC3339, image.Tags[tagCreated]) // zero if unknown
 	return image
@@ -62,7 +63,7 @@ func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Imag
 		}
 		return []driver.Image{image}, err
 	}
-	found, err := collect(ctx, "images", p.images.NewListByResourceGroupPager(p.group, nil),
+	found, err := listAllPages(ctx, "images", p.images.NewListByResourceGroupPager(p.resourceGroup, nil),
 		func(r armcompute.ImagesClientListByResourceGroupResponse) []*armcompute.Image { return r.Value })
 	for _, i := range found {
 		all = append(all, p.imageOf(i))
@@ -71,56 +72,57 @@ func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Imag
 }
 
 func (p imageAPI) Get(ctx context.Context, id string) (driver.Image, error) {
-	name := base(id)
+	name := baseName(id)
 	if !provider.IsBaked(name) || !strings.EqualFold(id, p.idOf(imageType, name)) {
 		return driver.Image{}, nil
 	}
-	got, err := p.images.Get(ctx, p.group, name, nil)
+	got, err := p.images.Get(ctx, p.resourceGroup, name, nil)
 	return p.imageOf(got.Image), classify("read image "+name, err)
 }
 
 func (p imageAPI) Delete(ctx context.Context, image driver.Image) error {
-	poller, err := p.images.BeginDelete(ctx, p.group, image.Name, nil)
-	return deleted(ctx, "image "+image.Name, poller, err)
+	poller, err := p.images.BeginDelete(ctx, p.resourceGroup, image.Name, nil)
+	return awaitDeletion(ctx, "image "+image.Name, poller, err)
 }
 
-// Begin first deallocates the VM, which powering off does not.
+// Begin takes the next step towards capturing a powered-off VM, and is called repeatedly. It first deallocates the VM, because powering
+// off leaves it allocated. Once the VM is deallocated, it generalizes the VM and starts creating the image.
 func (p imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
-	vm, err := p.vm(ctx, request.MachineID)
+	vm, err := p.readVM(ctx, request.MachineID)
 	if err != nil {
 		return none, err
 	}
-	properties := val(val(vm).Properties)
-	switch power, _ := status(properties, "PowerState/"); power {
+	properties := deref(deref(vm).Properties)
+	switch power, _ := findStatus(properties, "PowerState/"); power {
 	case "deallocated":
 	case "stopped":
-		_, err := p.vms.BeginDeallocate(ctx, p.group, val(vm.Name), nil)
-		return none, classify("deallocate VM "+val(vm.Name), err)
+		_, err := p.vms.BeginDeallocate(ctx, p.resourceGroup, deref(vm.Name), nil)
+		return none, classify("deallocate VM "+deref(vm.Name), err)
 	case "deallocating":
 		return none, nil
 	default:
 		return none, driver.ErrNotOff
 	}
-	if _, err := p.vms.Generalize(ctx, p.group, val(vm.Name), nil); err != nil {
-		return none, classify("generalize VM "+val(vm.Name), err)
+	if _, err := p.vms.Generalize(ctx, p.resourceGroup, deref(vm.Name), nil); err != nil {
+		return none, classify("generalize VM "+deref(vm.Name), err)
 	}
 	tags := request.Tags(p.cluster)
 	tags[tagCreated] = time.Now().UTC().Format(time.RFC3339)
 	if plan := vm.Plan; plan != nil {
-		tags[tagPlan] = val(plan.Publisher) + ":" + val(plan.Product) + ":" + val(plan.Name)
+		tags[tagPlan] = deref(plan.Publisher) + ":" + deref(plan.Product) + ":" + deref(plan.Name)
 	}
 	image := armcompute.Image{Location: &p.region, Tags: tagsOf(tags), Properties: &armcompute.ImageProperties{
 		SourceVirtualMachine: &armcompute.SubResource{ID: vm.ID},
-		// The default is generation 1, whatever the VM's is.
-		HyperVGeneration: (*armcompute.HyperVGenerationTypes)(val(properties.InstanceView).HyperVGeneration),
+		// Azure defaults to Hyper-V generation 1, regardless of the VM's generation.
+		HyperVGeneration: (*armcompute.HyperVGenerationTypes)(deref(properties.InstanceView).HyperVGeneration),
 	}}
 	name := provider.ImageName(request.MachineID)
-	_, err = p.images.BeginCreateOrUpdate(ctx, p.group, name, image, nil)
+	_, err = p.images.BeginCreateOrUpdate(ctx, p.resourceGroup, name, image, nil)
 	return none, classify("create image "+name, err)
 }
 
-// readManaged reads a managed image, with the plan that a baked one has in its tags.
-func (p *Provider) readManaged(ctx context.Context, i *image) error {
+// readManagedImage fills in i from the managed image with the ID i.id. For a baked image, it takes the marketplace plan from the tags.
+func (p *Provider) readManagedImage(ctx context.Context, i *image) error {
 	found := struct {
 		Tags       map[string]*string
 		Properties *image

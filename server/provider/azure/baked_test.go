@@ -10,14 +10,15 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// forBaking is the manual's row.
-var forBaking = []string{
+// bakingPermissions are the additional permissions that the manual lists for baking, that is, capturing a configured machine as an
+// image.
+var bakingPermissions = []string{
 	"Microsoft.Compute/images/delete", "Microsoft.Compute/images/read", "Microsoft.Compute/images/write",
 	"Microsoft.Compute/virtualMachines/deallocate/action", "Microsoft.Compute/virtualMachines/generalize/action",
 }
 
-func TestWhatManagedImagesCannotDoIsRefused(t *testing.T) {
-	for says, change := range map[string]func(*lab){
+func TestBakingRejectsWhatManagedImagesDoNotSupport(t *testing.T) {
+	for wantText, change := range map[string]func(*lab){
 		"cannot be for arm64": func(l *lab) { l.wish.Hardware.Architecture = "arm64" },
 		"disk controller":     func(l *lab) { l.wish.Hardware.Types = []string{"Standard_D2als_v6"} },
 		"demands TrustedLaunch": func(l *lab) {
@@ -30,13 +31,14 @@ func TestWhatManagedImagesCannotDoIsRefused(t *testing.T) {
 	} {
 		inLab(t, func(l *lab) {
 			change(l)
-			l.offer()
+			l.offer() // The same requirements are valid without baking.
 			l.wish.Bakes = true
-			l.unresolved(provider.Invalid, says)
+			l.wantResolveError(provider.Invalid, wantText)
 		})
 	}
 }
 
+// A machine launched from a baked image must name the marketplace plan of the image that the baking started from.
 func TestBakedImageKeepsThePlanOfItsBase(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.AcceptTerms()
@@ -50,6 +52,7 @@ func TestBakedImageKeepsThePlanOfItsBase(t *testing.T) {
 		l.must(l.p.EnsureFirewall(l.t.Context(), provider.Firewall{Pool: l.wish.GetPool()}))
 		launch("b-1")
 		l.PowerOff(nameOf("b-1"))
+		// The first call deallocates the VM, the second starts the image, and the third returns it.
 		capture := provider.Capture{MachineID: "b-1", Key: "abc"}
 		for range 2 {
 			_, err := l.p.Capture(l.t.Context(), capture)
@@ -60,16 +63,17 @@ func TestBakedImageKeepsThePlanOfItsBase(t *testing.T) {
 		l.wish = provider.WithImage(l.wish, image.GetId())
 		l.wish.Bakes = false
 		launch("m-1")
-		l.same("plan", val(val(l.VMs()[nameOf("m-1")].Plan).Name), "9-base")
+		l.wantEqual("plan", deref(deref(l.VMs()[nameOf("m-1")].Plan).Name), "9-base")
 	})
 }
 
-func TestCheckOfAPoolThatBakes(t *testing.T) {
+func TestCheckIncludesBakingPermissions(t *testing.T) {
 	inLab(t, func(l *lab) {
-		always, sometimes := azuretest.Documented()
+		always, documented := azuretest.Documented()
 		l.wish.Network.Spec.HttpProxy, l.wish.Bakes = "http://proxy.test", true
 		l.Allow(always...)
-		l.same("missing", l.findings(missing), forBaking)
-		l.same("not in the manual", slices.ContainsFunc(forBaking, func(action string) bool { return !slices.Contains(sometimes, action) }), false)
+		l.wantEqual("missing", l.findings(missing), bakingPermissions)
+		undocumented := func(action string) bool { return !slices.Contains(documented, action) }
+		l.wantEqual("not in the manual", slices.ContainsFunc(bakingPermissions, undocumented), false)
 	})
 }

@@ -21,10 +21,11 @@ var _ provider.Balancer = (*Provider)(nil)
 // adminDown stops new connections, and keeps established TCP connections ("Administrative State in Azure Load Balancer").
 const adminDown = armnetwork.LoadBalancerBackendAddressAdminStateDown
 
-// backendPool is a backend pool of addresses. A machine's entry has the name of its VM, which tells it from the address's next owner.
+// backendPool is an IP-based backend pool of an Azure load balancer. A machine's entry is named after its VM, which distinguishes the
+// machine from a later machine with the same address.
 type backendPool struct {
 	armnetwork.BackendAddressPool
-	group, balancer, name string
+	resourceGroup, balancer, name string
 }
 
 func (b backendPool) String() string { return "backend pool " + b.balancer + "/" + b.name }
@@ -32,47 +33,47 @@ func (b backendPool) String() string { return "backend pool " + b.balancer + "/"
 // entryOf returns a machine's entry, or nil.
 func (b backendPool) entryOf(m *provisionrv1.BalancerTarget) *armnetwork.LoadBalancerBackendAddress {
 	for _, entry := range b.Properties.LoadBalancerBackendAddresses {
-		if strings.EqualFold(val(val(entry).Name), nameOf(m.GetMachineId())) && entry.Properties != nil {
+		if strings.EqualFold(deref(deref(entry).Name), nameOf(m.GetMachineId())) && entry.Properties != nil {
 			return entry
 		}
 	}
 	return nil
 }
 
-// namedPool parses BALANCER/POOL or RESOURCEGROUP/BALANCER/POOL.
-func (p *Provider) namedPool(group *provisionrv1.LoadBalancer) (b backendPool, err error) {
+// parseBackendPool parses BALANCER/POOL or RESOURCEGROUP/BALANCER/POOL.
+func (p *Provider) parseBackendPool(group *provisionrv1.LoadBalancer) (b backendPool, err error) {
 	parts := strings.Split(group.GetName(), "/")
 	if len(parts) == 2 {
-		parts = slices.Insert(parts, 0, p.group)
+		parts = slices.Insert(parts, 0, p.resourceGroup)
 	}
 	if len(parts) != 3 || slices.Contains(parts, "") {
 		return b, invalid("%q names no backend pool: write BALANCER/POOL or RESOURCEGROUP/BALANCER/POOL", group.GetName())
 	}
-	b.group, b.balancer, b.name = parts[0], parts[1], parts[2]
+	b.resourceGroup, b.balancer, b.name = parts[0], parts[1], parts[2]
 	if group.GetPort() != 0 {
 		return b, invalid("the rules of %s set the ports: remove port", b)
 	}
 	return b, nil
 }
 
-// backendPool reads a pool.
-func (p *Provider) backendPool(ctx context.Context, group *provisionrv1.LoadBalancer) (b backendPool, err error) {
-	if b, err = p.namedPool(group); err != nil {
+// readBackendPool fetches the backend pool that group names. It returns Invalid if the pool contains interfaces instead of addresses.
+func (p *Provider) readBackendPool(ctx context.Context, group *provisionrv1.LoadBalancer) (b backendPool, err error) {
+	if b, err = p.parseBackendPool(group); err != nil {
 		return b, err
 	}
-	got, err := p.backends.Get(ctx, b.group, b.balancer, b.name, nil)
-	answer, _ := errors.AsType[*azcore.ResponseError](err)
+	got, err := p.backendPools.Get(ctx, b.resourceGroup, b.balancer, b.name, nil)
+	responseErr, _ := errors.AsType[*azcore.ResponseError](err)
 	switch err = classify("read "+b.String(), err); {
-	case notFound(err), val(answer).ErrorCode == "ResourceGroupNotFound":
+	case notFound(err), deref(responseErr).ErrorCode == "ResourceGroupNotFound":
 		return b, provider.Errorf(provider.NotFound,
-			"azure: resource group %s has no %s: create it, or name one that `az network lb address-pool list` shows", b.group, b)
+			"azure: resource group %s has no %s: create it, or name one that `az network lb address-pool list` shows", b.resourceGroup, b)
 	case err != nil:
 		return b, err
 	case got.Properties == nil || got.Etag == nil:
 		return b, provider.Errorf(provider.Unknown, "azure: cannot read %s: the answer is incomplete", b)
 	}
-	for _, entry := range vals(got.Properties.LoadBalancerBackendAddresses) {
-		if val(val(entry.Properties).IPAddress) == "" {
+	for _, entry := range derefAll(got.Properties.LoadBalancerBackendAddresses) {
+		if deref(deref(entry.Properties).IPAddress) == "" {
 			return b, invalid("%s has network interfaces, which Azure does not mix with addresses: name an empty or IP-based pool", b)
 		}
 	}
@@ -80,11 +81,12 @@ func (p *Provider) backendPool(ctx context.Context, group *provisionrv1.LoadBala
 	return b, nil
 }
 
-// Targets implements provider.Balancer. Azure does not tell whether a machine still has connections.
+// Targets implements provider.Balancer. Without machines, it only validates the backend pool and its rules. Azure does not report
+// whether a machine still has connections.
 func (p *Provider) Targets(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget,
 ) (*provisionrv1.BalancerReport, error) {
-	pool, err := p.backendPool(ctx, group)
+	pool, err := p.readBackendPool(ctx, group)
 	if err != nil {
 		return nil, err
 	}
@@ -100,12 +102,12 @@ func (p *Provider) Targets(
 		}
 		target := &provisionrv1.BalancerReport_Target{State: provisionrv1.Membership_STATE_HEALTHY}
 		switch {
-		case val(entry.Properties.AdminState) == adminDown:
+		case deref(entry.Properties.AdminState) == adminDown:
 			target.State = provisionrv1.Membership_STATE_DRAINING
 		case len(pool.Properties.LoadBalancingRules) == 0:
 			target.State, target.Detail = provisionrv1.Membership_STATE_UNHEALTHY, "no load-balancing rule uses the pool"
 		default:
-			serving[val(entry.Properties.IPAddress)] = target
+			serving[deref(entry.Properties.IPAddress)] = target
 		}
 		report.Targets[m.GetMachineId()] = target
 	}
@@ -120,20 +122,20 @@ func (p *Provider) markUnhealthy(ctx context.Context, pool backendPool, targets 
 	if len(targets) == 0 {
 		return nil
 	}
-	for _, ref := range vals(pool.Properties.LoadBalancingRules) {
-		name := base(val(ref.ID))
-		poller, err := p.balancing.BeginHealth(ctx, pool.group, pool.balancer, name, nil)
-		health, err := finish(ctx, "read the health of "+pool.String(), poller, err)
+	for _, ref := range derefAll(pool.Properties.LoadBalancingRules) {
+		name := baseName(deref(ref.ID))
+		poller, err := p.balancingRules.BeginHealth(ctx, pool.resourceGroup, pool.balancer, name, nil)
+		health, err := awaitResult(ctx, "read the health of "+pool.String(), poller, err)
 		if err != nil {
 			return err
 		}
 		results := map[string]armnetwork.LoadBalancerHealthPerRulePerBackendAddress{}
-		for _, result := range vals(health.LoadBalancerBackendAddresses) {
-			results[val(result.IPAddress)] = result
+		for _, result := range derefAll(health.LoadBalancerBackendAddresses) {
+			results[deref(result.IPAddress)] = result
 		}
 		for address, target := range targets {
-			state, reason := val(results[address].State), val(results[address].Reason)
-			// A probe can be set to call all machines up when all fail it.
+			state, reason := deref(results[address].State), deref(results[address].Reason)
+			// A probe can be configured to report all machines as up when all of them fail it.
 			if !strings.EqualFold(state, "Up") || reason == "Up_Probe_AllDownIsUp" {
 				target.State = provisionrv1.Membership_STATE_UNHEALTHY
 				target.Detail = "rule " + name + ": " + cmp.Or(reason, "no result yet")
@@ -143,57 +145,59 @@ func (p *Provider) markUnhealthy(ctx context.Context, pool backendPool, targets 
 	return nil
 }
 
-// checkBalancingRules tests that a pool's rules have probes whose results may be read. It does not wait for those, which can take minutes.
+// checkBalancingRules verifies that each rule of a backend pool has a health probe, and that the credentials may read the probe's
+// results. It does not wait for the results, which can take minutes.
 func (p *Provider) checkBalancingRules(ctx context.Context, pool backendPool) error {
-	for _, ref := range vals(pool.Properties.LoadBalancingRules) {
-		name := base(val(ref.ID))
-		got, err := p.balancing.Get(ctx, pool.group, pool.balancer, name, nil)
+	for _, ref := range derefAll(pool.Properties.LoadBalancingRules) {
+		name := baseName(deref(ref.ID))
+		got, err := p.balancingRules.Get(ctx, pool.resourceGroup, pool.balancer, name, nil)
 		if err != nil {
 			return provider.Uncertain(classify("read rule "+name+" of "+pool.String(), err))
 		}
-		if val(got.Properties).Probe == nil {
+		if deref(got.Properties).Probe == nil {
 			return invalid("rule %s of %s has no health probe, without which Azure neither drains nor tells health: add one", name, pool)
 		}
-		poller, err := p.balancing.BeginHealth(ctx, pool.group, pool.balancer, name, nil)
+		poller, err := p.balancingRules.BeginHealth(ctx, pool.resourceGroup, pool.balancer, name, nil)
 		if err == nil {
 			_, err = poller.Poll(ctx)
 		}
 		if err == nil && poller.Done() {
 			_, err = poller.Result(ctx)
 		}
-		if statusOf(err) == http.StatusForbidden {
+		if httpStatusOf(err) == http.StatusForbidden {
 			return classify("read the health of "+pool.String(), err)
 		}
 	}
 	return nil
 }
 
-// ChangeTarget implements provider.Balancer. Only a whole pool can be written, so its ETag guards the others' entries.
+// ChangeTarget implements provider.Balancer. Azure can only write a backend pool as a whole, so the write is conditional on the pool's
+// ETag, to avoid overwriting concurrent changes to other entries.
 func (p *Provider) ChangeTarget(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machine *provisionrv1.BalancerTarget, change provisionrv1.TargetChange,
 ) error {
-	pool, err := p.backendPool(ctx, group)
+	pool, err := p.readBackendPool(ctx, group)
 	if err != nil {
 		return err
 	}
 	busy := provider.Errorf(provider.Held, "azure: another change of %s is under way", pool)
-	if val(pool.Properties.ProvisioningState) == armnetwork.ProvisioningStateUpdating {
+	if deref(pool.Properties.ProvisioningState) == armnetwork.ProvisioningStateUpdating {
 		return busy
 	}
 	if changed, err := pool.edit(machine, change); !changed {
 		return err
 	}
 	ifUnchanged := policy.WithHTTPHeader(ctx, http.Header{"If-Match": {*pool.Etag}})
-	poller, err := p.backends.BeginCreateOrUpdate(ifUnchanged, pool.group, pool.balancer, pool.name, pool.BackendAddressPool, nil)
-	answer, _ := errors.AsType[*azcore.ResponseError](err)
-	if statusOf(err) == http.StatusPreconditionFailed || val(answer).ErrorCode == "AnotherOperationInProgress" {
+	poller, err := p.backendPools.BeginCreateOrUpdate(ifUnchanged, pool.resourceGroup, pool.balancer, pool.name, pool.BackendAddressPool, nil)
+	responseErr, _ := errors.AsType[*azcore.ResponseError](err)
+	if httpStatusOf(err) == http.StatusPreconditionFailed || deref(responseErr).ErrorCode == "AnotherOperationInProgress" {
 		return busy
 	}
-	_, err = finish(ctx, "write "+pool.String(), poller, err)
+	_, err = awaitResult(ctx, "write "+pool.String(), poller, err)
 	return err
 }
 
-// edit makes a change in memory.
+// edit adds, drains or removes a machine's entry in the in-memory copy of the pool, and reports whether the pool changed.
 func (b backendPool) edit(m *provisionrv1.BalancerTarget, change provisionrv1.TargetChange) (changed bool, err error) {
 	entry, all := b.entryOf(m), b.Properties.LoadBalancerBackendAddresses
 	switch {
@@ -211,16 +215,16 @@ func (b backendPool) edit(m *provisionrv1.BalancerTarget, change provisionrv1.Ta
 	if change == provisionrv1.TargetChange_TARGET_CHANGE_DRAIN {
 		wanted = adminDown
 	}
-	changed = val(entry.Properties.AdminState) != wanted
+	changed = deref(entry.Properties.AdminState) != wanted
 	entry.Properties.AdminState = &wanted
 	return changed, nil
 }
 
 func (b backendPool) add(m *provisionrv1.BalancerTarget) error {
-	for _, other := range vals(b.Properties.LoadBalancerBackendAddresses) {
-		if val(other.Properties.IPAddress) == m.GetAddress() {
+	for _, other := range derefAll(b.Properties.LoadBalancerBackendAddresses) {
+		if deref(other.Properties.IPAddress) == m.GetAddress() {
 			return provider.Errorf(provider.Held, "azure: %s has the address %s in its entry %s: "+
-				"remove that, unless it is draining", b, m.GetAddress(), val(other.Name))
+				"remove that, unless it is draining", b, m.GetAddress(), deref(other.Name))
 		}
 	}
 	properties := &armnetwork.LoadBalancerBackendAddressPropertiesFormat{IPAddress: new(m.GetAddress())}

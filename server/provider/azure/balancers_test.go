@@ -15,30 +15,31 @@ import (
 )
 
 var (
-	toReadBalancers = []string{
+	balancerReadActions = []string{
 		"Microsoft.Network/loadBalancers/backendAddressPools/read", "Microsoft.Network/loadBalancers/loadBalancingRules/read",
 		"Microsoft.Network/loadBalancers/loadBalancingRules/health/action", "Microsoft.Network/locations/operationResults/read",
 	}
-	toChangeBalancers = []string{
+	balancerWriteActions = []string{
 		"Microsoft.Network/loadBalancers/backendAddressPools/write", "Microsoft.Network/virtualNetworks/joinLoadBalancer/action",
 	}
 	webPool = &provisionrv1.LoadBalancer{Name: "web/pool"}
 )
 
-func withBalancer(t *testing.T) world {
-	w := newWorld(t)
-	toLaunch := []string{
+func newCloudWithBalancer(t *testing.T) fakeCloud {
+	w := newFakeCloud(t)
+	launchActions := []string{
 		"Microsoft.Compute/*", "Microsoft.Network/*/read", "Microsoft.Network/networkInterfaces/*", "Microsoft.Network/*/subnets/join/action",
 	}
-	w.Allow(slices.Concat(toLaunch, toReadBalancers, toChangeBalancers)...)
+	w.Allow(slices.Concat(launchActions, balancerReadActions, balancerWriteActions)...)
 	w.ChangeBalancer("web", func(*azuretest.Balancer) {})
 	return w
 }
 
-func (w world) serving() (n int) {
+// countServing returns how many entries of the load balancer "web" are not drained.
+func (w fakeCloud) countServing() (n int) {
 	w.ChangeBalancer("web", func(b *azuretest.Balancer) {
 		for _, entry := range b.Pool.LoadBalancerBackendAddresses {
-			if val(entry.Properties.AdminState) != "Down" {
+			if deref(entry.Properties.AdminState) != "Down" {
 				n++
 			}
 		}
@@ -46,9 +47,9 @@ func (w world) serving() (n int) {
 	return n
 }
 
-func TestBalancer(t *testing.T) {
+func TestBalancerConformance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := withBalancer(t)
+		w := newCloudWithBalancer(t)
 		w.ChangeBalancer("unprobed", func(b *azuretest.Balancer) { b.Unprobed = true })
 		w.ChangeBalancer("interfaces", func(b *azuretest.Balancer) {
 			nic := armnetwork.LoadBalancerBackendAddressPropertiesFormat{NetworkInterfaceIPConfiguration: &armnetwork.SubResource{}}
@@ -58,7 +59,7 @@ func TestBalancer(t *testing.T) {
 			New:     func(t *testing.T, cluster string) provider.Provider { return w.open(t, cluster, goodToken) },
 			Network: &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{}},
 		}, providertest.Balancer{
-			Group: webPool, Serving: w.serving, StaysToDrain: true,
+			Group: webPool, Serving: w.countServing, StaysToDrain: true,
 			Unusable: map[string]*provisionrv1.LoadBalancer{
 				"health probe": {Name: "unprobed/pool"}, "IP-based": {Name: "interfaces/pool"},
 				"BALANCER/POOL": {Name: "web"}, "remove port": {Name: "web/pool", Port: 80},
@@ -75,9 +76,9 @@ func TestBalancer(t *testing.T) {
 
 func TestBalancerNamesMissingPermission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := withBalancer(t)
-		for i, action := range toReadBalancers {
-			w.Allow(slices.Delete(slices.Clone(toReadBalancers), i, i+1)...)
+		w := newCloudWithBalancer(t)
+		for i, action := range balancerReadActions {
+			w.Allow(slices.Delete(slices.Clone(balancerReadActions), i, i+1)...)
 			_, err := w.open(t, "c1", goodToken).Targets(t.Context(), webPool, nil)
 			if provider.KindOf(err) != provider.Unauthorized || !strings.Contains(err.Error(), action) {
 				t.Errorf("got %v, want %s named", err, action)
@@ -88,16 +89,18 @@ func TestBalancerNamesMissingPermission(t *testing.T) {
 
 func TestBalancerIsGoneWithItsResourceGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, err := withBalancer(t).open(t, "c1", goodToken).Targets(t.Context(), &provisionrv1.LoadBalancer{Name: "gone/web/pool"}, nil)
+		_, err := newCloudWithBalancer(t).open(t, "c1", goodToken).Targets(t.Context(), &provisionrv1.LoadBalancer{Name: "gone/web/pool"}, nil)
 		if !notFound(err) {
 			t.Errorf("got %v, want NotFound", err)
 		}
 	})
 }
 
+// Another client adds an entry while ChangeTarget runs. The first call fails with the retryable kind Held, and the retry keeps both
+// entries.
 func TestBalancerKeepsEntryAddedMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := withBalancer(t)
+		w := newCloudWithBalancer(t)
 		w.ChangeBalancer("web", func(b *azuretest.Balancer) {
 			b.Pool.VirtualNetwork = &armnetwork.SubResource{ID: new(azuretest.Network)}
 		})
@@ -118,7 +121,7 @@ func TestBalancerKeepsEntryAddedMeanwhile(t *testing.T) {
 				t.Errorf("got %v, want %q", err, want)
 			}
 		}
-		if got := w.serving(); got != 2 {
+		if got := w.countServing(); got != 2 {
 			t.Errorf("got %d entries, want 2", got)
 		}
 	})

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// The versions of the APIs that get calls. They are not newer than the SDK's.
+	// The API versions that are passed to Provider.get. They are not newer than the SDK's.
 	computeAPI, galleryAPI, networkAPI = "2024-11-01", "2024-03-03", "2025-03-01"
-	// maxPages bounds a list.
+	// maxPages is the most pages that listAllPages reads.
 	maxPages = 2000
-	// Polls slow down to what a VM's bucket of reads allows.
+	// Polling backs off from firstPoll to slowestPoll, which stays within Azure's rate limit for reads of one VM.
 	firstPoll, slowestPoll = time.Second, 6 * time.Second
 )
 
-// val returns what p points to, or the zero value. Any field of an answer may be missing.
-func val[T any](p *T) (v T) {
+// deref returns *p, or the zero value if p is nil. Any field of an SDK response may be nil.
+func deref[T any](p *T) (v T) {
 	if p != nil {
 		return *p
 	}
@@ -37,16 +37,16 @@ func optional[T comparable](v T) *T {
 	return &v
 }
 
-// vals returns what the elements of a list point to.
-func vals[T any](list []*T) (all []T) {
+// derefAll applies deref to each element of list.
+func derefAll[T any](list []*T) (all []T) {
 	for _, item := range list {
-		all = append(all, val(item))
+		all = append(all, deref(item))
 	}
 	return all
 }
 
-// collect returns the items of all pages, or an error.
-func collect[P, T any](ctx context.Context, what string, pager *runtime.Pager[P], items func(P) []*T) (all []T, err error) {
+// listAllPages returns the items of all pages, never a partial list. items extracts them from a page, and what names them in errors.
+func listAllPages[P, T any](ctx context.Context, what string, pager *runtime.Pager[P], items func(P) []*T) (all []T, err error) {
 	for n := 0; pager.More(); n++ {
 		if n == maxPages {
 			return nil, provider.Errorf(provider.Unknown, "azure: cannot list %s: there are more than %d pages", what, maxPages)
@@ -55,17 +55,19 @@ func collect[P, T any](ctx context.Context, what string, pager *runtime.Pager[P]
 		if err != nil {
 			return nil, classify("list "+what, err)
 		}
-		// An empty page still has its list. Without it, this is not an answer that proves anything absent.
+		// Even an empty page contains a list. A response without a list is malformed, and must not be taken to mean that nothing
+		// exists.
 		if items(page) == nil {
 			return nil, provider.Errorf(provider.Unknown, "azure: cannot list %s: the answer has no list", what)
 		}
-		all = append(all, vals(items(page))...)
+		all = append(all, derefAll(items(page))...)
 	}
 	return all, nil
 }
 
-// finish waits for the operation that a call has begun, and returns its result. err is that of the call.
-func finish[T any](ctx context.Context, what string, poller *runtime.Poller[T], err error) (result T, _ error) {
+// awaitResult waits for a long-running operation and returns its result. poller and err are the results of the SDK's Begin method that
+// started the operation. what describes the operation in errors.
+func awaitResult[T any](ctx context.Context, what string, poller *runtime.Poller[T], err error) (result T, _ error) {
 	if err != nil {
 		return result, classify(what, err)
 	}
@@ -80,7 +82,8 @@ func finish[T any](ctx context.Context, what string, poller *runtime.Poller[T], 
 	return result, classify(what, err)
 }
 
-// get reads a resource by its ID. It is for those that may be in another subscription, or of which the SDK's clients know too little.
+// get reads the resource with the given ID and decodes its JSON into the value that into points to. It is used for resources that may
+// be in another subscription, or that the SDK's clients do not fully support.
 func (p *Provider) get(ctx context.Context, what, id, version string, into any) error {
 	at := url.URL{Path: id, RawQuery: "api-version=" + version}
 	request, err := runtime.NewRequest(ctx, http.MethodGet, p.arm.Endpoint()+at.String())

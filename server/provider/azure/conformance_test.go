@@ -26,7 +26,7 @@ import (
 
 const goodToken, badToken = "eyJ.good-secret", "eyJ.bad-secret"
 
-// token is a credential. The empty one is missing.
+// token is a static credential. The empty token simulates missing credentials.
 type token string
 
 func (t token) GetToken(context.Context, policy.TokenRequestOptions) (azcore.AccessToken, error) {
@@ -36,14 +36,14 @@ func (t token) GetToken(context.Context, policy.TokenRequestOptions) (azcore.Acc
 	return azcore.AccessToken{Token: string(t), ExpiresOn: time.Now().Add(24 * time.Hour)}, nil
 }
 
-// world is an Azure in memory, whose caller has the permissions that the manual lists for every pool.
-type world struct {
+// fakeCloud is an in-memory Azure that grants the permissions which the manual requires for every pool. gate injects faults.
+type fakeCloud struct {
 	*azuretest.Server
 	gate      *providertest.Gate
 	transport http.RoundTripper
 }
 
-func newWorld(t *testing.T) world {
+func newFakeCloud(t *testing.T) fakeCloud {
 	actions, _ := azuretest.Documented()
 	server := azuretest.New(azuretest.Config{Actions: actions, Token: goodToken, Takes: time.Second / 2, Lag: 2 * time.Second})
 	gate := &providertest.Gate{Next: server, Throttled: azuretest.Throttled, Op: func(r *http.Request) providertest.Op {
@@ -59,10 +59,10 @@ func newWorld(t *testing.T) world {
 			t.Errorf("violations of the API: %q, %v", server.Violations(), err)
 		}
 	})
-	return world{server, gate, providertest.InOrder(network.Client().Transport)}
+	return fakeCloud{server, gate, providertest.InOrder(network.Client().Transport)}
 }
 
-func (w world) open(t *testing.T, cluster string, credential token) *Provider {
+func (w fakeCloud) open(t *testing.T, cluster string, credential token) *Provider {
 	t.Helper()
 	spec := azuretest.Spec("https://azure.test")
 	spec.Unauthenticated = false
@@ -77,8 +77,9 @@ func groupName(cluster, pool string) string {
 	return (&Provider{cluster: cluster, region: azuretest.Region}).prefix() + pool
 }
 
-// rules reads a group without the provider's code, and fails unless the rules that deny keep out all else.
-func (w world) rules(t *testing.T, cluster, pool string) (rules []provider.FirewallRule, ok bool) {
+// rules decodes a pool's network security group independently of the provider's decoder. It fails the test unless the deny rules block
+// all other traffic.
+func (w fakeCloud) rules(t *testing.T, cluster, pool string) (rules []provider.FirewallRule, ok bool) {
 	all, ok := w.Groups()[groupName(cluster, pool)]
 	denied := map[string]int32{}
 	for _, r := range all {
@@ -87,7 +88,7 @@ func (w world) rules(t *testing.T, cluster, pool string) (rules []provider.Firew
 		}
 	}
 	if all != nil && (len(denied) != 6 || denied["*"] != 4096) {
-		t.Errorf("the group of %s denies only %v", pool, denied)
+		t.Errorf("the group of %s denies only %v, want five protocols and * at priority 4096", pool, denied)
 	}
 	names := map[string]string{"Tcp": "tcp", "Udp": "udp", "Icmp": "icmp", "Esp": "50", "Ah": "51", "*": "all"}
 	for _, r := range all {
@@ -96,22 +97,23 @@ func (w world) rules(t *testing.T, cluster, pool string) (rules []provider.Firew
 		}
 		rule := provider.FirewallRule{Protocol: names[string(*r.Properties.Protocol)]}
 		if *r.Properties.Priority > max(denied["Tcp"], denied["Udp"], denied["Icmp"], denied["Esp"], denied["Ah"]) {
-			rule.Protocol = strings.TrimPrefix(val(r.Properties.Description), "protocol ")
+			rule.Protocol = strings.TrimPrefix(deref(r.Properties.Description), "protocol ")
 		}
 		ports := strings.Split(*r.Properties.DestinationPortRange, "-")
 		first, _ := strconv.Atoi(ports[0])
 		last, _ := strconv.Atoi(ports[len(ports)-1])
 		rule.First, rule.Last = uint16(first), uint16(last)
-		rule.From, _ = netip.ParsePrefix(val(r.Properties.SourceAddressPrefix))
+		rule.From, _ = netip.ParsePrefix(deref(r.Properties.SourceAddressPrefix))
 		for _, g := range r.Properties.SourceApplicationSecurityGroups {
-			rule.Pool = strings.TrimPrefix(base(*g.ID), groupName(cluster, ""))
+			rule.Pool = strings.TrimPrefix(baseName(*g.ID), groupName(cluster, ""))
 		}
 		rules = append(rules, rule)
 	}
 	return rules, ok
 }
 
-func byHand(from, ports string) rule {
+// manualRule returns a rule that allows inbound TCP, as a user might add it.
+func manualRule(from, ports string) rule {
 	return rule{
 		Access: new(armnetwork.SecurityRuleAccessAllow), Direction: new(armnetwork.SecurityRuleDirectionInbound), Priority: new(int32(1500)),
 		Protocol: new(armnetwork.SecurityRuleProtocolTCP), SourceAddressPrefix: &from, SourcePortRange: new("*"),
@@ -119,24 +121,26 @@ func byHand(from, ports string) rule {
 	}
 }
 
-func (w world) sent(_ *testing.T, machineID string) *provisionrv1.Choice {
+// launchedChoice reconstructs, from the fake's VM and interface, the choice that a machine was launched with.
+func (w fakeCloud) launchedChoice(_ *testing.T, machineID string) *provisionrv1.Choice {
 	vm, nic := w.VMs()[nameOf(machineID)], w.Interface(nameOf(machineID))
 	ref := vm.Properties.StorageProfile.ImageReference
-	image := val(ref.ID)
+	image := deref(ref.ID)
 	if image == "" {
 		image = strings.Join([]string{*ref.Publisher, *ref.Offer, *ref.SKU, *ref.Version}, ":")
 	}
 	sent := &provisionrv1.Choice{
 		Image: image, Zone: *vm.Zones[0],
-		Type: string(*vm.Properties.HardwareProfile.VMSize), Spot: vm.Properties.Priority != nil, Subnet: *ipOf(nic).Subnet.ID,
+		Type: string(*vm.Properties.HardwareProfile.VMSize), Spot: vm.Properties.Priority != nil, Subnet: *ipConfigOf(nic).Subnet.ID,
 	}
-	if filter := nic.Properties.NetworkSecurityGroup; filter != nil {
-		sent.Groups = []string{*filter.ID, *ipOf(nic).ApplicationSecurityGroups[0].ID}
+	if group := nic.Properties.NetworkSecurityGroup; group != nil {
+		sent.Groups = []string{*group.ID, *ipConfigOf(nic).ApplicationSecurityGroups[0].ID}
 	}
 	return sent
 }
 
-func (w world) controls() providertest.Controls {
+// controls returns the hooks with which the conformance suite manipulates and inspects the fake.
+func (w fakeCloud) controls() providertest.Controls {
 	tags := func(cluster, machineID string) map[string]*string {
 		return map[string]*string{"Provisionr-Cluster": &cluster, provider.TagMachine: &machineID}
 	}
@@ -157,14 +161,17 @@ func (w world) controls() providertest.Controls {
 	}
 	c.Leftover = func(_ *testing.T, cluster, id string) { w.AddBare(nameOf(id), tags(cluster, id), false) }
 	c.Twin = func(_ *testing.T, cluster string, of *provisionrv1.KeptDisk) string {
-		w.AddDisk("restored", disk(provider.KeptDiskTags(&provisionrv1.LaunchRequest{ClusterId: cluster, Slot: of.Slot}, of.Number)))
+		w.AddDisk("restored", diskWithTags(provider.KeptDiskTags(&provisionrv1.LaunchRequest{ClusterId: cluster, Slot: of.Slot}, of.Number)))
 		return "restored"
 	}
-	c.PowerOff, c.Stored = func(_ *testing.T, _, id string) { w.PowerOff(nameOf(id)) }, w.Managed
+	c.PowerOff = func(_ *testing.T, _, id string) { w.PowerOff(nameOf(id)) }
+	c.Stored = w.Managed
 	c.Restarts = func(id string) int { return w.VMs()[nameOf(id)].Restarts }
-	c.Sent, c.Rules, c.Secrets = w.sent, w.rules, []string{goodToken, badToken}
+	c.Sent = w.launchedChoice
+	c.Rules = w.rules
+	c.Secrets = []string{goodToken, badToken}
 	c.AddRule = func(_ *testing.T, cluster, pool string, r provider.FirewallRule) {
-		w.AddRule(groupName(cluster, pool), byHand(r.From.String(), fmt.Sprint(r.First)))
+		w.AddRule(groupName(cluster, pool), manualRule(r.From.String(), fmt.Sprint(r.First)))
 	}
 	c.NoCredentials = func(t *testing.T, cluster string) provider.Provider { return w.open(t, cluster, "") }
 	c.WrongCredentials = func(t *testing.T, cluster string) provider.Provider { return w.open(t, cluster, badToken) }
@@ -173,10 +180,10 @@ func (w world) controls() providertest.Controls {
 
 func TestConformance(t *testing.T) {
 	providertest.RunVirtual(t, func(t *testing.T) providertest.Config {
-		w := newWorld(t)
-		if slices.Contains(providertest.Images(), providertest.Case(base(t.Name()))) {
+		w := newFakeCloud(t)
+		if slices.Contains(providertest.Images(), providertest.Case(baseName(t.Name()))) {
 			always, _ := azuretest.Documented()
-			w.Allow(append(always, forBaking...)...)
+			w.Allow(append(always, bakingPermissions...)...)
 		}
 		c := providertest.Config{
 			Name: "azure", Cloud: w.controls(), Reserved: azuretest.Reserved,
@@ -185,7 +192,9 @@ func TestConformance(t *testing.T) {
 			Typos: []providertest.Typo{
 				{Name: "a network", Change: func(w *provisionrv1.Wish) { w.Network.Spec.Id = "mian" }, Nearest: azuretest.Network},
 				{Name: "a subnet", Change: func(w *provisionrv1.Wish) { w.Network.Spec.Subnets = []string{"defualt"} }, Nearest: "default"},
-				{Name: "a zone", Change: func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Zones: []string{"a"}} }, Nearest: "1, 2"},
+				{Name: "a zone", Change: func(w *provisionrv1.Wish) {
+					w.Placement = &provisionrv1.Placement{Zones: []string{"a"}}
+				}, Nearest: "1, 2"},
 			},
 			Without: map[providertest.Case]string{
 				providertest.LateLaunch:       "Azure has no request tokens, and forgets the name of a deleted VM",

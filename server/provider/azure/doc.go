@@ -1,23 +1,27 @@
-// Package azure is the provider of Microsoft Azure: one resource group in one region, through the vendor's own SDK.
+// Package azure is the provider for Microsoft Azure. It manages one resource group in one region, through Microsoft's SDK.
 //
-// Idempotency. Azure has no request tokens. A machine's VM, interface and public address have one name, derived from its ID, in every
-// attempt, and the VM is created with If-None-Match. So a machine never has two VMs, and Terminate does not depend on lists, which lag.
-// A launch that arrives after its machine's end creates it again; the control loop removes it as an orphan.
+// Idempotency. Azure has no idempotency tokens. Instead, a machine's VM, network interface and public address share a name that is
+// derived from the machine ID and is the same in every launch attempt, and the VM is created with If-None-Match. So a machine never has
+// two VMs, and Terminate does not depend on lists, which are only eventually consistent. A launch request that arrives after its
+// machine was terminated creates the VM again; the control loop then removes the VM as an orphan.
 //
-// Refusals. Azure refuses a VM either at once, or by leaving it in the state Failed, and then Launch deletes it. Either way the interface
-// stays reserved for that VM's name for three minutes, and cannot be deleted. The next attempt has the same name and takes it over, so a
-// machine leaves one interface at most, however many choices it tries. Until then List shows it as stopped, and Terminate returns Held.
+// Failed launches. Azure either rejects a VM at once, or leaves it in the state Failed, in which case Launch deletes it. Either way the
+// interface stays reserved for that VM's name for three minutes, and cannot be deleted. The next attempt has the same name and reuses
+// the interface, so a machine leaves at most one interface behind, however many sizes and zones it tries. Meanwhile List reports the
+// machine as stopped, and Terminate returns an error of the kind provider.Held, which asks the caller to retry.
 //
-// A deletion cannot be made conditional, so one that is late could hit the next attempt's VM. Therefore only the call that created a VM
-// deletes it at once. Any other first waits until earlier calls have settled.
+// A delete request cannot be made conditional, so a delayed request could delete the next attempt's VM. Therefore only the Launch call
+// that created a failed VM deletes it at once. Any other Launch call first waits until earlier requests have had time to take effect.
 //
-// Ownership. Everything carries the cluster's tag, and nothing without it, or of another region, is changed. Disks that are created with
-// a VM inherit its tags. Kept disks have no machine tag, and are created and attached once the VM has been allocated. Azure changes the
-// case of IDs and of tags' keys, so neither is compared exactly.
+// Ownership. Every resource carries the cluster's tag. Resources without the tag, or in another region, are never changed. Disks that
+// are created with a VM inherit its tags. Kept disks, which outlive their machine, have no machine tag, and are created and attached
+// once the VM has been allocated. Azure changes the case of IDs and tag keys, so both are compared case-insensitively.
 //
-// A firewall group is a network security group with the rules, and an application security group that stands for the pool as a source.
+// Firewalls. Each pool has a network security group that contains its rules, and an application security group with which rules name
+// the pool as a source.
 //
-// The join token is in the VM's custom data, which neither the API nor the metadata service shows.
+// Secrets. The agent's join token is in the VM's custom data, which neither the API nor the metadata service exposes.
 //
-// Every call waits for the account's limiter, and a call about one VM also for that VM's buckets. The SDK's retries are off.
+// Rate limits. Every request waits for the account's rate limiter, and a request about a single VM also waits for that VM's token
+// buckets. The SDK's retries are disabled.
 package azure

@@ -17,19 +17,21 @@ import (
 )
 
 const (
-	credentialsHint = "give every server a managed identity, or AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET"
-	growDetached    = "replace the machine, which grows the disk while it is detached"
-	// maxMessage bounds what an error quotes of Azure's, in bytes.
+	credentialsHint  = "give every server a managed identity, or AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET"
+	growDetachedHint = "replace the machine, which grows the disk while it is detached"
+	// maxMessage is the most bytes of Azure's message that an error quotes.
 	maxMessage = 600
-	// throttledFor is the wait after a 429 without Retry-After.
-	throttledFor = 5 * time.Second
-	// reservedFor is how soon a reserved interface is tried again. Azure does not say how much of the 180 s is left.
-	reservedFor = 30 * time.Second
+	// defaultRetryAfter is the wait after a 429 without Retry-After.
+	defaultRetryAfter = 5 * time.Second
+	// reservedRetryAfter is the retry delay for a reserved resource. Azure reserves the network interface of a failed VM for 180 s, but
+	// does not report how much of that time is left.
+	reservedRetryAfter = 30 * time.Second
 )
 
-// kinds has the codes whose status does not tell their kind: "Troubleshoot common Azure deployment errors", "Troubleshoot allocation
-// failures" and "Error messages for Azure Spot Virtual Machines". An operation that fails later has only its code.
-var kinds = map[string]provider.ErrorKind{
+// kindByCode classifies the Azure error codes for which the HTTP status is not enough. In particular, an operation that fails after it
+// was accepted has only a code. Sources: "Troubleshoot common Azure deployment errors", "Troubleshoot allocation failures" and "Error
+// messages for Azure Spot Virtual Machines".
+var kindByCode = map[string]provider.ErrorKind{
 	"AllocationFailed": provider.NoCapacity, "ZonalAllocationFailed": provider.NoCapacity, "SkuNotAvailable": provider.NoCapacity,
 	"OverconstrainedAllocationRequest": provider.NoCapacity, "OverconstrainedZonalAllocationRequest": provider.NoCapacity,
 	"SpotPriceGreaterThanProvidedMaxPrice": provider.NoCapacity, "SubnetIsFull": provider.NoCapacity,
@@ -47,42 +49,43 @@ var kinds = map[string]provider.ErrorKind{
 	"NicReservedForAnotherVm": provider.Held, "ReferencedResourceNotProvisioned": provider.Unknown,
 }
 
-// hints follow Azure's message, by code.
-var hints = map[string]string{
+// hintByCode contains advice for the user, which is appended to Azure's message.
+var hintByCode = map[string]string{
 	"AuthorizationFailed":             "`provisionr provider check` names each missing permission",
 	"LinkedAuthorizationFailed":       "`provisionr provider check` names each missing permission",
 	"MissingSubscriptionRegistration": "run `az provider register --namespace NAMESPACE`",
 	"ResourceGroupNotFound":           "create it with `az group create`, or correct resourceGroup",
 
-	"InvalidResizeForLargeDisks":                  growDetached,
-	"ChangeDiskSizeWhileAttachedForSkuNotAllowed": growDetached,
+	"InvalidResizeForLargeDisks":                  growDetachedHint,
+	"ChangeDiskSizeWhileAttachedForSkuNotAllowed": growDetachedHint,
 }
 
-// invalid returns an error of that kind.
+// invalid returns an error of the kind provider.Invalid.
 func invalid(format string, args ...any) error {
 	return provider.Errorf(provider.Invalid, "azure: "+format, args...)
 }
 
 func notFound(err error) bool { return provider.KindOf(err) == provider.NotFound }
 
-// classify gives an error of the SDK its kind and one line of text. what completes "cannot". Nil stays nil.
+// classify converts an SDK error to a provider.Error with a kind and a one-line message. what is the action that failed, such as "read
+// disk d1". It returns nil if err is nil.
 func classify(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if own, ok := errors.AsType[*provider.Error](err); ok {
-		return provider.Errorf(own.Kind, "azure: cannot %s: %w", what, own)
+	if classified, ok := errors.AsType[*provider.Error](err); ok {
+		return provider.Errorf(classified.Kind, "azure: cannot %s: %w", what, classified)
 	}
-	if answer, ok := errors.AsType[*azcore.ResponseError](err); ok && answer.RawResponse != nil {
-		body, _ := runtime.Payload(answer.RawResponse) // without a body, the status decides
-		e := refusal(what, answer.StatusCode, answer.ErrorCode, messageOf(body))
+	if responseErr, ok := errors.AsType[*azcore.ResponseError](err); ok && responseErr.RawResponse != nil {
+		body, _ := runtime.Payload(responseErr.RawResponse) // without a body, the status decides
+		e := errorFromResponse(what, responseErr.StatusCode, responseErr.ErrorCode, messageOf(body))
 		if e.Kind == provider.RateLimited {
-			e.After = cmp.Or(provider.RetryAfter(answer.RawResponse.Header), throttledFor)
+			e.After = cmp.Or(provider.RetryAfter(responseErr.RawResponse.Header), defaultRetryAfter)
 		}
 		return e
 	}
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		err = failed.Err // The URL of a console is a secret.
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		err = urlErr.Err // Omit the URL, because the URL of a console log is a secret.
 	}
 	return provider.Errorf(provider.Unknown, "azure: cannot %s: %w", what, err)
 }
@@ -95,7 +98,7 @@ func messageOf(body []byte) string {
 			Details []struct{ Message string }
 		}
 	}
-	_ = json.Unmarshal(body, &answer) // a gateway may answer with a page
+	_ = json.Unmarshal(body, &answer) // a gateway may respond with HTML
 	message := answer.Error.Message
 	for _, detail := range answer.Error.Details {
 		message += " " + detail.Message
@@ -103,10 +106,11 @@ func messageOf(body []byte) string {
 	return message
 }
 
-// refusal returns the error for an answer of Azure. status is 200 for an operation that failed after it was accepted.
-func refusal(what string, status int, code, message string) *provider.Error {
-	kind, known := kinds[code]
-	hint := hints[code]
+// errorFromResponse builds a provider.Error from Azure's HTTP status, error code and message. status is 200 for an operation that
+// failed after it was accepted.
+func errorFromResponse(what string, status int, code, message string) *provider.Error {
+	kind, known := kindByCode[code]
+	hint := hintByCode[code]
 	switch lower := strings.ToLower(message); {
 	case status == http.StatusTooManyRequests:
 		kind = provider.RateLimited
@@ -126,20 +130,20 @@ func refusal(what string, status int, code, message string) *provider.Error {
 	default:
 		kind = provider.Unknown
 	}
-	said := strings.Join(strings.Fields(cmp.Or(code, http.StatusText(status))+": "+message), " ")
-	said = text.Clip(strings.TrimRight(said, ".:"), maxMessage)
+	detail := strings.Join(strings.Fields(cmp.Or(code, http.StatusText(status))+": "+message), " ")
+	detail = text.Clip(strings.TrimRight(detail, ".:"), maxMessage)
 	if hint != "" {
-		said += "; " + hint
+		detail += "; " + hint
 	}
-	e := provider.Errorf(kind, "azure: cannot %s: %s", what, said)
+	e := provider.Errorf(kind, "azure: cannot %s: %s", what, detail)
 	if kind == provider.Held {
-		e.After = reservedFor
+		e.After = reservedRetryAfter
 	}
 	return e
 }
 
-// statusOf returns the HTTP status in an error of the SDK, or 0.
-func statusOf(err error) int {
+// httpStatusOf returns the HTTP status in an error of the SDK, or 0.
+func httpStatusOf(err error) int {
 	if answer, ok := errors.AsType[*azcore.ResponseError](err); ok {
 		return answer.StatusCode
 	}

@@ -12,22 +12,23 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// filter returns a pool's network security group, or nil.
-func (p *Provider) filter(ctx context.Context, pool string) (*armnetwork.SecurityGroup, error) {
-	got, err := p.filters.Get(ctx, p.group, p.prefix()+pool, nil)
-	if err := p.claim("network security group "+p.prefix()+pool, "", got.Location, got.Tags, err); err != nil || got.ID == nil {
+// securityGroup returns a pool's network security group, or nil.
+func (p *Provider) securityGroup(ctx context.Context, pool string) (*armnetwork.SecurityGroup, error) {
+	got, err := p.securityGroups.Get(ctx, p.resourceGroup, p.prefix()+pool, nil)
+	if err := p.checkOwner("network security group "+p.prefix()+pool, "", got.Location, got.Tags, err); err != nil || got.ID == nil {
 		return nil, err
 	}
 	return &got.SecurityGroup, nil
 }
 
-// groupsOf returns the IDs of both groups of a pool in a virtual network, or none before its firewall exists.
-func (p *Provider) groupsOf(ctx context.Context, pool, network string) ([]string, error) {
-	if filter, err := p.filter(ctx, pool); filter == nil {
+// securityGroupIDs returns the IDs of a pool's network security group and of its application security group in the given virtual
+// network. It returns nil if the network security group does not exist yet.
+func (p *Provider) securityGroupIDs(ctx context.Context, pool, network string) ([]string, error) {
+	if group, err := p.securityGroup(ctx, pool); group == nil {
 		return nil, err
 	}
-	source, _, err := p.sourceIn(ctx, pool, network)
-	return []string{p.idOf(filterType, p.prefix()+pool), p.idOf(sourceType, source)}, err
+	source, _, err := p.appGroupInNetwork(ctx, pool, network)
+	return []string{p.idOf(securityGroupType, p.prefix()+pool), p.idOf(appGroupType, source)}, err
 }
 
 // groupTags returns the tags of a pool's groups.
@@ -39,8 +40,9 @@ func (p *Provider) groupTags(pool string, labels map[string]string) map[string]*
 	return tagsOf(tags)
 }
 
-// tagged reports whether a resource has the wanted tags. It may have more, which Azure Policy would only add again.
-func tagged(has, wanted map[string]*string) bool {
+// hasTags reports whether a resource has the wanted tags. Extra tags are ignored, because Azure Policy would add them again if they
+// were removed.
+func hasTags(has, wanted map[string]*string) bool {
 	for key, value := range wanted {
 		if tag(has, key) != *value {
 			return false
@@ -49,46 +51,51 @@ func tagged(has, wanted map[string]*string) bool {
 	return true
 }
 
-// EnsureFirewall implements provider.FirewallGroups. It replaces all rules in one call, so no packet meets a mixture of old and new.
+// EnsureFirewall implements provider.FirewallGroups. The rules are stored in the pool's network security group, and refer to source
+// pools by their application security groups. All rules are replaced in one request, so no packet is filtered by a mixture of old and
+// new rules.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
+	// Validate the rules before creating anything.
 	if _, err := p.securityRules(f, nil); err != nil {
 		return err
 	}
-	network, err := p.network(ctx, f.Network.GetSpec().GetId())
+	network, err := p.findNetwork(ctx, f.Network.GetSpec().GetId())
 	if err != nil {
 		return err
 	}
 	sources := map[string]string{}
 	for _, pool := range f.Pools() {
-		if sources[pool], err = p.ensureSource(ctx, pool, val(network.ID), f); err != nil {
+		if sources[pool], err = p.ensureAppGroup(ctx, pool, deref(network.ID), f); err != nil {
 			return err
 		}
 	}
-	rules, _ := p.securityRules(f, sources) // It has succeeded above.
+	rules, _ := p.securityRules(f, sources) // The rules were validated above.
 	tags := p.groupTags(f.Pool, f.Labels)
-	err = p.editFilter(ctx, f.Pool, func(old *armnetwork.SecurityGroup) *armnetwork.SecurityGroup {
-		ready := val(val(val(old).Properties).ProvisioningState) == armnetwork.ProvisioningStateSucceeded
-		sameRules := !p.difference(rulesOf(old), rules).Differs() && maps.Equal(sourcesOf(rulesOf(old)), sourcesOf(rules))
-		if ready && sameRules && tagged(old.Tags, tags) {
+	err = p.editSecurityGroup(ctx, f.Pool, func(old *armnetwork.SecurityGroup) *armnetwork.SecurityGroup {
+		ready := deref(deref(deref(old).Properties).ProvisioningState) == armnetwork.ProvisioningStateSucceeded
+		sameRules := !p.diffRules(rulesOf(old), rules).Differs() && maps.Equal(sourcesOf(rulesOf(old)), sourcesOf(rules))
+		if ready && sameRules && hasTags(old.Tags, tags) {
 			return nil
 		}
 		return &armnetwork.SecurityGroup{Tags: tags, Properties: &armnetwork.SecurityGroupPropertiesFormat{SecurityRules: rules}}
 	})
 	if err == nil && !f.OtherNetworks {
-		// A group of a former network costs nothing, and must not hold up launches. The next call tries again.
-		_ = p.deleteSources(ctx, f.Pool, sources[f.Pool])
+		// Delete the pool's application security groups in networks that it has left. Errors are ignored, because these groups are free
+		// of charge and must not block launches. The next call tries again.
+		_ = p.deleteAppGroups(ctx, f.Pool, sources[f.Pool])
 	}
 	return err
 }
 
-// editFilter replaces a pool's network security group with what edit returns, unless that is nil. edit gets nil if there is none.
-func (p *Provider) editFilter(ctx context.Context, pool string, edit func(old *armnetwork.SecurityGroup) *armnetwork.SecurityGroup) error {
-	unlock, err := p.editing.Lock(ctx, pool)
+// editSecurityGroup replaces a pool's network security group with the result of edit. edit receives nil if the group does not exist,
+// and returns nil to change nothing.
+func (p *Provider) editSecurityGroup(ctx context.Context, pool string, edit func(old *armnetwork.SecurityGroup) *armnetwork.SecurityGroup) error {
+	unlock, err := p.securityGroupLocks.Lock(ctx, pool)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	old, err := p.filter(ctx, pool)
+	old, err := p.securityGroup(ctx, pool)
 	if err != nil {
 		return err
 	}
@@ -97,20 +104,20 @@ func (p *Provider) editFilter(ctx context.Context, pool string, edit func(old *a
 		return nil
 	}
 	group.Location = &p.region
-	poller, err := p.filters.BeginCreateOrUpdate(ctx, p.group, p.prefix()+pool, *group, nil)
-	_, err = finish(ctx, "write network security group "+p.prefix()+pool, poller, err)
+	poller, err := p.securityGroups.BeginCreateOrUpdate(ctx, p.resourceGroup, p.prefix()+pool, *group, nil)
+	_, err = awaitResult(ctx, "write network security group "+p.prefix()+pool, poller, err)
 	return err
 }
 
 func rulesOf(g *armnetwork.SecurityGroup) []*armnetwork.SecurityRule {
-	return val(val(g).Properties).SecurityRules
+	return deref(deref(g).Properties).SecurityRules
 }
 
-// difference returns the step from one list of rules to another.
-func (p *Provider) difference(old, wanted []*armnetwork.SecurityRule) provider.FirewallPlan {
+// diffRules returns the rules to add and remove in order to turn old into wanted.
+func (p *Provider) diffRules(old, wanted []*armnetwork.SecurityRule) provider.FirewallPlan {
 	texts := func(rules []*armnetwork.SecurityRule) (all []string) {
-		for _, r := range vals(rules) {
-			all = append(all, p.ruleText(val(r.Properties)))
+		for _, r := range derefAll(rules) {
+			all = append(all, p.ruleText(deref(r.Properties)))
 		}
 		return all
 	}
@@ -123,58 +130,59 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (provi
 	if err != nil {
 		return provider.FirewallPlan{}, err
 	}
-	old, err := p.filter(ctx, f.Pool)
+	old, err := p.securityGroup(ctx, f.Pool)
 	if err != nil {
 		return provider.FirewallPlan{}, err
 	}
 	if old != nil {
-		return p.difference(rulesOf(old), rules), nil
+		return p.diffRules(rulesOf(old), rules), nil
 	}
 	return provider.FirewallPlan{
 		Add: slices.Sorted(maps.Keys(f.Texts())), Notes: []string{"network security group " + p.prefix() + f.Pool + " is created"},
 	}, nil
 }
 
-// listFilters returns the cluster's network security groups by pool.
-func (p *Provider) listFilters(ctx context.Context) (map[string]*armnetwork.SecurityGroup, error) {
-	all, err := collect(ctx, "network security groups", p.filters.NewListPager(p.group, nil),
+// listSecurityGroups returns the cluster's network security groups by pool.
+func (p *Provider) listSecurityGroups(ctx context.Context) (map[string]*armnetwork.SecurityGroup, error) {
+	all, err := listAllPages(ctx, "network security groups", p.securityGroups.NewListPager(p.resourceGroup, nil),
 		func(r armnetwork.SecurityGroupsClientListResponse) []*armnetwork.SecurityGroup { return r.Value })
-	filters := map[string]*armnetwork.SecurityGroup{}
+	byPool := map[string]*armnetwork.SecurityGroup{}
 	for _, g := range all {
-		if pool, ok := strings.CutPrefix(strings.ToLower(val(g.Name)), p.prefix()); ok && p.owns(g.Location, g.Tags) {
-			filters[pool] = &g
+		if pool, ok := strings.CutPrefix(strings.ToLower(deref(g.Name)), p.prefix()); ok && p.owns(g.Location, g.Tags) {
+			byPool[pool] = &g
 		}
 	}
-	return filters, err
+	return byPool, err
 }
 
-// Firewalls implements provider.FirewallGroups. Either of a pool's two groups counts.
+// Firewalls implements provider.FirewallGroups. It returns the pools that have a network security group or an application security
+// group.
 func (p *Provider) Firewalls(ctx context.Context) ([]string, error) {
-	filters, err := p.listFilters(ctx)
+	byPool, err := p.listSecurityGroups(ctx)
 	if err != nil {
 		return nil, err
 	}
-	sources, err := p.listSources(ctx)
+	sources, err := p.listAppGroups(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for pool := range sources {
-		filters[pool] = nil
+		byPool[pool] = nil
 	}
-	return slices.Sorted(maps.Keys(filters)), nil
+	return slices.Sorted(maps.Keys(byPool)), nil
 }
 
 // DeleteFirewall implements provider.FirewallGroups. Azure refuses to delete a group that an interface uses, so nothing else is touched
 // until the network security group is gone.
 func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 	name := p.prefix() + pool
-	filter, err := p.filter(ctx, pool)
-	if filter != nil {
-		poller, failed := p.filters.BeginDelete(ctx, p.group, name, nil)
-		err = deleted(ctx, "network security group "+name, poller, failed)
+	group, err := p.securityGroup(ctx, pool)
+	if group != nil {
+		poller, beginErr := p.securityGroups.BeginDelete(ctx, p.resourceGroup, name, nil)
+		err = awaitDeletion(ctx, "network security group "+name, poller, beginErr)
 	}
 	if err != nil {
 		return err
 	}
-	return p.deleteSources(ctx, pool, "")
+	return p.deleteAppGroups(ctx, pool, "")
 }

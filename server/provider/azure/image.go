@@ -13,15 +13,16 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// The forms of image.id.
+// The accepted forms of image.id in a manifest: a marketplace URN, or the resource ID of a managed image or gallery image.
 var (
 	urnForm      = regexp.MustCompile(`^[-\w.]+(:[-\w.]+){3}$`)
 	resourceForm = regexp.MustCompile(`(?i)^(/subscriptions/[-\w]+/resourceGroups/[-\w.()]+/providers/Microsoft\.Compute/` +
 		`(galleries/[-\w.]+/)?images/[-\w.]+)(/versions/[-\w.]+)?$`)
 )
 
-// image has what a launch depends on, of a marketplace image, a managed one, or a gallery's definition and version. The SDK has a type
-// for each, and that of the marketplace lacks the disk's size.
+// image contains the image properties that a launch depends on. It is decoded from a marketplace image, a managed image, or a gallery's
+// image definition and version. The SDK's types are not used because they differ for each, and the marketplace type lacks the disk
+// size.
 type image struct {
 	// id is a URN with an exact version, or a resource's ID.
 	id string
@@ -50,7 +51,7 @@ func (i image) feature(name string) string {
 	return ""
 }
 
-// sizeGiB returns the size of the image's disk. If Azure does not say, it is that of Red Hat's images, or that of most others.
+// sizeGiB returns the size of the image's disk. If Azure does not report it, the usual size is assumed: 64 for Red Hat, otherwise 30.
 func (i image) sizeGiB() uint32 {
 	usual := uint32(30)
 	if strings.HasPrefix(strings.ToLower(i.id), "redhat:") {
@@ -59,7 +60,7 @@ func (i image) sizeGiB() uint32 {
 	return cmp.Or(i.OSDiskImage.SizeInGB, i.StorageProfile.OSDiskImage.SizeInGB, i.StorageProfile.OSDisk.DiskSizeGB, usual)
 }
 
-// goArch converts Azure's name of an architecture, which is x64 by default.
+// goArch converts Azure's name for an architecture to Go's. An empty name means x64.
 func goArch(name string) string {
 	if strings.EqualFold(name, "arm64") {
 		return "arm64"
@@ -67,7 +68,8 @@ func goArch(name string) string {
 	return "amd64"
 }
 
-// officialImage returns the marketplace's PUBLISHER:OFFER:SKU of a system, as its makers publish it for generation 2, or "".
+// officialImage returns the marketplace PUBLISHER:OFFER:SKU of a distribution's official image for Hyper-V generation 2, or "" if none
+// is known.
 func officialImage(os *provisionrv1.OperatingSystem, architecture string) string {
 	release := os.GetRelease()
 	var amd64, arm64 string
@@ -98,8 +100,9 @@ func officialImage(os *provisionrv1.OperatingSystem, architecture string) string
 	return amd64
 }
 
-// image finds the image of a wish.
-func (p *Provider) image(ctx context.Context, w *provisionrv1.Wish) (image, error) {
+// resolveImage returns the image for a pool's requirements: the image that image.id names, or else the latest official image of the
+// operating system. It returns Invalid if the image is missing or unsuitable.
+func (p *Provider) resolveImage(ctx context.Context, w *provisionrv1.Wish) (image, error) {
 	id, architecture := w.GetImage().GetId(), provider.Architecture(w.GetHardware())
 	if id == "" {
 		if id = officialImage(w.GetOs(), architecture); id == "" {
@@ -122,12 +125,12 @@ func (p *Provider) image(ctx context.Context, w *provisionrv1.Wish) (image, erro
 	case goArch(i.Architecture) != architecture:
 		return i, invalid("image %s is for %s, not %s", i.id, goArch(i.Architecture), architecture)
 	case w.GetBakes():
-		return capturable(i)
+		return asManagedImage(i)
 	}
 	return i, nil
 }
 
-// readImage reads an image by its URN or ID. The version "latest" becomes the newest.
+// readImage reads an image by its URN or ID. In a URN, the version "latest" is resolved to the highest version.
 func (p *Provider) readImage(ctx context.Context, id string) (i image, err error) {
 	read := func(path, version string) error {
 		return p.get(ctx, "image "+id, path, version, &struct{ Properties *image }{&i})
@@ -139,7 +142,7 @@ func (p *Provider) readImage(ctx context.Context, id string) (i image, err error
 		versions := fmt.Sprintf("/subscriptions/%s/providers/Microsoft.Compute/locations/%s/publishers/%s/artifacttypes/vmimage"+
 			"/offers/%s/skus/%s/versions", p.subscription, p.region, urn[0], urn[1], urn[2])
 		if strings.EqualFold(urn[3], "latest") {
-			if urn[3], err = p.newest(ctx, id, versions); err != nil {
+			if urn[3], err = p.newestVersion(ctx, id, versions); err != nil {
 				return i, err
 			}
 		}
@@ -147,10 +150,10 @@ func (p *Provider) readImage(ctx context.Context, id string) (i image, err error
 		err = read(versions+"/"+urn[3], computeAPI)
 	case parts == nil:
 		err = invalid("image.id %q is neither PUBLISHER:OFFER:SKU:VERSION nor the resource ID of an image", id)
-	case parts[2] == "":
-		err = p.readManaged(ctx, &i)
+	case parts[2] == "": // not in a gallery
+		err = p.readManagedImage(ctx, &i)
 	default:
-		// A gallery describes an image in its definition, and only the disk in a version.
+		// A gallery's image definition (parts[1]) has most properties. The optional version (parts[3]) adds only the disk.
 		if err = read(parts[1], galleryAPI); err == nil && parts[3] != "" {
 			err = read(id, galleryAPI)
 		}
@@ -159,8 +162,9 @@ func (p *Provider) readImage(ctx context.Context, id string) (i image, err error
 	return i, err
 }
 
-// newest returns the highest version of a marketplace image. Azure sorts them as text, in which 9.10 comes before 9.9.
-func (p *Provider) newest(ctx context.Context, urn, path string) (string, error) {
+// newestVersion returns the highest version of a marketplace image. It compares versions numerically, because Azure sorts them as text,
+// which puts 9.10 before 9.9.
+func (p *Provider) newestVersion(ctx context.Context, urn, path string) (string, error) {
 	type version struct{ Name string }
 	var all []version
 	if err := p.get(ctx, "the versions of image "+urn, path, computeAPI, &all); err != nil {
@@ -177,8 +181,8 @@ func (p *Provider) newest(ctx context.Context, urn, path string) (string, error)
 	}).Name, nil
 }
 
-// checkTerms returns Invalid if the subscription has yet to accept the terms of an image's plan. That is a contract, which only a user
-// may enter into. The result is a warning if Azure does not say.
+// checkTerms returns Invalid if the subscription has not accepted the terms of an image's marketplace plan. It never accepts them
+// itself, because only a user may enter into a contract. If the agreement cannot be read, it returns a warning instead.
 func (p *Provider) checkTerms(ctx context.Context, i image) (warning string, err error) {
 	if i.Plan.Name == "" {
 		return "", nil

@@ -15,28 +15,30 @@ import (
 )
 
 func (p *Provider) listDisks(ctx context.Context) ([]armcompute.Disk, error) {
-	return collect(ctx, "disks", p.disks.NewListByResourceGroupPager(p.group, nil),
+	return listAllPages(ctx, "disks", p.disks.NewListByResourceGroupPager(p.resourceGroup, nil),
 		func(r armcompute.DisksClientListByResourceGroupResponse) []*armcompute.Disk { return r.Value })
 }
 
-// keptDisk has a disk's name as its ID, and its resource ID as Raw.
+// keptDisk is a managed disk in the driver's form. ID is the disk's name, and Raw is its Azure resource ID.
 type keptDisk = driver.Disk[*string]
 
-// diskAPI implements driver.DiskAPI.
+// diskAPI implements driver.DiskAPI. It manages kept disks, which belong to a slot (a stable identity in a pool, such as web-1) and
+// outlive the slot's machines.
 type diskAPI struct{ *Provider }
 
 func (p diskAPI) diskOf(d armcompute.Disk) keptDisk {
 	k := keptDisk{
-		ID: val(d.Name), Slot: tag(d.Tags, provider.TagSlot), GiB: uint32(val(val(d.Properties).DiskSizeGB)),
-		Zone: strings.Join(vals(d.Zones), ""), Holder: strings.ToLower(base(val(d.ManagedBy))), Raw: d.ID,
+		ID: deref(d.Name), Slot: tag(d.Tags, provider.TagSlot), GiB: uint32(deref(deref(d.Properties).DiskSizeGB)),
+		Zone: strings.Join(derefAll(d.Zones), ""), Holder: strings.ToLower(baseName(deref(d.ManagedBy))), Raw: d.ID,
 	}
 	name := tag(d.Tags, provider.TagDisk)
 	k.Number, k.Set = provider.ParseDiskName(name)
-	k.Kept = provider.DiskName(k.Number, k.Set) == name && p.owns(d.Location, d.Tags) && tag(d.Tags, provider.TagMachine) == ""
+	hasDiskTag := provider.DiskName(k.Number, k.Set) == name
+	k.Kept = hasDiskTag && p.owns(d.Location, d.Tags) && tag(d.Tags, provider.TagMachine) == ""
 	if rest, ok := strings.CutPrefix(k.Holder, "pv-"); ok {
 		k.Machine = "m-" + rest
 	}
-	if t := string(val(val(d.SKU).Name)); premium(t) {
+	if t := string(deref(deref(d.SKU).Name)); isPremium(t) {
 		k.Type = t
 	}
 	return k
@@ -51,34 +53,37 @@ func (p diskAPI) ListDisks(ctx context.Context, _ string) (disks []keptDisk, err
 }
 
 func (p diskAPI) GetDisk(ctx context.Context, id string) (keptDisk, error) {
-	got, err := p.disks.Get(ctx, p.group, id, nil)
+	got, err := p.disks.Get(ctx, p.resourceGroup, id, nil)
 	return p.diskOf(got.Disk), classify("read disk "+id, err)
 }
 
-// GrowDisk is refused where Azure needs a detached disk: see the hints.
+// GrowDisk resizes a disk without detaching it. If Azure can only grow it while detached, the error advises replacing the machine.
 func (p diskAPI) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
 	update := armcompute.DiskUpdate{Properties: &armcompute.DiskUpdateProperties{DiskSizeGB: new(int32(gib))}}
-	poller, err := p.disks.BeginUpdate(ctx, p.group, d.ID, update, nil)
-	_, err = finish(ctx, "grow disk "+d.ID, poller, err)
+	poller, err := p.disks.BeginUpdate(ctx, p.resourceGroup, d.ID, update, nil)
+	_, err = awaitResult(ctx, "grow disk "+d.ID, poller, err)
 	return err
 }
 
 func (p diskAPI) DeleteDisk(ctx context.Context, d keptDisk) error {
-	poller, err := p.disks.BeginDelete(ctx, p.group, d.ID, nil)
-	return deleted(ctx, "disk "+d.ID, poller, err)
+	poller, err := p.disks.BeginDelete(ctx, p.resourceGroup, d.ID, nil)
+	return awaitDeletion(ctx, "disk "+d.ID, poller, err)
 }
 
-// keptName returns the name of a slot's new disk. Names have at most 80 characters.
-func (p *Provider) keptName(r *provisionrv1.LaunchRequest, number uint32) string {
-	slot, end := r.GetSlot(), "-d"+provider.DiskName(number, r.GetDiskSet())
-	if len(p.prefix()+slot+end) > 80 {
+// keptDiskName returns the name for a new kept disk. The slot's name is hashed if the result would exceed Azure's limit of 80
+// characters.
+func (p *Provider) keptDiskName(r *provisionrv1.LaunchRequest, number uint32) string {
+	slot, suffix := r.GetSlot(), "-d"+provider.DiskName(number, r.GetDiskSet())
+	if len(p.prefix()+slot+suffix) > 80 {
 		slot = fmt.Sprintf("%.16x", sha256.Sum256([]byte(slot)))
 	}
-	return p.prefix() + slot + end
+	return p.prefix() + slot + suffix
 }
 
-// slotDisks returns the existing kept disks of a launch by number, if it can have them all. Tags identify a disk, so that users can
-// put a restored one in its place. Lists lag, so each is also read by the name that it would have.
+// slotDisks returns the existing kept disks that a launch inherits, by disk number. It fails if any of them cannot be used.
+//
+// Disks are identified by their tags, so that a user can substitute a restored disk. Because lists may be out of date, each disk is
+// also looked up under the name that it would have been created with.
 func (p diskAPI) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest) (map[uint32]keptDisk, error) {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil, nil
@@ -89,7 +94,7 @@ func (p diskAPI) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest) (
 	}
 	var names []string
 	for _, number := range r.GetKeptDisks() {
-		names = append(names, p.keptName(r, number))
+		names = append(names, p.keptDiskName(r, number))
 	}
 	for _, d := range listed {
 		if d.WantedBy(r) && !slices.Contains(names, strings.ToLower(d.ID)) {
@@ -100,7 +105,8 @@ func (p diskAPI) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest) (
 	taken := map[string]bool{}
 	for _, name := range names {
 		if d, err := p.GetDisk(ctx, name); err == nil {
-			fresh, taken[name] = append(fresh, d), true
+			fresh = append(fresh, d)
+			taken[name] = true
 		} else if !notFound(err) {
 			return nil, err
 		}
@@ -110,39 +116,39 @@ func (p diskAPI) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest) (
 		return nil, err
 	}
 	for _, number := range r.GetKeptDisks() {
-		if name := p.keptName(r, number); taken[name] && !found[number].Kept {
+		if name := p.keptDiskName(r, number); taken[name] && !found[number].Kept {
 			return nil, invalid("disk %s lacks the tags of disk %d of %s: restore them, or delete it", name, number, r.GetSlot())
 		}
 	}
 	return found, nil
 }
 
-// attachKept gives a VM its kept disks. existing has those that need not be created.
-func (p *Provider) attachKept(
+// attachKeptDisks attaches a launch's kept disks to its VM, after creating those that are not in existing.
+func (p *Provider) attachKeptDisks(
 	ctx context.Context, r *provisionrv1.LaunchRequest, vm *armcompute.VirtualMachine, existing map[uint32]keptDisk,
 ) error {
-	storage := val(val(vm.Properties).StorageProfile)
+	storage := deref(deref(vm.Properties).StorageProfile)
 	if r.GetHardware().GetRootDisk().GetKeep() {
-		// It inherited the machine's tag, with which it would be deleted.
+		// The root disk inherited the VM's machine tag. Replace its tags, or it would be deleted with the machine.
 		update := armcompute.DiskUpdate{Tags: tagsOf(provider.KeptDiskTags(r, 0))}
-		poller, err := p.disks.BeginUpdate(ctx, p.group, val(val(storage.OSDisk).Name), update, nil)
-		if _, err := finish(ctx, "tag the root disk of VM "+val(vm.Name), poller, err); err != nil {
+		poller, err := p.disks.BeginUpdate(ctx, p.resourceGroup, deref(deref(storage.OSDisk).Name), update, nil)
+		if _, err := awaitResult(ctx, "tag the root disk of VM "+deref(vm.Name), poller, err); err != nil {
 			return err
 		}
 	}
 	var attach armcompute.AttachDetachDataDisksRequest
 	for _, number := range r.GetKeptDisks() {
 		// The VM lists a disk even if attaching it failed.
-		listed := slices.ContainsFunc(vals(storage.DataDisks), func(d armcompute.DataDisk) bool { return val(d.Lun) == *lun(number) })
+		listed := slices.ContainsFunc(derefAll(storage.DataDisks), func(d armcompute.DataDisk) bool { return deref(d.Lun) == *lun(number) })
 		d, exists := existing[number]
 		if listed && d.Holder != "" {
 			continue
 		}
 		id := d.Raw
 		if !exists {
-			name := p.keptName(r, number)
-			poller, err := p.disks.BeginCreateOrUpdate(ctx, p.group, name, p.keptDiskRequest(r, number), nil)
-			made, err := finish(ctx, "create disk "+name, poller, err)
+			name := p.keptDiskName(r, number)
+			poller, err := p.disks.BeginCreateOrUpdate(ctx, p.resourceGroup, name, p.keptDiskRequest(r, number), nil)
+			made, err := awaitResult(ctx, "create disk "+name, poller, err)
 			if err != nil {
 				return err
 			}
@@ -155,7 +161,7 @@ func (p *Provider) attachKept(
 	if len(attach.DataDisksToAttach) == 0 {
 		return nil
 	}
-	poller, err := p.vms.BeginAttachDetachDataDisks(ctx, p.group, val(vm.Name), attach, nil)
-	_, err = finish(ctx, "attach the kept disks of "+r.GetSlot(), poller, err)
+	poller, err := p.vms.BeginAttachDetachDataDisks(ctx, p.resourceGroup, deref(vm.Name), attach, nil)
+	_, err = awaitResult(ctx, "attach the kept disks of "+r.GetSlot(), poller, err)
 	return err
 }

@@ -15,13 +15,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Launch implements provider.Provider. It returns when Azure has provisioned the VM, because it may find no capacity until then.
+// Launch implements provider.Provider. It returns only when Azure has provisioned the VM, because until then the launch can still fail
+// for lack of capacity.
 func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (provider.Instance, error) {
 	if err := launch.Check(userDataLimit); err != nil {
 		return provider.Instance{}, invalid("%w", err)
 	}
 	r := launch.Request
-	vm, err := p.adopt(ctx, r)
+	vm, err := p.reuseOrDeleteVM(ctx, r)
 	if err != nil {
 		return provider.Instance{}, err
 	}
@@ -30,28 +31,28 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 		err = provider.Uncertain(err)
 	}
 	if err == nil && vm == nil {
-		vm, err = p.create(ctx, launch)
+		vm, err = p.createVM(ctx, launch)
 	}
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	if err := p.attachKept(ctx, r, vm, disks); err != nil {
+	if err := p.attachKeptDisks(ctx, r, vm, disks); err != nil {
 		return provider.Instance{}, provider.Uncertain(err)
 	}
-	nic, err := p.interfaces.Get(ctx, p.group, nameOf(r.GetMachineId()), nil)
+	nic, err := p.interfaces.Get(ctx, p.resourceGroup, nameOf(r.GetMachineId()), nil)
 	if err != nil {
 		return provider.Instance{}, provider.Uncertain(classify("read the interface of machine "+r.GetMachineId(), err))
 	}
 	return provider.Instance{
 		MachineID: r.GetMachineId(), ProviderID: nameOf(r.GetMachineId()), Address: addressOf(nic.Interface),
-		State: stateOf(val(vm.Properties)),
+		State: stateOf(deref(vm.Properties)),
 	}, nil
 }
 
-// vm returns a machine's VM with its status, or nil if it has none.
-func (p *Provider) vm(ctx context.Context, machineID string) (*armcompute.VirtualMachine, error) {
+// readVM returns a machine's VM with its status, or nil if it has none.
+func (p *Provider) readVM(ctx context.Context, machineID string) (*armcompute.VirtualMachine, error) {
 	options := armcompute.VirtualMachinesClientGetOptions{Expand: new(armcompute.InstanceViewTypesInstanceView)}
-	got, err := p.vms.Get(ctx, p.group, nameOf(machineID), &options)
+	got, err := p.vms.Get(ctx, p.resourceGroup, nameOf(machineID), &options)
 	switch err = classify("read the VM of machine "+machineID, err); {
 	case notFound(err):
 		return nil, nil
@@ -65,11 +66,11 @@ func (p *Provider) vm(ctx context.Context, machineID string) (*armcompute.Virtua
 	return &got.VirtualMachine, nil
 }
 
-// settled is vm, once Azure is no longer changing it.
-func (p *Provider) settled(ctx context.Context, machineID string) (vm *armcompute.VirtualMachine, err error) {
+// awaitProvisioning polls a machine's VM until its provisioning has succeeded or failed, and returns the VM, or nil if there is none.
+func (p *Provider) awaitProvisioning(ctx context.Context, machineID string) (vm *armcompute.VirtualMachine, err error) {
 	err = provider.Await(ctx, firstPoll, slowestPoll, func() (bool, error) {
-		vm, err = p.vm(ctx, machineID)
-		state := val(val(val(vm).Properties).ProvisioningState)
+		vm, err = p.readVM(ctx, machineID)
+		state := deref(deref(deref(vm).Properties).ProvisioningState)
 		return vm == nil || state == "Succeeded" || state == "Failed", err
 	})
 	return vm, provider.Uncertain(err)
@@ -81,85 +82,89 @@ func attemptOf(vm *armcompute.VirtualMachine) uint32 {
 	return uint32(n)
 }
 
-// failure returns why a VM never started, or nil. One that runs counts as started although Azure may call it failed, as it does if the
-// guest does not report back.
-func failure(vm *armcompute.VirtualMachine) error {
-	properties := val(vm.Properties)
-	if power, _ := status(properties, "PowerState/"); val(properties.ProvisioningState) != "Failed" || powered(power) {
+// startError returns the reason why a VM never started, or nil. It returns nil for a running VM even if Azure marks it as Failed, as
+// Azure does when the guest does not report back.
+func startError(vm *armcompute.VirtualMachine) error {
+	properties := deref(vm.Properties)
+	if power, _ := findStatus(properties, "PowerState/"); deref(properties.ProvisioningState) != "Failed" || isPoweredOn(power) {
 		return nil
 	}
-	code, message := status(properties, "ProvisioningState/failed/")
-	return refusal("create VM "+val(vm.Name), http.StatusOK, cmp.Or(code, "Failed"), message)
+	code, message := findStatus(properties, "ProvisioningState/failed/")
+	return errorFromResponse("create VM "+deref(vm.Name), http.StatusOK, cmp.Or(code, "Failed"), message)
 }
 
-// adopt returns the VM that an earlier call for this attempt created, or nil. It deletes one that cannot become the machine: one that
-// failed, and one with the token of an earlier attempt.
-func (p *Provider) adopt(ctx context.Context, r *provisionrv1.LaunchRequest) (*armcompute.VirtualMachine, error) {
+// reuseOrDeleteVM returns the VM that an earlier call created for the same launch attempt, or nil. It deletes a VM that cannot be used,
+// because it failed to start or has the join token of an earlier attempt. If this attempt's VM failed, it returns that failure.
+func (p *Provider) reuseOrDeleteVM(ctx context.Context, r *provisionrv1.LaunchRequest) (*armcompute.VirtualMachine, error) {
 	for waited := false; ; waited = true {
-		vm, err := p.settled(ctx, r.GetMachineId())
+		vm, err := p.awaitProvisioning(ctx, r.GetMachineId())
 		switch {
 		case err != nil || vm == nil:
 			return nil, err
 		case attemptOf(vm) > r.GetAttempt():
 			return nil, provider.Errorf(provider.Unknown, "azure: a later attempt has launched machine %s", r.GetMachineId())
-		case attemptOf(vm) == r.GetAttempt() && failure(vm) == nil:
+		case attemptOf(vm) == r.GetAttempt() && startError(vm) == nil:
 			return vm, nil
 		case waited && attemptOf(vm) == r.GetAttempt():
-			return nil, cmp.Or(p.deleteVM(ctx, vm), failure(vm))
+			return nil, cmp.Or(p.deleteVM(ctx, vm), startError(vm))
 		case waited:
 			return nil, p.deleteVM(ctx, vm)
 		}
-		// Its creator's deletion may be on its way, and must not meet the next VM of this name.
+		// The call that created this VM may already have sent a delete request. Wait for that request to take effect, so that it cannot
+		// delete the next VM of the same name.
 		if err := provider.Sleep(ctx, settleWindow); err != nil {
 			return nil, classify("delete the failed VM of machine "+r.GetMachineId(), err)
 		}
 	}
 }
 
-// create returns a new VM. An error that is not Unknown comes only when there is none.
-func (p *Provider) create(ctx context.Context, launch provider.LaunchRequest) (*armcompute.VirtualMachine, error) {
-	r, what := launch.Request, "create VM "+nameOf(launch.Request.GetMachineId())
+// createVM creates a machine's network interface and VM, and waits until the VM is provisioned. If the VM fails to start, it is
+// deleted. The error is NoCapacity, QuotaExceeded or Invalid only if no VM remains.
+func (p *Provider) createVM(ctx context.Context, launch provider.LaunchRequest) (*armcompute.VirtualMachine, error) {
+	r := launch.Request
+	what := "create VM " + nameOf(r.GetMachineId())
 	interfaceID, err := p.ensureInterface(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	createOnly := armcompute.VirtualMachinesClientBeginCreateOrUpdateOptions{IfNoneMatch: new("*")}
-	poller, err := p.vms.BeginCreateOrUpdate(ctx, p.group, nameOf(r.GetMachineId()), p.vmRequest(launch, interfaceID), &createOnly)
-	accepted, raced := err == nil, statusOf(err) == http.StatusPreconditionFailed || statusOf(err) == http.StatusConflict
-	_, err = finish(ctx, what, poller, err)
+	poller, err := p.vms.BeginCreateOrUpdate(ctx, p.resourceGroup, nameOf(r.GetMachineId()), p.vmRequest(launch, interfaceID), &createOnly)
+	accepted := err == nil
+	raced := httpStatusOf(err) == http.StatusPreconditionFailed || httpStatusOf(err) == http.StatusConflict
+	_, err = awaitResult(ctx, what, poller, err)
 	kind := provider.KindOf(err)
 	switch {
 	case kind == provider.RateLimited, kind == provider.Unauthorized, kind == provider.Unknown && !accepted && !raced:
 		return nil, err
 	case !accepted:
-		// Another call may have come first.
-		if vm, failed := p.adopt(ctx, r); vm != nil || failed != nil {
-			return vm, failed
+		// A concurrent call may have created the VM first.
+		if vm, reuseErr := p.reuseOrDeleteVM(ctx, r); vm != nil || reuseErr != nil {
+			return vm, reuseErr
 		}
 		if notFound(err) && strings.Contains(strings.ToLower(err.Error()), strings.ToLower(imageType)) {
 			return nil, provider.InvalidIfMissing(err)
 		}
 		return nil, provider.Reclassify(err, provider.Unknown, provider.NotFound)
 	}
-	vm, unsettled := p.settled(ctx, r.GetMachineId())
+	vm, waitErr := p.awaitProvisioning(ctx, r.GetMachineId())
 	switch {
-	case unsettled != nil:
-		return nil, unsettled
+	case waitErr != nil:
+		return nil, waitErr
 	case vm == nil && err != nil:
 		return nil, provider.Reclassify(err, provider.Unknown, provider.NotFound)
 	case vm == nil || attemptOf(vm) != r.GetAttempt():
 		return nil, provider.Errorf(provider.Unknown, "azure: cannot %s: it was deleted meanwhile", what)
-	case failure(vm) != nil:
-		return nil, cmp.Or(p.deleteVM(ctx, vm), failure(vm))
+	case startError(vm) != nil:
+		return nil, cmp.Or(p.deleteVM(ctx, vm), startError(vm))
 	}
 	return vm, nil
 }
 
-// ensureInterface returns the ID of a machine's interface. One that an earlier attempt left is taken over.
+// ensureInterface returns the ID of a machine's network interface. It reuses the interface of an earlier attempt, or creates one.
 func (p *Provider) ensureInterface(ctx context.Context, r *provisionrv1.LaunchRequest) (string, error) {
 	name := nameOf(r.GetMachineId())
-	old, err := p.interfaces.Get(ctx, p.group, name, nil)
-	if err := p.claim("interface "+name, r.GetMachineId(), old.Location, old.Tags, err); err != nil {
+	old, err := p.interfaces.Get(ctx, p.resourceGroup, name, nil)
+	if err := p.checkOwner("interface "+name, r.GetMachineId(), old.Location, old.Tags, err); err != nil {
 		return "", err
 	}
 	var addressID *string
@@ -169,29 +174,30 @@ func (p *Provider) ensureInterface(ctx context.Context, r *provisionrv1.LaunchRe
 		}
 	}
 	wanted := p.interfaceRequest(r, addressID)
-	if val(val(old.Properties).ProvisioningState) == armnetwork.ProvisioningStateSucceeded && wiring(old.Interface) == wiring(wanted) {
-		return val(old.ID), nil
+	provisioned := deref(deref(old.Properties).ProvisioningState) == armnetwork.ProvisioningStateSucceeded
+	if provisioned && subnetAndGroup(old.Interface) == subnetAndGroup(wanted) {
+		return deref(old.ID), nil
 	}
-	poller, err := p.interfaces.BeginCreateOrUpdate(ctx, p.group, name, wanted, nil)
-	made, err := finish(ctx, "create interface "+name, poller, err)
-	return val(made.ID), err
+	poller, err := p.interfaces.BeginCreateOrUpdate(ctx, p.resourceGroup, name, wanted, nil)
+	made, err := awaitResult(ctx, "create interface "+name, poller, err)
+	return deref(made.ID), err
 }
 
 func (p *Provider) ensureAddress(ctx context.Context, r *provisionrv1.LaunchRequest) (*string, error) {
 	name := nameOf(r.GetMachineId())
-	old, err := p.addresses.Get(ctx, p.group, name, nil)
-	err = p.claim("public address "+name, r.GetMachineId(), old.Location, old.Tags, err)
-	if err != nil || val(val(old.Properties).ProvisioningState) == armnetwork.ProvisioningStateSucceeded {
+	old, err := p.addresses.Get(ctx, p.resourceGroup, name, nil)
+	err = p.checkOwner("public address "+name, r.GetMachineId(), old.Location, old.Tags, err)
+	if err != nil || deref(deref(old.Properties).ProvisioningState) == armnetwork.ProvisioningStateSucceeded {
 		return old.ID, err
 	}
-	poller, err := p.addresses.BeginCreateOrUpdate(ctx, p.group, name, p.addressRequest(r), nil)
-	made, err := finish(ctx, "create public address "+name, poller, err)
+	poller, err := p.addresses.BeginCreateOrUpdate(ctx, p.resourceGroup, name, p.addressRequest(r), nil)
+	made, err := awaitResult(ctx, "create public address "+name, poller, err)
 	return made.ID, err
 }
 
-// claim judges the result of reading a name: it returns nil if the name is free or the machine's. An empty machine ID stands for the
-// cluster.
-func (p *Provider) claim(what, machineID string, location *string, tags map[string]*string, err error) error {
+// checkOwner returns nil if a resource does not exist or belongs to the given machine, and Invalid if it belongs to anything else.
+// location, tags and err are the results of reading the resource. machineID is empty for a resource of the cluster as a whole.
+func (p *Provider) checkOwner(what, machineID string, location *string, tags map[string]*string, err error) error {
 	switch err = classify("read "+what, err); {
 	case notFound(err):
 		return nil
@@ -201,20 +207,21 @@ func (p *Provider) claim(what, machineID string, location *string, tags map[stri
 	return err
 }
 
-// ipOf returns an interface's first IP configuration.
-func ipOf(nic armnetwork.Interface) (ip armnetwork.InterfaceIPConfigurationPropertiesFormat) {
-	if all := vals(val(nic.Properties).IPConfigurations); len(all) > 0 {
-		return val(all[0].Properties)
+// ipConfigOf returns an interface's first IP configuration.
+func ipConfigOf(nic armnetwork.Interface) (ip armnetwork.InterfaceIPConfigurationPropertiesFormat) {
+	if all := derefAll(deref(nic.Properties).IPConfigurations); len(all) > 0 {
+		return deref(all[0].Properties)
 	}
 	return ip
 }
 
-// wiring returns what may differ between the interfaces of two attempts.
-func wiring(nic armnetwork.Interface) string {
-	return strings.ToLower(val(val(ipOf(nic).Subnet).ID) + " " + val(val(val(nic.Properties).NetworkSecurityGroup).ID))
+// subnetAndGroup returns an interface's subnet and network security group as a comparable string. These settings may differ between two
+// launch attempts.
+func subnetAndGroup(nic armnetwork.Interface) string {
+	return strings.ToLower(deref(deref(ipConfigOf(nic).Subnet).ID) + " " + deref(deref(deref(nic.Properties).NetworkSecurityGroup).ID))
 }
 
 func addressOf(nic armnetwork.Interface) netip.Addr {
-	address, _ := netip.ParseAddr(val(ipOf(nic).PrivateIPAddress)) // the zero Addr while it has none
+	address, _ := netip.ParseAddr(deref(ipConfigOf(nic).PrivateIPAddress)) // the zero Addr while it has none
 	return address
 }

@@ -18,14 +18,15 @@ import (
 // sweepEvery is how often disks and public addresses are listed, to find those that nothing uses.
 const sweepEvery = time.Minute
 
-// List implements provider.Provider.
+// List implements provider.Provider. Besides VMs, it reports as stopped each machine of which only an interface, a public address or a
+// disk remains, so that the caller can clean them up.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 	return provider.ListAll(func() ([]provider.Instance, error) {
 		all, err := p.instances(ctx)
 		if err != nil {
 			return nil, err
 		}
-		nics, err := collect(ctx, "interfaces", p.interfaces.NewListPager(p.group, nil),
+		nics, err := listAllPages(ctx, "interfaces", p.interfaces.NewListPager(p.resourceGroup, nil),
 			func(r armnetwork.InterfacesClientListResponse) []*armnetwork.Interface { return r.Value })
 		if err != nil {
 			return nil, err
@@ -33,32 +34,33 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 		for _, nic := range nics {
 			id := p.machineOf(nic.Location, nic.Tags)
 			switch i, hasVM := all[id]; {
-			case id == "" || !strings.EqualFold(val(nic.Name), nameOf(id)):
+			case id == "" || !strings.EqualFold(deref(nic.Name), nameOf(id)):
 			case hasVM:
 				i.Address = addressOf(nic)
-				if i.Public, err = p.publicAddress(ctx, val(val(ipOf(nic).PublicIPAddress).ID)); err != nil {
+				if i.Public, err = p.publicAddress(ctx, deref(deref(ipConfigOf(nic).PublicIPAddress).ID)); err != nil {
 					return nil, err
 				}
 				all[id] = i
 			default:
-				all[id] = leftover(id)
+				all[id] = leftoverInstance(id)
 			}
 		}
-		// What would be listed for its own sake is looked at afresh, because it may have just been deleted.
-		unused, err := p.unused(ctx, func(id string) bool { return all[id].MachineID == "" })
+		// Bypass the cache if a machine would be listed only because of an unused resource, which may have just been deleted.
+		unused, err := p.unusedResources(ctx, func(id string) bool { return all[id].MachineID == "" })
 		if err != nil {
 			return nil, err
 		}
 		for id := range unused {
 			if all[id].MachineID == "" {
-				all[id] = leftover(id)
+				all[id] = leftoverInstance(id)
 			}
 		}
 		return slices.SortedFunc(maps.Values(all), func(a, b provider.Instance) int { return strings.Compare(a.MachineID, b.MachineID) }), nil
 	})
 }
 
-// publicAddress returns the public address with an ID, which may be empty. Addresses are static, so only a new one needs a call.
+// publicAddress returns the IP address of the public address resource with the given ID, or the zero Addr if id is empty. Addresses are
+// static, so they are cached; an unknown ID reloads the cache.
 func (p *Provider) publicAddress(ctx context.Context, id string) (netip.Addr, error) {
 	if id = strings.ToLower(id); id == "" {
 		return netip.Addr{}, nil
@@ -66,9 +68,9 @@ func (p *Provider) publicAddress(ctx context.Context, id string) (netip.Addr, er
 	listed := func(known map[string]netip.Addr) bool { _, ok := known[id]; return ok }
 	known, err := provider.CachedIf(ctx, &p.cache, "public", sweepEvery, listed, func() (map[string]netip.Addr, error) {
 		addresses, err := p.listAddresses(ctx)
-		known := map[string]netip.Addr{id: {}} // It may be in another resource group.
+		known := map[string]netip.Addr{id: {}} // Cache a miss too: the address may be in another resource group.
 		for _, a := range addresses {
-			known[strings.ToLower(val(a.ID))], _ = netip.ParseAddr(val(val(a.Properties).IPAddress))
+			known[strings.ToLower(deref(a.ID))], _ = netip.ParseAddr(deref(deref(a.Properties).IPAddress))
 		}
 		return known, err
 	})
@@ -76,28 +78,28 @@ func (p *Provider) publicAddress(ctx context.Context, id string) (netip.Addr, er
 }
 
 func (p *Provider) listAddresses(ctx context.Context) ([]armnetwork.PublicIPAddress, error) {
-	return collect(ctx, "public addresses", p.addresses.NewListPager(p.group, nil),
+	return listAllPages(ctx, "public addresses", p.addresses.NewListPager(p.resourceGroup, nil),
 		func(r armnetwork.PublicIPAddressesClientListResponse) []*armnetwork.PublicIPAddress { return r.Value })
 }
 
-// leftover stands for a machine that has resources, but no VM.
-func leftover(machineID string) provider.Instance {
+// leftoverInstance returns the instance that List reports for a machine that has resources, but no VM.
+func leftoverInstance(machineID string) provider.Instance {
 	return provider.Instance{MachineID: machineID, ProviderID: nameOf(machineID), State: provider.Stopped}
 }
 
 // listVMs returns the cluster's VMs, without their status.
 func (p *Provider) listVMs(ctx context.Context) ([]armcompute.VirtualMachine, error) {
-	all, err := collect(ctx, "VMs", p.vms.NewListPager(p.group, nil),
+	all, err := listAllPages(ctx, "VMs", p.vms.NewListPager(p.resourceGroup, nil),
 		func(r armcompute.VirtualMachinesClientListResponse) []*armcompute.VirtualMachine { return r.Value })
-	// A user's copy of a VM has its tags, under another name.
+	// Check the name too, because a user's copy of a VM has the same tags.
 	return slices.DeleteFunc(all, func(vm armcompute.VirtualMachine) bool {
 		id := p.machineOf(vm.Location, vm.Tags)
-		return id == "" || !strings.EqualFold(val(vm.Name), nameOf(id))
+		return id == "" || !strings.EqualFold(deref(vm.Name), nameOf(id))
 	}), err
 }
 
-// instances returns the cluster's VMs by machine. Power states are only in a second list, which has no tags and covers all that the
-// credentials may read in the subscription (Azure/azure-rest-api-specs#42411).
+// instances returns the cluster's VMs by machine ID. Power states require a second list, which has no tags and covers every VM of the
+// subscription that the credentials may read (Azure/azure-rest-api-specs#42411).
 func (p *Provider) instances(ctx context.Context) (map[string]provider.Instance, error) {
 	all := map[string]provider.Instance{}
 	vms, err := p.listVMs(ctx)
@@ -105,39 +107,40 @@ func (p *Provider) instances(ctx context.Context) (map[string]provider.Instance,
 		return all, err
 	}
 	pager := p.vms.NewListAllPager(&armcompute.VirtualMachinesClientListAllOptions{StatusOnly: new("true")})
-	statuses, err := collect(ctx, "the states of VMs", pager,
+	statuses, err := listAllPages(ctx, "the states of VMs", pager,
 		func(r armcompute.VirtualMachinesClientListAllResponse) []*armcompute.VirtualMachine { return r.Value })
 	views := map[string]*armcompute.VirtualMachineInstanceView{}
 	for _, vm := range statuses {
-		views[strings.ToLower(val(vm.ID))] = val(vm.Properties).InstanceView
+		views[strings.ToLower(deref(vm.ID))] = deref(vm.Properties).InstanceView
 	}
 	for _, vm := range vms {
-		id, properties := tag(vm.Tags, provider.TagMachine), val(vm.Properties)
-		properties.InstanceView = views[strings.ToLower(val(vm.ID))]
+		id, properties := tag(vm.Tags, provider.TagMachine), deref(vm.Properties)
+		properties.InstanceView = views[strings.ToLower(deref(vm.ID))]
 		all[id] = provider.Instance{MachineID: id, ProviderID: nameOf(id), State: stateOf(properties)}
 	}
 	return all, err
 }
 
-// status returns the rest of the code of a VM's status that has the prefix, and its message.
-func status(vm armcompute.VirtualMachineProperties, prefix string) (code, message string) {
-	for _, s := range vals(val(vm.InstanceView).Statuses) {
-		if code, ok := strings.CutPrefix(val(s.Code), prefix); ok {
-			return code, val(s.Message)
+// findStatus returns the code, without prefix, and the message of the first VM status whose code has that prefix. For example, with the
+// prefix "PowerState/", the status "PowerState/running" yields "running".
+func findStatus(vm armcompute.VirtualMachineProperties, prefix string) (code, message string) {
+	for _, s := range derefAll(deref(vm.InstanceView).Statuses) {
+		if code, ok := strings.CutPrefix(deref(s.Code), prefix); ok {
+			return code, deref(s.Message)
 		}
 	}
 	return "", ""
 }
 
-func powered(power string) bool { return power == "running" || power == "starting" }
+func isPoweredOn(power string) bool { return power == "running" || power == "starting" }
 
-// stateOf returns a VM's state ("States and billing status of Azure Virtual Machines"). One whose power is unknown counts as running,
-// because a stopped machine may be replaced.
+// stateOf returns a VM's state ("States and billing status of Azure Virtual Machines"). A VM with an unknown power state is reported as
+// running, because reporting it as stopped could get it replaced.
 func stateOf(vm armcompute.VirtualMachineProperties) provider.State {
-	power, _ := status(vm, "PowerState/")
-	failed, _ := status(vm, "ProvisioningState/failed/")
-	switch provisioning := val(vm.ProvisioningState); {
-	case provisioning == "Deleting", failed != "" && !powered(power):
+	power, _ := findStatus(vm, "PowerState/")
+	failed, _ := findStatus(vm, "ProvisioningState/failed/")
+	switch provisioning := deref(vm.ProvisioningState); {
+	case provisioning == "Deleting", failed != "" && !isPoweredOn(power):
 		return provider.Stopped
 	case power == "running":
 		return provider.Running
@@ -149,9 +152,9 @@ func stateOf(vm armcompute.VirtualMachineProperties) provider.State {
 	return provider.Running
 }
 
-// unused returns the machines that have a disk or a public address that nothing uses, with the names of those disks. The result may be
-// a minute old, unless it has a machine for which stale is true.
-func (p *Provider) unused(ctx context.Context, stale func(machineID string) bool) (map[string][]string, error) {
+// unusedResources returns a map whose keys are the machines that have an unattached disk or public address, and whose values are the
+// names of those disks. The result is cached for sweepEvery, but is reloaded if it contains a machine for which stale returns true.
+func (p *Provider) unusedResources(ctx context.Context, stale func(machineID string) bool) (map[string][]string, error) {
 	usable := func(known map[string][]string) bool {
 		return !slices.ContainsFunc(slices.Collect(maps.Keys(known)), stale)
 	}
@@ -163,25 +166,25 @@ func (p *Provider) unused(ctx context.Context, stale func(machineID string) bool
 		}
 		for _, a := range addresses {
 			id := p.machineOf(a.Location, a.Tags)
-			if id != "" && strings.EqualFold(val(a.Name), nameOf(id)) && val(a.Properties).IPConfiguration == nil {
+			if id != "" && strings.EqualFold(deref(a.Name), nameOf(id)) && deref(a.Properties).IPConfiguration == nil {
 				unused[id] = nil
 			}
 		}
 		disks, err := p.listDisks(ctx)
 		for _, d := range disks {
-			if id := p.spentBy(d); id != "" {
-				unused[id] = append(unused[id], val(d.Name))
+			if id := p.leftoverDiskOwner(d); id != "" {
+				unused[id] = append(unused[id], deref(d.Name))
 			}
 		}
 		return unused, err
 	})
 }
 
-// spentBy returns the machine whose VM left a disk behind that is not kept, or "". Azure names such a disk after the VM, which tells it
-// from a user's copy with the same tags.
-func (p *Provider) spentBy(d armcompute.Disk) string {
+// leftoverDiskOwner returns the ID of the machine whose VM left the disk behind, or "" if the disk is attached, kept or not ours. Azure
+// names a VM's disks after the VM, which distinguishes them from a user's copies with the same tags.
+func (p *Provider) leftoverDiskOwner(d armcompute.Disk) string {
 	id := p.machineOf(d.Location, d.Tags)
-	if id == "" || val(d.ManagedBy) != "" || !strings.HasPrefix(strings.ToLower(val(d.Name)), nameOf(id)+"_") {
+	if id == "" || deref(d.ManagedBy) != "" || !strings.HasPrefix(strings.ToLower(deref(d.Name)), nameOf(id)+"_") {
 		return ""
 	}
 	return id

@@ -14,19 +14,20 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// adminUser is the account that Azure demands. It has no password, and nobody has its key.
+// adminUser is the administrator account that Azure requires on every VM. It has no password, and nobody has its private key.
 const adminUser = "azure-nologin"
 
-// noKey returns an Ed25519 public key (RFC 8709) that is the hash of a sentence, so that its private key has never existed.
-func noKey() string {
+// unusableSSHKey returns an Ed25519 public key (RFC 8709) that is the hash of a sentence, so that its private key has never existed.
+func unusableSSHKey() string {
 	point := sha256.Sum256([]byte("Provisionr: nobody logs in with this key"))
 	return "ssh-ed25519 " + base64.StdEncoding.EncodeToString(append([]byte("\x00\x00\x00\x0bssh-ed25519\x00\x00\x00\x20"), point[:]...))
 }
 
-// vmRequest returns the VM of a launch, without its kept data disks. The user-data goes into customData: any process on the machine
-// could read userData from the metadata service.
+// vmRequest returns the request body that creates a launch's VM. Kept data disks, which outlive the VM, are attached later. The
+// cloud-init user-data goes into customData, because any process on the machine could read userData from the metadata service.
 func (p *Provider) vmRequest(launch provider.LaunchRequest, interfaceID string) armcompute.VirtualMachine {
-	r, choice := launch.Request, launch.Request.GetChoice()
+	r := launch.Request
+	choice := r.GetChoice()
 	tags := provider.MachineTags(r)
 	tags[tagAttempt] = strconv.Itoa(int(r.GetAttempt()))
 	customData := base64.StdEncoding.EncodeToString(launch.UserData)
@@ -36,7 +37,7 @@ func (p *Provider) vmRequest(launch provider.LaunchRequest, interfaceID string) 
 		OSProfile: &armcompute.OSProfile{
 			ComputerName: new(r.GetSlot()), AdminUsername: new(adminUser), CustomData: &customData,
 			LinuxConfiguration: &armcompute.LinuxConfiguration{DisablePasswordAuthentication: new(true), SSH: &armcompute.SSHConfiguration{
-				PublicKeys: []*armcompute.SSHPublicKey{{Path: new("/home/" + adminUser + "/.ssh/authorized_keys"), KeyData: new(noKey())}},
+				PublicKeys: []*armcompute.SSHPublicKey{{Path: new("/home/" + adminUser + "/.ssh/authorized_keys"), KeyData: new(unusableSSHKey())}},
 			}},
 		},
 		NetworkProfile: &armcompute.NetworkProfile{NetworkInterfaces: []*armcompute.NetworkInterfaceReference{{
@@ -85,10 +86,11 @@ func zones(zone string) []*string {
 	return []*string{&zone}
 }
 
-// lun returns the logical unit of a data disk, by which the agent knows its number.
+// lun returns the logical unit number of a data disk: disk 1 has LUN 0. The agent identifies disks by their LUNs.
 func lun(number uint32) *int32 { return new(int32(number) - 1) }
 
-// storageProfile leaves the disks' names to Azure, so that a disk that a failed VM left is in no later one's way.
+// storageProfile returns the image, the root disk and the data disks that are created with a VM. Azure chooses the disks' names, so
+// that a disk left behind by a failed VM cannot conflict with the disks of a later VM.
 func storageProfile(r *provisionrv1.LaunchRequest) *armcompute.StorageProfile {
 	h, choice := r.GetHardware(), r.GetChoice()
 	s := &armcompute.StorageProfile{
@@ -102,7 +104,7 @@ func storageProfile(r *provisionrv1.LaunchRequest) *armcompute.StorageProfile {
 	if urn := strings.Split(choice.GetImage(), ":"); len(urn) == 4 {
 		s.ImageReference = &armcompute.ImageReference{Publisher: &urn[0], Offer: &urn[1], SKU: &urn[2], Version: &urn[3]}
 	}
-	if least, _ := strconv.Atoi(choice.GetExtra()[extraImageGiB]); int(h.GetDiskGib()) > least {
+	if imageGiB, _ := strconv.Atoi(choice.GetExtra()[extraImageGiB]); int(h.GetDiskGib()) > imageGiB {
 		s.OSDisk.DiskSizeGB = new(int32(h.GetDiskGib()))
 	}
 	if h.GetRootDisk().GetKeep() {
@@ -111,8 +113,9 @@ func storageProfile(r *provisionrv1.LaunchRequest) *armcompute.StorageProfile {
 	for i, d := range h.GetDisks() {
 		if number := uint32(i + 1); !slices.Contains(r.GetKeptDisks(), number) {
 			s.DataDisks = append(s.DataDisks, &armcompute.DataDisk{
-				Lun: lun(number), CreateOption: new(armcompute.DiskCreateOptionTypesEmpty), DeleteOption: new(armcompute.DiskDeleteOptionTypesDelete),
-				Caching: new(armcompute.CachingTypesNone), DiskSizeGB: new(int32(d.GetSizeGib())), ManagedDisk: managedDisk(d),
+				Lun: lun(number), CreateOption: new(armcompute.DiskCreateOptionTypesEmpty),
+				DeleteOption: new(armcompute.DiskDeleteOptionTypesDelete),
+				Caching:      new(armcompute.CachingTypesNone), DiskSizeGB: new(int32(d.GetSizeGib())), ManagedDisk: managedDisk(d),
 				DiskIOPSReadWrite: optional(int64(d.GetIops())), DiskMBpsReadWrite: optional(int64(d.GetThroughputMibps())),
 			})
 		}
@@ -128,7 +131,7 @@ func managedDisk(d *provisionrv1.Disk) *armcompute.ManagedDiskParameters {
 	return m
 }
 
-// keptDiskRequest returns a new kept disk.
+// keptDiskRequest returns the request body that creates the kept data disk with the given number, counted from 1.
 func (p *Provider) keptDiskRequest(r *provisionrv1.LaunchRequest, number uint32) armcompute.Disk {
 	d := r.GetHardware().GetDisks()[number-1]
 	disk := armcompute.Disk{
@@ -139,7 +142,7 @@ func (p *Provider) keptDiskRequest(r *provisionrv1.LaunchRequest, number uint32)
 			DiskIOPSReadWrite: optional(int64(d.GetIops())), DiskMBpsReadWrite: optional(int64(d.GetThroughputMibps())),
 		},
 	}
-	// A zone-redundant disk follows its slot into any zone.
+	// A zone-redundant disk gets no zone, so that a replacement machine in any zone can attach it.
 	if !strings.HasSuffix(diskType(d), "_ZRS") {
 		disk.Zones = zones(r.GetChoice().GetZone())
 	}
@@ -151,7 +154,8 @@ func (p *Provider) keptDiskRequest(r *provisionrv1.LaunchRequest, number uint32)
 	return disk
 }
 
-// interfaceRequest returns a machine's interface. addressID is that of its public address, or nil.
+// interfaceRequest returns the request body that creates a machine's network interface. addressID is the ID of its public address, or
+// nil.
 func (p *Provider) interfaceRequest(r *provisionrv1.LaunchRequest, addressID *string) armnetwork.Interface {
 	ip := &armnetwork.InterfaceIPConfigurationPropertiesFormat{
 		Subnet: &armnetwork.Subnet{ID: new(r.GetChoice().GetSubnet())}, PrivateIPAllocationMethod: new(armnetwork.IPAllocationMethodDynamic),
@@ -160,7 +164,7 @@ func (p *Provider) interfaceRequest(r *provisionrv1.LaunchRequest, addressID *st
 		IPConfigurations: []*armnetwork.InterfaceIPConfiguration{{Name: new("primary"), Properties: ip}},
 	}
 	for _, id := range r.GetChoice().GetGroups() {
-		if strings.Contains(id, filterType) {
+		if strings.Contains(id, securityGroupType) {
 			properties.NetworkSecurityGroup = &armnetwork.SecurityGroup{ID: &id}
 		} else {
 			ip.ApplicationSecurityGroups = append(ip.ApplicationSecurityGroups, &armnetwork.ApplicationSecurityGroup{ID: &id})
@@ -174,7 +178,8 @@ func (p *Provider) interfaceRequest(r *provisionrv1.LaunchRequest, addressID *st
 	return armnetwork.Interface{Location: &p.region, Tags: tagsOf(provider.MachineTags(r)), Properties: properties}
 }
 
-// addressRequest returns a machine's public address. It names no zone, so that it serves every attempt.
+// addressRequest returns the request body that creates a machine's public address. It names no zone, so that later launch attempts in
+// other zones can reuse the address.
 func (p *Provider) addressRequest(r *provisionrv1.LaunchRequest) armnetwork.PublicIPAddress {
 	return armnetwork.PublicIPAddress{
 		Location: &p.region, Tags: tagsOf(provider.MachineTags(r)),

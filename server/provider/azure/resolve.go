@@ -14,12 +14,12 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// The keys of Choice.extra.
+// The keys of Choice.extra, in which Resolve passes Azure-specific values to Launch.
 const (
 	extraController = "disk_controller"
-	// extraPlan is PUBLISHER:PRODUCT:NAME.
+	// extraPlan is the image's marketplace plan, as PUBLISHER:PRODUCT:NAME.
 	extraPlan = "plan"
-	// extraImageGiB is the least size of the root disk.
+	// extraImageGiB is the image's size, which is the minimum size of the root disk.
 	extraImageGiB = "image_gib"
 	// extraSecurity is set for an image that boots only with one type of security.
 	extraSecurity = "security_type"
@@ -27,7 +27,8 @@ const (
 
 const raiseQuota = "request more under Quotas in the Azure portal, or with `az quota update`"
 
-// Resolve implements provider.Provider.
+// Resolve implements provider.Provider. It validates a pool's requirements (a wish) and returns an offer: the combinations of VM size,
+// zone, image and subnet that meet them, in order of preference.
 func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	sizes, err := p.sizes(ctx)
 	if err != nil {
@@ -43,19 +44,19 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if err != nil {
 		return nil, err
 	}
-	image, err := p.image(ctx, w)
+	image, err := p.resolveImage(ctx, w)
 	if err != nil {
 		return nil, err
 	}
-	terms, err := p.checkTerms(ctx, image)
+	termsWarning, err := p.checkTerms(ctx, image)
 	if err != nil {
 		return nil, err
 	}
-	groups, err := p.groupsOf(ctx, w.GetPool(), subnet.network)
+	groups, err := p.securityGroupIDs(ctx, w.GetPool(), subnet.network)
 	if err != nil {
 		return nil, err
 	}
-	offer, err := p.offer(ctx, market{wish: w, image: image, sizes: sizes})
+	offer, err := p.offerWithinQuota(ctx, offerInputs{wish: w, image: image, sizes: sizes})
 	if err != nil {
 		return nil, err
 	}
@@ -65,10 +66,10 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if w.GetBakes() && len(w.GetHardware().GetTypes()) == 0 {
 		offer.Notes = append(offer.Notes, "sizes need a SCSI controller, so machines from the baked image prefer "+offer.Choices[0].GetType())
 	}
-	if terms != "" {
-		offer.Warnings = append(offer.Warnings, terms)
+	if termsWarning != "" {
+		offer.Warnings = append(offer.Warnings, termsWarning)
 	}
-	switch how, ok, err := p.routeOut(ctx, w, subnet); {
+	switch how, ok, err := p.outboundRoute(ctx, w, subnet); {
 	case err != nil:
 		offer.Warnings = append(offer.Warnings, "machines may have no way out to their packages: "+err.Error())
 	case !ok:
@@ -80,7 +81,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	return offer, nil
 }
 
-// checkZones returns Invalid for a zone in which the subscription can have no machine.
+// checkZones returns Invalid if w names a zone in which no VM size is available to the subscription.
 func checkZones(w *provisionrv1.Wish, sizes []size) error {
 	var known []string
 	for _, s := range sizes {
@@ -111,7 +112,7 @@ func (p *Provider) checkPlacement(ctx context.Context, placement *provisionrv1.P
 // diskType returns a disk's type. The default is one that every size can attach.
 func diskType(d *provisionrv1.Disk) string { return cmp.Or(d.GetType(), "StandardSSD_LRS") }
 
-func premium(diskType string) bool { return !strings.HasPrefix(diskType, "Standard") }
+func isPremium(diskType string) bool { return !strings.HasPrefix(diskType, "Standard") }
 
 // The limits of disks ("Azure managed disk types"). The throughput is that of the fastest type.
 const maxRootGiB, maxDataGiB, maxThroughput = 4095, 32767, 10000
@@ -151,16 +152,16 @@ func checkDisks(h *provisionrv1.Hardware) error {
 	return nil
 }
 
-// market is what the choices for a wish are picked from.
-type market struct {
+// offerInputs contains the data from which an offer is computed.
+type offerInputs struct {
 	wish   *provisionrv1.Wish
 	image  image
 	sizes  []size
 	quotas map[string]usage
 }
 
-// offer returns the sizes and zones for a wish that the quotas allow.
-func (p *Provider) offer(ctx context.Context, m market) (offer *provisionrv1.Offer, err error) {
+// offerWithinQuota returns the sizes and zones for a wish that the quotas allow.
+func (p *Provider) offerWithinQuota(ctx context.Context, m offerInputs) (offer *provisionrv1.Offer, err error) {
 	if m.quotas, err = p.quotas(ctx); err != nil {
 		return nil, err
 	}
@@ -168,39 +169,43 @@ func (p *Provider) offer(ctx context.Context, m market) (offer *provisionrv1.Off
 	if offer, err = m.offer(count); provider.KindOf(err) != provider.QuotaExceeded || count == 1 {
 		return offer, err
 	}
-	if count, err = p.missing(ctx, m.wish); err != nil {
+	// The quota is too small for the whole pool, but existing machines are already included in its usage. Retry with only the missing
+	// machines.
+	if count, err = p.countMissingMachines(ctx, m.wish); err != nil {
 		return nil, err
 	}
 	return m.offer(count)
 }
 
-// missing returns how many machines of a wish do not exist yet: all, if that cannot be told.
-func (p *Provider) missing(ctx context.Context, w *provisionrv1.Wish) (int64, error) {
+// countMissingMachines returns how many of the machines that w requests do not exist yet. If listing fails, it counts all as missing.
+func (p *Provider) countMissingMachines(ctx context.Context, w *provisionrv1.Wish) (int64, error) {
 	vms, err := p.listVMs(ctx)
 	return driver.Missing(w, vms, func(vm armcompute.VirtualMachine) string { return tag(vm.Tags, provider.TagPool) }), err
 }
 
-// offer returns the choices for count more machines. Most families have no quota in a new subscription, so a wish that names no types
-// gets those that have one, unless they are twice as large as it needs.
-func (m market) offer(count int64) (*provisionrv1.Offer, error) {
+// offer returns the choices for count more machines. In a new subscription most VM families have no quota. So if the wish names no
+// types, offer picks among the sizes that have quota, except those that cost at least twice as much as the best fit.
+func (m offerInputs) offer(count int64) (*provisionrv1.Offer, error) {
 	w, h := m.wish, m.wish.GetHardware()
-	named := map[string]size{}
+	sizeByName := map[string]size{}
 	var all []provider.MachineType
 	for _, s := range m.sizes {
-		named[s.name], all = s, append(all, s.machineType(w, m.image))
+		sizeByName[s.name] = s
+		all = append(all, s.machineType(w, m.image))
 	}
 	best, err := provider.PickTypes(all, h)
 	if err != nil {
 		return nil, invalid("%w", err)
 	}
 	offer := &provisionrv1.Offer{}
-	var short string
+	var firstShortage string
 	for _, spot := range provider.SpotOrder(w) {
 		shortage := func(t provider.MachineType) string {
-			return driver.Shortage(named[t.Name].needs(m.quotas, spot), count)
+			return driver.Shortage(sizeByName[t.Name].quotaNeeds(m.quotas, spot), count)
 		}
 		unavailable := func(t provider.MachineType) bool {
-			return spot && !named[t.Name].has("LowPriorityCapable") || shortage(t) != ""
+			lacksSpot := spot && !sizeByName[t.Name].has("LowPriorityCapable")
+			return lacksSpot || shortage(t) != ""
 		}
 		picked := slices.DeleteFunc(slices.Clone(best), unavailable)
 		if len(h.GetTypes()) == 0 {
@@ -208,27 +213,30 @@ func (m market) offer(count int64) (*provisionrv1.Offer, error) {
 			picked, _ = provider.PickTypes(left, h) // none may be left
 		}
 		for _, t := range best {
-			short = cmp.Or(short, shortage(t))
+			firstShortage = cmp.Or(firstShortage, shortage(t))
 		}
 		for _, t := range picked {
-			m.add(offer, named[t.Name], t, spot)
+			m.addChoices(offer, sizeByName[t.Name], t, spot)
 		}
 	}
+	if len(offer.Choices) == 0 {
+		return nil, provider.Errorf(provider.QuotaExceeded, "azure: the region's quota is too small: %s; %s", firstShortage, raiseQuota)
+	}
+	fellBackToOnDemand := w.GetSpot() != nil && !offer.Choices[0].GetSpot()
 	switch {
-	case len(offer.Choices) == 0:
-		return nil, provider.Errorf(provider.QuotaExceeded, "azure: the region's quota is too small: %s; %s", short, raiseQuota)
-	case short != "" && (len(h.GetTypes()) > 0 || w.GetSpot() != nil && !offer.Choices[0].GetSpot()):
-		offer.Warnings = append(offer.Warnings, "the region's quota does not allow every choice: "+short)
+	case firstShortage != "" && (len(h.GetTypes()) > 0 || fellBackToOnDemand):
+		offer.Warnings = append(offer.Warnings, "the region's quota does not allow every choice: "+firstShortage)
 	case len(h.GetTypes()) == 0:
 		offer.Notes = append(offer.Notes, "no hardware.types: using the smallest sizes that suit the image and have quota")
 	}
 	return offer, nil
 }
 
-// add offers a size in each of its zones.
-func (m market) add(offer *provisionrv1.Offer, s size, t provider.MachineType, spot bool) {
+// addChoices adds to the offer one choice for each usable zone of a size, and records the disk types that the size cannot attach as
+// misfits.
+func (m offerInputs) addChoices(offer *provisionrv1.Offer, s size, t provider.MachineType, spot bool) {
 	extra := map[string]string{extraImageGiB: fmt.Sprint(m.image.sizeGiB())}
-	// Generation 1 rejects the property.
+	// Azure rejects a disk controller type for VMs of Hyper-V generation 1.
 	if m.image.HyperVGeneration == "V2" {
 		extra[extraController] = s.controller(m.image)
 	}
@@ -241,10 +249,10 @@ func (m market) add(offer *provisionrv1.Offer, s size, t provider.MachineType, s
 	if s.number("MaxResourceVolumeMB") > 0 {
 		extra[provider.ExtraTemporaryDisk] = "/mnt"
 	}
-	sold := driver.Type{MachineType: t, Places: driver.Places(s.zonesFor(m.wish)), Extra: extra}
-	offer.Choices = append(offer.Choices, sold.Choices(m.wish, &provisionrv1.Choice{Image: m.image.id, ImageName: m.image.id}, spot)...)
+	offered := driver.Type{MachineType: t, Places: driver.Places(s.zonesFor(m.wish)), Extra: extra}
+	offer.Choices = append(offer.Choices, offered.Choices(m.wish, &provisionrv1.Choice{Image: m.image.id, ImageName: m.image.id}, spot)...)
 	for _, disk := range armcompute.PossibleStorageAccountTypesValues() {
-		if premium(string(disk)) && !s.has("PremiumIO") {
+		if isPremium(string(disk)) && !s.has("PremiumIO") {
 			offer.Misfits = append(offer.Misfits, &provisionrv1.Misfit{Type: t.Name, DiskType: string(disk)})
 		}
 	}

@@ -12,21 +12,28 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// A group's rules in the order of their priorities ("Network security groups"). Azure names only five protocols, so a rule for another,
-// such as VRRP, allows every protocol, but only after those five have been denied. The machine's own firewall is exact. The last rule
-// denies the rest, because Azure's default rules admit the whole virtual network.
+// The priorities of a network security group's rules. The lowest number is evaluated first ("Network security groups").
+//
+// Azure can name only five protocols. A rule for any other protocol therefore allows every protocol, but comes after rules that deny
+// those five; the firewall on the machine then filters exactly. The last rule denies everything else, because Azure's default rules
+// allow the whole virtual network. For example, to allow TCP port 22 and VRRP:
+//
+//	100        allow TCP port 22
+//	2000-2004  deny TCP, UDP, ICMP, ESP and AH
+//	2101       allow any protocol, with the description "protocol 112"
+//	4096       deny any protocol
 const (
 	firstAllow = 100
 	firstDeny  = 2000
 	firstOther = 2100
 	lastDeny   = 4096
-	// maxRules of a group ("Azure subscription and service limits").
+	// maxRules is the most rules that a group can have ("Azure subscription and service limits").
 	maxRules = 1000
 	// otherProtocol begins the description of a rule for a protocol that Azure does not name.
 	otherProtocol = "protocol "
 )
 
-// protocols are those that Azure names.
+// protocols maps Provisionr's protocol names to the protocols that Azure can name.
 var protocols = []struct {
 	ours  string
 	azure armnetwork.SecurityRuleProtocol
@@ -35,8 +42,8 @@ var protocols = []struct {
 	{"50", armnetwork.SecurityRuleProtocolEsp}, {"51", armnetwork.SecurityRuleProtocolAh}, {"all", armnetwork.SecurityRuleProtocolAsterisk},
 }
 
-// securityRules returns all rules of a network security group. sources names the application security groups of pools. It may be nil for
-// rules that are only compared.
+// securityRules translates a firewall into the complete rules of a network security group. sources maps pools to the names of their
+// application security groups. It may be nil if the rules are only validated or compared.
 func (p *Provider) securityRules(f provider.Firewall, sources map[string]string) (all []*armnetwork.SecurityRule, err error) {
 	add := func(access armnetwork.SecurityRuleAccess, priority int, protocol armnetwork.SecurityRuleProtocol) *rule {
 		r := &rule{
@@ -59,24 +66,25 @@ func (p *Provider) securityRules(f provider.Firewall, sources map[string]string)
 		return nil, invalid("pool %s needs %d firewall rules, and a group has room for %d: allow ranges instead of single addresses",
 			f.Pool, len(f.Rules), most)
 	}
-	for i, from := range f.Rules {
+	for i, wanted := range f.Rules {
 		var r *rule
-		if protocol, ok := named[from.Protocol]; ok {
+		if protocol, ok := named[wanted.Protocol]; ok {
 			r = add(armnetwork.SecurityRuleAccessAllow, firstAllow+i, protocol)
 		} else {
 			r = add(armnetwork.SecurityRuleAccessAllow, firstOther+i, armnetwork.SecurityRuleProtocolAsterisk)
-			r.Description = new(otherProtocol + from.Protocol)
+			r.Description = new(otherProtocol + wanted.Protocol)
 		}
 		switch {
-		case from.First != from.Last:
-			r.DestinationPortRange = new(fmt.Sprintf("%d-%d", from.First, from.Last))
-		case from.Last != 0:
-			r.DestinationPortRange = new(fmt.Sprint(from.Last))
+		case wanted.First != wanted.Last:
+			r.DestinationPortRange = new(fmt.Sprintf("%d-%d", wanted.First, wanted.Last))
+		case wanted.Last != 0:
+			r.DestinationPortRange = new(fmt.Sprint(wanted.Last))
 		}
-		if r.SourceAddressPrefix = new(from.From.String()); from.Pool != "" {
+		r.SourceAddressPrefix = new(wanted.From.String())
+		if wanted.Pool != "" {
 			r.SourceAddressPrefix = nil
-			name := cmp.Or(sources[from.Pool], p.prefix()+from.Pool)
-			r.SourceApplicationSecurityGroups = []*armnetwork.ApplicationSecurityGroup{{ID: new(p.idOf(sourceType, name))}}
+			name := cmp.Or(sources[wanted.Pool], p.prefix()+wanted.Pool)
+			r.SourceApplicationSecurityGroups = []*armnetwork.ApplicationSecurityGroup{{ID: new(p.idOf(appGroupType, name))}}
 		}
 	}
 	return all, nil
@@ -84,28 +92,30 @@ func (p *Provider) securityRules(f provider.Firewall, sources map[string]string)
 
 type rule = armnetwork.SecurityRulePropertiesFormat
 
-// oneOrMany joins a property that Azure has in three forms.
-func oneOrMany(one *string, many []*string, groups []*armnetwork.ApplicationSecurityGroup) string {
-	all := vals(many)
-	if val(one) != "" {
+// joinValues returns a rule property as a comma-separated list. Azure gives it as a single value, a list, or application security
+// groups.
+func joinValues(one *string, many []*string, groups []*armnetwork.ApplicationSecurityGroup) string {
+	all := derefAll(many)
+	if deref(one) != "" {
 		all = append(all, *one)
 	}
-	for _, g := range vals(groups) {
-		all = append(all, strings.ToLower(base(val(g.ID))))
+	for _, g := range derefAll(groups) {
+		all = append(all, strings.ToLower(baseName(deref(g.ID))))
 	}
 	return strings.Join(all, ",")
 }
 
-// ruleText returns a rule as provider.FirewallRule writes it if it has just that effect, and otherwise in Azure's terms.
+// ruleText formats a rule as a provider.FirewallRule if there is one with exactly the same effect, and otherwise in Azure's terms.
 func (p *Provider) ruleText(r rule) string {
-	source := oneOrMany(r.SourceAddressPrefix, r.SourceAddressPrefixes, r.SourceApplicationSecurityGroups)
-	target := oneOrMany(r.DestinationAddressPrefix, r.DestinationAddressPrefixes, r.DestinationApplicationSecurityGroups)
-	sourcePorts := oneOrMany(r.SourcePortRange, r.SourcePortRanges, nil)
-	ports := oneOrMany(r.DestinationPortRange, r.DestinationPortRanges, nil)
+	source := joinValues(r.SourceAddressPrefix, r.SourceAddressPrefixes, r.SourceApplicationSecurityGroups)
+	target := joinValues(r.DestinationAddressPrefix, r.DestinationAddressPrefixes, r.DestinationApplicationSecurityGroups)
+	sourcePorts := joinValues(r.SourcePortRange, r.SourcePortRanges, nil)
+	ports := joinValues(r.DestinationPortRange, r.DestinationPortRanges, nil)
 	text := strings.ToLower(fmt.Sprintf("%s %s %s from %s port %s to %s port %s at priority %d",
-		val(r.Access), val(r.Direction), val(r.Protocol), source, sourcePorts, target, ports, val(r.Priority)))
+		deref(r.Access), deref(r.Direction), deref(r.Protocol), source, sourcePorts, target, ports, deref(r.Priority)))
 	plain := provider.FirewallRule{Protocol: protocolOf(r)}
-	if !strings.HasPrefix(text, "allow inbound ") || sourcePorts != "*" || target != "*" || plain.Protocol == "" {
+	anySourcePortAndTarget := sourcePorts == "*" && target == "*"
+	if !strings.HasPrefix(text, "allow inbound ") || !anySourcePortAndTarget || plain.Protocol == "" {
 		return text
 	}
 	if ports != "*" {
@@ -118,7 +128,7 @@ func (p *Provider) ruleText(r rule) string {
 		plain.First, plain.Last = uint16(from), uint16(to)
 	}
 	var err error
-	if pool, ok := p.poolOfSource(source); ok && !strings.Contains(source, ",") {
+	if pool, ok := p.poolOfAppGroup(source); ok && !strings.Contains(source, ",") {
 		plain.Pool = pool
 	} else if plain.From, err = netip.ParsePrefix(source); err != nil {
 		return text
@@ -126,15 +136,17 @@ func (p *Provider) ruleText(r rule) string {
 	return plain.String()
 }
 
-// protocolOf returns the protocol that a rule lets in, or "" if it is not where such a rule belongs.
+// protocolOf returns Provisionr's name for a rule's protocol, or "" if the rule's priority is outside the range that securityRules uses
+// to allow that protocol.
 func protocolOf(r rule) string {
-	other, described := strings.CutPrefix(val(r.Description), otherProtocol)
-	priority := val(r.Priority)
-	if described && val(r.Protocol) == armnetwork.SecurityRuleProtocolAsterisk && priority >= firstOther && priority < lastDeny {
+	other, described := strings.CutPrefix(deref(r.Description), otherProtocol)
+	priority := deref(r.Priority)
+	inOtherRange := priority >= firstOther && priority < lastDeny
+	if described && inOtherRange && deref(r.Protocol) == armnetwork.SecurityRuleProtocolAsterisk {
 		return other
 	}
 	for _, protocol := range protocols {
-		if priority < firstDeny && strings.EqualFold(string(val(r.Protocol)), string(protocol.azure)) {
+		if priority < firstDeny && strings.EqualFold(string(deref(r.Protocol)), string(protocol.azure)) {
 			return protocol.ours
 		}
 	}

@@ -10,30 +10,38 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
+// Firewall rules name a source pool by its application security group, which is tied to one virtual network. A pool that moves to
+// another network gets a second group, and the first is deleted when the move is complete.
 func TestSourcesFollowAChangeOfNetwork(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.AddNetwork("second")
-		// ensure moves the wish to a network too.
-		ensure := func(network string, others bool, rules ...provider.FirewallRule) {
+		// ensure applies the pool's firewall in a network, and makes later launches use that network.
+		ensure := func(network string, inOtherNetworks bool, rules ...provider.FirewallRule) {
 			l.wish.Network.Spec.Id = network
 			time.Sleep(sweepEvery)
-			l.must(l.p.EnsureFirewall(l.t.Context(), provider.Firewall{Pool: "web", Network: l.wish.Network, OtherNetworks: others, Rules: rules}))
+			firewall := provider.Firewall{Pool: "web", Network: l.wish.Network, OtherNetworks: inOtherNetworks, Rules: rules}
+			l.must(l.p.EnsureFirewall(l.t.Context(), firewall))
 		}
-		sourceOfMachine := func(id string) string { return base(*ipOf(l.Interface(nameOf(id))).ApplicationSecurityGroups[0].ID) }
-		first, self := groupName(cluster, "web"), provider.FirewallRule{Protocol: "tcp", First: 80, Last: 80, Pool: "web"}
+		sourceOfMachine := func(id string) string {
+			return baseName(*ipConfigOf(l.Interface(nameOf(id))).ApplicationSecurityGroups[0].ID)
+		}
+		first := groupName(cluster, "web")
+		self := provider.FirewallRule{Protocol: "tcp", First: 80, Last: 80, Pool: "web"}
 		ensure(azuretest.Network, false, self)
 		l.must(l.launch("m-old", 1))
+		// During the move, the pool has a machine in each network.
 		ensure("second", true)
 		l.must(l.launch("m-new", 1))
 		second := sourceOfMachine("m-new")
-		l.same("the first source", sourceOfMachine("m-old"), first)
+		l.wantEqual("the first source", sourceOfMachine("m-old"), first)
 
+		// After the move, only the second group is used and remains. The source "" is that of the deny rules.
 		l.must(l.p.Terminate(l.t.Context(), "m-old", ""))
 		ensure("second", false, self)
-		l.same("the rules' sources", slices.Sorted(maps.Keys(sourcesOf(l.Groups()[first]))), []string{"", second})
+		l.wantEqual("the rules' sources", slices.Sorted(maps.Keys(sourcesOf(l.Groups()[first]))), []string{"", second})
 		time.Sleep(sweepEvery)
-		left, err := l.p.listSources(l.t.Context())
+		left, err := l.p.listAppGroups(l.t.Context())
 		l.must(err)
-		l.same("the sources that are left", left, map[string][]string{"web": {second}})
+		l.wantEqual("the sources that are left", left, map[string][]string{"web": {second}})
 	})
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// The classes of calls.
+// The classes of API requests. Each has its own token bucket.
 const reads, writes, vmLists = "read", "write", "list VMs"
 
-// newLimiter leaves a fifth of each limit to other clients. Resource Manager allows 250 reads at once and 25 a second, and 200 and 10
-// writes ("Understand how Azure Resource Manager throttles requests"). Compute allows 500 writes and 300 lists of VMs a minute ("Compute
-// throttling limits").
+// newLimiter returns the account's rate limiter, which leaves a fifth of each of Azure's limits to other clients. Resource Manager
+// allows bursts of 250 reads, refilled at 25 a second, and of 200 writes, refilled at 10 a second ("Understand how Azure Resource
+// Manager throttles requests"). Compute allows 500 writes and 300 lists of VMs a minute ("Compute throttling limits").
 func newLimiter(callsPerSecond float64) *provider.Limiter {
 	return provider.NewLimiter(provider.Bucket{Size: int(callsPerSecond), Rate: callsPerSecond}, map[string]provider.Bucket{
 		reads: {Size: 160, Rate: 16}, vmLists: {Size: 40, Rate: 4}, writes: {Size: 160, Rate: 6.5},
@@ -39,15 +39,15 @@ func classOf(r *http.Request) string {
 	return reads
 }
 
-// paced keeps to the buckets that Azure has for each VM. Otherwise one machine that tries many choices would earn a 429, which pauses
-// all calls to the account.
-type paced struct {
+// perVMLimiter is a transport that stays within Azure's rate limits for each VM. Without it, a machine with many launch attempts would
+// get a 429 response, which pauses all requests of the account.
+type perVMLimiter struct {
 	next    http.RoundTripper
 	buckets provider.Cache
 }
 
 // RoundTrip implements http.RoundTripper.
-func (p *paced) RoundTrip(r *http.Request) (*http.Response, error) {
+func (p *perVMLimiter) RoundTrip(r *http.Request) (*http.Response, error) {
 	_, rest, aboutVM := strings.Cut(r.URL.Path, "/virtualMachines/")
 	if !aboutVM {
 		return p.next.RoundTrip(r)
@@ -77,7 +77,8 @@ type credential struct {
 	source func() (azcore.TokenCredential, error)
 }
 
-// newCredential wraps a source, or the SDK's chain for the cloud of a Resource Manager host if that is nil.
+// newCredential wraps source. If source is nil, it uses the SDK's default credential chain for the cloud that host, the Resource
+// Manager endpoint, belongs to.
 func newCredential(source azcore.TokenCredential, host string) credential {
 	return credential{sync.OnceValues(func() (azcore.TokenCredential, error) {
 		if source != nil {
