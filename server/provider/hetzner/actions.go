@@ -15,31 +15,33 @@ import (
 )
 
 const (
-	// pollEvery makes the polls 720 an hour at most, however many callers wait.
+	// pollEvery limits polling to 720 rounds an hour, however many callers are waiting.
 	pollEvery = 5 * time.Second
-	// actionsPerPoll is as many as the SDK's own waiter asks for.
+	// actionsPerPoll is the number of actions queried in one request, as in the SDK's own waiter.
 	actionsPerPoll = 25
-	running        = string(hcloud.ActionStatusRunning)
+	statusRunning  = string(hcloud.ActionStatusRunning)
 )
 
-// actions holds the latest state of the actions that callers wait for. The zero value is ready.
-type actions struct {
-	polling provider.Locks
-	polled  time.Time // guarded by polling
+// actionTracker stores the latest state of the actions (Hetzner's asynchronous operations) that callers are waiting for, so that all
+// callers can share one poll. The zero value is ready to use.
+type actionTracker struct {
+	polling  provider.Locks
+	lastPoll time.Time // guarded by polling
 
 	mu      sync.Mutex
 	awaited map[int64]schema.Action
 }
 
-// started is the part of every answer that names the actions which a request has started.
-type started struct {
+// startedActions is the part of a response that lists the actions which the request started.
+type startedActions struct {
 	Action  *schema.Action  `json:"action"`
 	Next    []schema.Action `json:"next_actions"`
 	Actions []schema.Action `json:"actions"`
 }
 
-// start makes a changing request. It repeats it while another action locks the resource, since that refusal has no effect.
-func (p *Provider) start(ctx context.Context, method, path string, in any) (s started, err error) {
+// startActions sends a mutating request and returns the actions that it started. It retries while another action locks the resource,
+// which is safe because a request rejected as locked has no effect.
+func (p *Provider) startActions(ctx context.Context, method, path string, in any) (s startedActions, err error) {
 	err = provider.Await(ctx, pollEvery, 4*pollEvery, func() (bool, error) {
 		_, err := p.call(ctx, method, path, in, &s)
 		if hcloud.IsError(err, hcloud.ErrorCodeLocked) {
@@ -50,30 +52,31 @@ func (p *Provider) start(ctx context.Context, method, path string, in any) (s st
 	return s, err
 }
 
-// act makes a POST request and waits for its actions.
-func (p *Provider) act(ctx context.Context, path string, in any) error {
-	s, err := p.start(ctx, http.MethodPost, path, in)
+// postAndWait makes a POST request and waits for its actions.
+func (p *Provider) postAndWait(ctx context.Context, path string, in any) error {
+	s, err := p.startActions(ctx, http.MethodPost, path, in)
 	if err != nil {
 		return err
 	}
-	return p.await(ctx, s)
+	return p.awaitActions(ctx, s)
 }
 
-// await returns once all actions have succeeded, or with the error of one that failed.
-func (p *Provider) await(ctx context.Context, s started) error {
+// awaitActions returns once all actions have succeeded, or with the error of one that failed.
+func (p *Provider) awaitActions(ctx context.Context, s startedActions) error {
 	all := slices.Concat(s.Next, s.Actions)
 	if s.Action != nil {
 		all = slices.Insert(all, 0, *s.Action)
 	}
 	defer p.actions.watch(all)()
 	for _, a := range all {
-		due := false // The first look needs no call.
+		needsPoll := false // The first check uses the state that is already known.
 		err := provider.Await(ctx, pollEvery, pollEvery, func() (done bool, err error) {
-			if due {
+			if needsPoll {
 				err = p.poll(ctx)
 			}
-			a, due = p.actions.latest(a.ID), true
-			return a.Status != running, err
+			a = p.actions.latest(a.ID)
+			needsPoll = true
+			return a.Status != statusRunning, err
 		})
 		switch {
 		case err != nil:
@@ -94,22 +97,22 @@ func (p *Provider) poll(ctx context.Context) error {
 		return err
 	}
 	defer unlock()
-	if time.Since(p.actions.polled) < pollEvery {
+	if time.Since(p.actions.lastPoll) < pollEvery {
 		return nil
 	}
-	for ids := range slices.Chunk(p.actions.running(), actionsPerPoll) {
+	for ids := range slices.Chunk(p.actions.runningIDs(), actionsPerPoll) {
 		var answer schema.ActionListResponse
 		if _, err := p.call(ctx, http.MethodGet, "/actions?"+url.Values{"id": ids}.Encode(), nil, &answer); err != nil {
 			return err
 		}
 		p.actions.update(answer.Actions)
 	}
-	p.actions.polled = time.Now()
+	p.actions.lastPoll = time.Now()
 	return nil
 }
 
-// watch has actions polled until stop is called.
-func (w *actions) watch(all []schema.Action) (stop func()) {
+// watch includes the actions in every poll until stop is called.
+func (w *actionTracker) watch(all []schema.Action) (stop func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.awaited == nil {
@@ -127,17 +130,17 @@ func (w *actions) watch(all []schema.Action) (stop func()) {
 	}
 }
 
-func (w *actions) latest(id int64) schema.Action {
+func (w *actionTracker) latest(id int64) schema.Action {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.awaited[id]
 }
 
-func (w *actions) running() (ids []string) {
+func (w *actionTracker) runningIDs() (ids []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, a := range w.awaited {
-		if a.Status == running {
+		if a.Status == statusRunning {
 			ids = append(ids, idText(id))
 		}
 	}
@@ -145,7 +148,7 @@ func (w *actions) running() (ids []string) {
 	return ids
 }
 
-func (w *actions) update(all []schema.Action) {
+func (w *actionTracker) update(all []schema.Action) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, a := range all {

@@ -25,11 +25,11 @@ const (
 	pageSize = 50
 	// maxPages bounds a list at 100,000 items.
 	maxPages = 2000
-	// throttledFor is the pause after a call too many. Five calls have returned by then.
-	throttledFor = 5 * time.Second
+	// rateLimitDelay is the retry delay after a rate limit error. Hetzner refills one request a second, so five are available by then.
+	rateLimitDelay = 5 * time.Second
 )
 
-// call makes one request. in and out may be nil.
+// call sends one API request with in as its JSON body, and decodes the response into out. Both may be nil.
 func (p *Provider) call(ctx context.Context, method, path string, in, out any) (hcloud.Meta, error) {
 	token, err := p.token()
 	if err != nil {
@@ -58,47 +58,47 @@ func (p *Provider) call(ctx context.Context, method, path string, in, out any) (
 	return meta, p.classify(method+" "+resource, err)
 }
 
-// classify gives an error its kind, by the codes of the reference ("Errors"). An answer without a code may be a proxy's, and so says
-// nothing.
+// classify converts an SDK error to a provider.Error, by the error codes of the API reference ("Errors"). A response without a code is
+// Unknown, because it may come from a proxy.
 func (p *Provider) classify(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	var refusal hcloud.Error
-	if !errors.As(err, &refusal) {
+	var apiErr hcloud.Error
+	if !errors.As(err, &apiErr) {
 		return unknown("%s: %w", what, err)
 	}
-	kind, more := provider.Unknown, ""
-	switch refusal.Code {
+	kind, hint := provider.Unknown, ""
+	switch apiErr.Code {
 	case hcloud.ErrorCodeNotFound:
 		kind = provider.NotFound
 	case hcloud.ErrorCodeRateLimitExceeded:
-		kind, more = provider.RateLimited, ": all tools of a project share its calls; lower callsPerSecond, or give the cluster its own project"
+		kind, hint = provider.RateLimited, ": all tools of a project share its calls; lower callsPerSecond, or give the cluster its own project"
 	case hcloud.ErrorCodeUnauthorized, hcloud.ErrorCodeForbidden, "token_readonly":
-		kind, more = provider.Unauthorized, ": "+p.tokenRemedy()
+		kind, hint = provider.Unauthorized, ": "+p.tokenRemedy()
 	case hcloud.ErrorCodeResourceLimitExceeded:
-		kind, more = provider.QuotaExceeded, ": "+limitsRemedy
+		kind, hint = provider.QuotaExceeded, ": "+limitsRemedy
 	case hcloud.ErrorCodeResourceUnavailable, hcloud.ErrorCodePlacementError, hcloud.ErrorCodeNoSpaceLeftInLocation,
 		hcloud.ErrorCodeNoSubnetAvailable:
 		kind = provider.NoCapacity
 	case hcloud.ErrorCodeInvalidInput, hcloud.ErrorCodeJSONError, hcloud.ErrorCodeInvalidServerType, hcloud.ErrorUnsupportedError:
-		kind, more = provider.Invalid, faultyFields(refusal)
+		kind, hint = provider.Invalid, invalidFields(apiErr)
 	case hcloud.ErrorCodeProtected:
-		more = ": turn its protection off"
+		hint = ": turn its protection off"
 	}
-	// Without the correlation ID, repeated errors are equal and become one event.
-	classified := provider.Errorf(kind, "hetzner: %s: %w%s", what, hcloud.StabilizeError(refusal), more)
+	// StabilizeError removes the correlation ID, so that repeated errors have the same text and are merged into one event.
+	classified := provider.Errorf(kind, "hetzner: %s: %w%s", what, hcloud.StabilizeError(apiErr), hint)
 	if kind == provider.RateLimited {
-		classified.After = throttledFor
+		classified.After = rateLimitDelay
 	}
 	return classified
 }
 
 const limitsRemedy = "see Limits in the Hetzner Console"
 
-// faultyFields returns what the API says about each field but user_data, which it might quote.
-func faultyFields(refusal hcloud.Error) (text string) {
-	details, _ := refusal.Details.(hcloud.ErrorDetailsInvalidInput)
+// invalidFields formats the API's message for each invalid field. It omits user_data, because the message might quote its secrets.
+func invalidFields(apiErr hcloud.Error) (text string) {
+	details, _ := apiErr.Details.(hcloud.ErrorDetailsInvalidInput)
 	for _, field := range details.Fields {
 		if field.Name != "user_data" {
 			text += fmt.Sprintf("; %s: %s", field.Name, strings.Join(field.Messages, ", "))
@@ -115,8 +115,8 @@ func unknown(format string, args ...any) error {
 	return provider.Errorf(provider.Unknown, "hetzner: "+format, args...)
 }
 
-// unlessAbsent turns NotFound into success.
-func unlessAbsent(err error) error {
+// ignoreNotFound turns NotFound into success.
+func ignoreNotFound(err error) error {
 	if provider.KindOf(err) == provider.NotFound {
 		return nil
 	}
@@ -128,16 +128,19 @@ func pathOf(collection string, id int64) string { return "/" + collection + "/" 
 
 func idText(id int64) string { return strconv.FormatInt(id, 10) }
 
-// list returns all items of a collection that exist throughout the call, in the order of their IDs if the query sorts by them. The first
-// page says how many there are, and is read again after the others.
+// list returns every item of a collection that exists for the whole duration of the call. The items are ordered by ID if the query
+// sorts by ID.
+//
+// It reads page 1 to learn the number of pages, and then reads backwards: for three pages, 1, 3, 2, 1. A concurrent deletion shifts
+// items to earlier pages, so reading forwards could skip an item.
 func list[T any](ctx context.Context, p *Provider, collection string, query url.Values, id func(T) int64) ([]T, error) {
-	items, last, err := page[T](ctx, p, collection, query, 1)
+	items, last, err := fetchPage[T](ctx, p, collection, query, 1)
 	if err != nil || last <= 1 {
 		return items, err
 	}
 	found := map[int64]T{}
 	for n := last; n > 0; n-- {
-		if items, _, err = page[T](ctx, p, collection, query, n); err != nil {
+		if items, _, err = fetchPage[T](ctx, p, collection, query, n); err != nil {
 			return nil, err
 		}
 		for _, item := range items {
@@ -151,8 +154,8 @@ func list[T any](ctx context.Context, p *Provider, collection string, query url.
 	return items, nil
 }
 
-// page returns the items of page n, and the number of the last page.
-func page[T any](ctx context.Context, p *Provider, collection string, query url.Values, n int) (items []T, last int, err error) {
+// fetchPage returns the items of page n, and the number of the last page.
+func fetchPage[T any](ctx context.Context, p *Provider, collection string, query url.Values, n int) (items []T, last int, err error) {
 	paged := url.Values{"page": {strconv.Itoa(n)}, "per_page": {strconv.Itoa(pageSize)}}
 	maps.Copy(paged, query)
 	var answer map[string]json.RawMessage
@@ -164,20 +167,22 @@ func page[T any](ctx context.Context, p *Provider, collection string, query url.
 		return nil, 0, unknown("the answer is no list of %s: check api.url", collection)
 	}
 	last = meta.Pagination.LastPage
-	if last > maxPages || n == 1 && last < meta.Pagination.NextPage {
+	inconsistent := n == 1 && last < meta.Pagination.NextPage
+	if last > maxPages || inconsistent {
 		return nil, 0, unknown("the list of %s claims to end on page %d", collection, last)
 	}
 	return items, last, nil
 }
 
-// owned returns the items of a collection that have the cluster's labels and the given ones. An empty value matches any.
-func owned[T any](ctx context.Context, p *Provider, collection string, with labels, identify func(T) (int64, labels)) ([]T, error) {
+// listOwned returns the items of a collection that have the cluster's labels and the labels in with. An empty value matches any value.
+// identify returns an item's ID and labels.
+func listOwned[T any](ctx context.Context, p *Provider, collection string, with labels, identify func(T) (int64, labels)) ([]T, error) {
 	wanted := labels{provider.TagCluster: p.cluster, tagRegion: p.region}
 	maps.Copy(wanted, with)
 	var terms []string
 	for _, key := range slices.Sorted(maps.Keys(wanted)) {
-		if label(wanted[key]) != wanted[key] {
-			return nil, nil // Nothing has such a label, and in a selector it could mean something else.
+		if sanitizeLabel(wanted[key]) != wanted[key] {
+			return nil, nil // No item has an invalid label value, and the API could misread it as selector syntax.
 		}
 		terms = append(terms, strings.TrimSuffix(key+"="+wanted[key], "="))
 	}
@@ -189,7 +194,8 @@ func owned[T any](ctx context.Context, p *Provider, collection string, with labe
 	return slices.DeleteFunc(all, func(item T) bool {
 		_, has := identify(item)
 		for key, value := range wanted {
-			if has[key] == "" || value != "" && has[key] != value {
+			wrongValue := value != "" && has[key] != value
+			if has[key] == "" || wrongValue {
 				return true
 			}
 		}

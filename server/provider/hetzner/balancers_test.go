@@ -15,9 +15,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-func TestBalancer(t *testing.T) {
+func TestBalancerConformance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCloud(t)
+		c := newFakeCloud(t)
 		var web *hetznertest.Balancer
 		c.Do(func(p *project) {
 			web = p.AddBalancer("web")
@@ -43,9 +43,10 @@ func TestBalancer(t *testing.T) {
 	})
 }
 
+// A machine that a load balancer targets by label selector could not be removed from it, so Targets rejects that setup.
 func TestBalancerThatSelectsAMachineIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCloud(t)
+		c := newFakeCloud(t)
 		c.Do(func(p *project) {
 			p.AddBalancer("web").Targets = []schema.LoadBalancerTarget{{
 				Type: "label_selector", LabelSelector: &schema.LoadBalancerTargetLabelSelector{Selector: "role=web"},
@@ -60,21 +61,24 @@ func TestBalancerThatSelectsAMachineIsRefused(t *testing.T) {
 	})
 }
 
-func TestBusyBalancerIsHeld(t *testing.T) {
+// Of two concurrent changes to a load balancer, one succeeds and the other fails with the retryable kind Held.
+func TestBusyBalancerReturnsRetryableError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCloud(t)
+		c := newFakeCloud(t)
 		c.Do(func(p *project) {
 			p.AddBalancer("web").Targets = []schema.LoadBalancerTarget{{Type: "server", Server: &schema.LoadBalancerTargetServer{ID: 7}}}
 		})
-		p, results := c.open(t, "c1", hetznertest.Token), make(chan error)
-		group, machine := &provisionrv1.LoadBalancer{Name: "web"}, &provisionrv1.BalancerTarget{ProviderId: "7"}
+		p := c.open(t, "c1", hetznertest.Token)
+		results := make(chan error)
+		group := &provisionrv1.LoadBalancer{Name: "web"}
+		machine := &provisionrv1.BalancerTarget{ProviderId: "7"}
 		for range 2 {
 			go func() {
 				results <- p.ChangeTarget(t.Context(), group, machine, provisionrv1.TargetChange_TARGET_CHANGE_DRAIN)
 			}()
 		}
 		if refused, done := <-results, <-results; provider.KindOf(refused) != provider.Held || done != nil {
-			t.Errorf("got %v and %v, want one held and one done", refused, done)
+			t.Errorf("got %v and %v, want a Held error and nil", refused, done)
 		}
 	})
 }

@@ -9,14 +9,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// resolvers are Hetzner's (Hetzner Docs, "Recursive name servers"). Only a public interface is told of them.
+// resolvers are Hetzner's DNS resolvers (Hetzner Docs, "Recursive name servers"). Hetzner configures them only for a public interface.
 var resolvers = []string{"185.12.64.1", "185.12.64.2"}
 
-// maxResolvers is how many resolv.conf(5) takes.
+// maxResolvers is the most name servers that resolv.conf(5) supports.
 const maxResolvers = 3
 
 // routeScript gives a server without a public address its default route, which a private network's DHCP does not announce. The route is
-// lost whenever the interface is set up again, so a service keeps it.
+// lost whenever the interface is reconfigured, so a service restores it every five seconds.
 const routeScript = `cat >/etc/systemd/system/provisionr-route.service <<'END'
 [Unit]
 Description=Keep the default route through the private network
@@ -28,9 +28,10 @@ END
 systemctl enable --now --no-block provisionr-route.service
 `
 
-// addressScript makes later boots wait for the private address, so that services can listen on it. hc-utils asks for it only after the
-// network counts as online (its hc-net-ifup@.service), and a drop-in cannot remove that order. So a unit lets the jobs that are already
-// queued run early, and does nothing on an image that sets the interface up in another way.
+// addressScript makes later boots wait for the private address, so that services can listen on it. Hetzner's package hc-utils requests
+// the address (in hc-net-ifup@.service) only after the network is considered online, and a systemd drop-in cannot remove that ordering.
+// So the script installs a unit that runs the queued hc-net-ifup jobs early. The unit does nothing on an image that configures the
+// interface in another way.
 const addressScript = `cat >/etc/systemd/system/provisionr-address.service <<'END'
 [Unit]
 Description=Wait for the private address
@@ -56,7 +57,8 @@ else
 fi
 `
 
-// A machine that becomes an image gets the same until it powers off, because the image may boot in another network.
+// Variants of routeScript and resolverScript that last only until shutdown. They are for a machine that will be captured as an image,
+// because the image may boot in another network.
 const (
 	transientRoute = `systemd-run --unit provisionr-route /bin/sh -c 'while :; do ip route replace default via %s; sleep 5; done'
 `
@@ -65,8 +67,10 @@ mount --bind /run/provisionr-resolv.conf /etc/resolv.conf
 `
 )
 
-// firstBoot returns a script for what Hetzner's images leave undone. Their own package hc-utils gets the private address by DHCP.
-func firstBoot(r *provisionrv1.LaunchRequest, inherited []keptVolume) string {
+// firstBootScript returns a shell script that sets up what Hetzner's images do not: waiting for the private address, the default route
+// and DNS resolvers. It also records the IDs of the volumes inherited from the previous machine. The images' hc-utils package obtains
+// the private address itself, by DHCP.
+func firstBootScript(r *provisionrv1.LaunchRequest, inherited []keptVolume) string {
 	var b strings.Builder
 	b.WriteString("#!/bin/sh\n")
 	route, resolver := routeScript, resolverScript
@@ -76,7 +80,7 @@ func firstBoot(r *provisionrv1.LaunchRequest, inherited []keptVolume) string {
 		b.WriteString(addressScript)
 	}
 	// A server without an SSH key gets a root password that is sent by mail and has expired, which makes sudo, cron and chfn fail.
-	if r.GetChoice().GetExtra()[extraKey] == "" {
+	if r.GetChoice().GetExtra()[extraSSHKey] == "" {
 		b.WriteString("usermod -p '*' root\n")
 	}
 	gateway, err := netip.ParseAddr(r.GetChoice().GetExtra()[extraGateway])
@@ -106,7 +110,8 @@ func firstBoot(r *provisionrv1.LaunchRequest, inherited []keptVolume) string {
 	return b.String()
 }
 
-// withScript returns user-data in which cloud-init runs a script once. Its name sorts before runcmd, which starts the agent.
+// withScript combines a cloud-config and a script that runs once into multipart user-data. The script's file name sorts before
+// "runcmd", so cloud-init runs it before it starts the agent.
 func withScript(config []byte, script string) string {
 	const boundary = "provisionr-part"
 	return "Content-Type: multipart/mixed; boundary=" + boundary + "\nMIME-Version: 1.0\n\n" +

@@ -11,21 +11,24 @@ import (
 )
 
 const (
-	// callsPerHour is three quarters of a project's 3,600, which return at one a second (the reference, "Rate Limiting"). A third of it may
-	// be spent at once on top, so no hour has more than the project's.
+	// callsPerHour is the cluster's share of a project's limit of 3,600 API calls an hour, which refills at one call a second (API
+	// reference, "Rate Limiting"). Bursts may add a third, so that no hour exceeds the limit: 2,700 + 900 = 3,600.
 	callsPerHour = 2700
-	// listShare is somewhat more than the control loop spends on lists, for leftovers and users' audits.
+	// listShare is the fraction of the budget that is reserved for List. The control loop uses at most a third; the rest is for finding
+	// leftover resources and for users' audits.
 	listShare = 0.4
 )
 
-// The limiter's classes. Each has a second bucket without a burst, with the suffix scarce.
-const listing, working, scarce = "list", "work", " scarce"
+// The limiter's classes: calls made by List, and all other calls. Each class has a second bucket without a burst, whose name ends in
+// scarceSuffix and which is used while budget.scarce is set.
+const listClass, workClass, scarceSuffix = "list", "work", " scarce"
 
-// budget keeps the calls within the cluster's share of the project's.
+// budget limits API calls to the cluster's share of the Hetzner project's hourly limit.
 type budget struct {
 	perHour int
 	limiter *provider.Limiter
-	// scarce is set while the project has less than a quarter of its calls left, which other tools or earlier leaders have used.
+	// scarce is set while the project has less than a quarter of its calls left, because other tools or earlier leaders of the cluster
+	// have used them.
 	scarce atomic.Bool
 }
 
@@ -35,35 +38,35 @@ func newBudget(callsPerSecond float64) *budget {
 		b.perHour = int(min(max(callsPerSecond*3600, 1), callsPerHour))
 	}
 	classes := map[string]provider.Bucket{}
-	for class, share := range map[string]float64{listing: listShare, working: 1 - listShare} {
+	for class, share := range map[string]float64{listClass: listShare, workClass: 1 - listShare} {
 		calls := share * float64(b.perHour)
 		classes[class] = provider.Bucket{Size: int(calls / 3), Rate: calls / 3600}
-		classes[class+scarce] = provider.Bucket{Size: 1, Rate: calls / 3600}
+		classes[class+scarceSuffix] = provider.Bucket{Size: 1, Rate: calls / 3600}
 	}
-	// The first plan needs a dozen calls within its time limit.
+	// The overall bucket allows a burst, because the first plan must make about a dozen calls before it times out.
 	b.limiter = provider.NewLimiter(provider.Bucket{Size: 20, Rate: callsPerSecond}, classes)
 	return b
 }
 
 type listingKey struct{}
 
-// forListing marks the calls of a context as those of List.
+// forListing returns a context whose API calls are charged to List's share of the budget.
 func forListing(ctx context.Context) context.Context {
 	return context.WithValue(ctx, listingKey{}, true)
 }
 
 func (b *budget) class(r *http.Request) string {
-	class := working
+	class := workClass
 	if r.Context().Value(listingKey{}) != nil {
-		class = listing
+		class = listClass
 	}
 	if b.scarce.Load() {
-		class += scarce
+		class += scarceSuffix
 	}
 	return class
 }
 
-// observe takes the headers of a response.
+// observe updates b.scarce from the rate limit headers of a response.
 func (b *budget) observe(r hcloud.Ratelimit) {
 	if r.Limit > 0 {
 		b.scarce.Store(r.Remaining < r.Limit/4)

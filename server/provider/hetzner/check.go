@@ -12,10 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// Check implements provider.Checker.
+// Check implements provider.Checker. It reports on the token's permissions, the remaining API calls, the network's capacity and the
+// outbound route for a pool's requirements (w).
 func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provisionrv1.Choice) []*provisionrv1.ProviderFinding {
 	var f provider.Findings
-	// There are no dry runs. A server without a name, type or image cannot be created, and a read-only token is refused before that shows.
+	// The API has no dry run, so test for write access with an empty create request, which cannot succeed. A read-only token is
+	// rejected as Unauthorized before the request is validated; a token that may write gets Invalid.
 	const write = "Read & Write"
 	meta, err := p.call(ctx, http.MethodPost, "/servers", struct{}{}, nil)
 	switch provider.KindOf(err) {
@@ -40,25 +42,25 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provision
 	}
 	f.Unknown(provider.Quota, "servers, primary IPs and volumes", "the API does not tell the limits: "+limitsRemedy)
 
-	// hetznercloud/terraform-provider-hcloud, issue 1074.
+	// The slow boot is described in hetznercloud/terraform-provider-hcloud, issue 1074.
 	if !w.GetPlacement().GetPublicAddress() {
 		f.Warn(provider.Route, "first boot", "without a public address, an image may wait four minutes or more for its network",
 			"give the pool a safety.bootDeadline of 20m")
 	}
 
-	const out = "package mirrors"
-	n, err := p.network(ctx, w.GetNetwork().GetSpec())
+	const mirrors = "package mirrors"
+	n, err := p.findNetwork(ctx, w.GetNetwork().GetSpec())
 	if err != nil {
-		f.Unknown(provider.Route, out, err.Error())
+		f.Unknown(provider.Route, mirrors, err.Error())
 		return f
 	}
-	servers, _ := p.servers(ctx, nil) // The caller reports a list that fails.
-	more := driver.Missing(w, servers, func(s schema.Server) string { return s.Labels[provider.TagPool] })
-	f.Room("members of network "+n.Name, int64(n.members()), networkSize, more, "put further pools into another network")
-	if how, ok := n.routeOut(w); ok {
-		f.OK(provider.Route, out, how)
+	servers, _ := p.servers(ctx, nil) // The caller reports listing errors.
+	missing := driver.Missing(w, servers, func(s schema.Server) string { return s.Labels[provider.TagPool] })
+	f.Room("members of network "+n.Name, int64(n.members()), maxNetworkMembers, missing, "put further pools into another network")
+	if how, ok := n.outboundRoute(w); ok {
+		f.OK(provider.Route, mirrors, how)
 	} else {
-		f.Missing(provider.Route, out, how, routeRemedy)
+		f.Missing(provider.Route, mirrors, how, routeRemedy)
 	}
 	return f
 }

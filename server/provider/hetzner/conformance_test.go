@@ -21,15 +21,15 @@ import (
 
 type project = hetznertest.Project
 
-// cloud is a project behind a gate, in a synctest bubble.
-type cloud struct {
+// fakeCloud is an in-memory Hetzner project for use in a synctest bubble. Requests pass through gate, which injects faults.
+type fakeCloud struct {
 	*hetznertest.Server
 	gate    *providertest.Gate
 	network *memnet.Network
 }
 
-func newCloud(t *testing.T) *cloud {
-	c := &cloud{Server: hetznertest.New(hetznertest.Config{Boot: 15 * time.Second})}
+func newFakeCloud(t *testing.T) *fakeCloud {
+	c := &fakeCloud{Server: hetznertest.New(hetznertest.Config{Boot: 15 * time.Second})}
 	c.gate = &providertest.Gate{Next: c.Server, Throttled: hetznertest.Throttled, Op: func(r *http.Request) providertest.Op {
 		switch call := r.Method + " " + r.URL.Path; {
 		case call == "POST /v1/servers":
@@ -51,15 +51,16 @@ func newCloud(t *testing.T) *cloud {
 			t.Error(err)
 		}
 		c.Do(func(p *project) {
-			if len(p.Violations) > 0 || len(p.Servers) == 0 && p.PrimaryIPs > 0 {
-				t.Errorf("%d primary IPs are left, and violations of the API: %q", p.PrimaryIPs, p.Violations)
+			leakedIPs := len(p.Servers) == 0 && p.PrimaryIPs > 0
+			if len(p.Violations) > 0 || leakedIPs {
+				t.Errorf("got %d primary IPs and the API violations %q, want no leaked IPs and no violations", p.PrimaryIPs, p.Violations)
 			}
 		})
 	})
 	return c
 }
 
-func (c *cloud) open(t *testing.T, cluster, token string, changes ...func(*Config)) *Provider {
+func (c *fakeCloud) open(t *testing.T, cluster, token string, changes ...func(*Config)) *Provider {
 	config := Config{
 		ClusterID: cluster, HTTP: providertest.InOrder(c.network.Client().Transport), Getenv: func(string) string { return token },
 		Spec: &provisionrv1.HetznerProvider{Region: hetznertest.Region, Api: &provisionrv1.Endpoint{Url: "http://hetzner.test/v1"}},
@@ -78,8 +79,8 @@ func machineLabels(cluster, machine string) labels {
 	return labels{provider.TagCluster: cluster, tagRegion: hetznertest.Region, provider.TagMachine: machine}
 }
 
-// fill adds n servers, and returns their machines.
-func (c *cloud) fill(cluster string, n int) (machines []string) {
+// addServers adds n running servers, and returns their machine IDs.
+func (c *fakeCloud) addServers(cluster string, n int) (machines []string) {
 	c.Do(func(p *project) {
 		for range n {
 			id := p.NewID()
@@ -90,8 +91,8 @@ func (c *cloud) fill(cluster string, n int) (machines []string) {
 	return machines
 }
 
-// firewall calls f with a pool's firewall, if there is one.
-func (c *cloud) firewall(cluster, pool string, f func(*schema.Firewall)) {
+// withFirewall calls f with a pool's firewall, if there is one.
+func (c *fakeCloud) withFirewall(cluster, pool string, f func(*schema.Firewall)) {
 	c.Do(func(p *project) {
 		for _, found := range p.Firewalls {
 			if found.Labels[provider.TagCluster] == cluster && found.Labels[provider.TagPool] == pool {
@@ -101,9 +102,9 @@ func (c *cloud) firewall(cluster, pool string, f func(*schema.Firewall)) {
 	})
 }
 
-// rules reads a firewall without the provider's code.
-func (c *cloud) rules(_ *testing.T, cluster, pool string) (rules []provider.FirewallRule, ok bool) {
-	c.firewall(cluster, pool, func(f *schema.Firewall) {
+// rules decodes a pool's firewall independently of the provider's decoder.
+func (c *fakeCloud) rules(_ *testing.T, cluster, pool string) (rules []provider.FirewallRule, ok bool) {
+	c.withFirewall(cluster, pool, func(f *schema.Firewall) {
 		ok = true
 		for _, r := range f.Rules {
 			rule := provider.FirewallRule{Protocol: provider.Protocol(r.Protocol)}
@@ -121,12 +122,13 @@ func (c *cloud) rules(_ *testing.T, cluster, pool string) (rules []provider.Fire
 	return rules, ok
 }
 
-func (c *cloud) controls() providertest.Controls {
+// controls returns the hooks with which the conformance suite manipulates and inspects the fake.
+func (c *fakeCloud) controls() providertest.Controls {
 	controls := c.gate.Controls()
 	controls.Capacity = func(_ *testing.T, more int) { c.Do(func(p *project) { p.Capacity = len(p.Servers) + more }) }
 	controls.Quota = func(_ *testing.T, more int) { c.Do(func(p *project) { p.Quota = len(p.Servers) + more }) }
 	controls.Fill = func(_ *testing.T, cluster string, n int) ([]string, func()) {
-		return c.fill(cluster, n), func() { c.Do(func(p *project) { clear(p.Servers) }) }
+		return c.addServers(cluster, n), func() { c.Do(func(p *project) { clear(p.Servers) }) }
 	}
 	controls.Duplicate = func(_ *testing.T, cluster, machine string) {
 		c.Do(func(p *project) {
@@ -136,7 +138,8 @@ func (c *cloud) controls() providertest.Controls {
 				network, private = s.Labels[tagNetwork], s.PrivateNet
 			}
 			twin := &schema.Server{ID: p.NewID(), Status: "running", Labels: machineLabels(cluster, machine), PrivateNet: private}
-			twin.Labels[tagNetwork], p.Servers[twin.ID] = network, twin
+			twin.Labels[tagNetwork] = network
+			p.Servers[twin.ID] = twin
 		})
 	}
 	controls.Leftover = func(_ *testing.T, cluster, machine string) {
@@ -159,7 +162,7 @@ func (c *cloud) controls() providertest.Controls {
 		return n
 	}
 	controls.Sent = func(_ *testing.T, machine string) *provisionrv1.Choice {
-		r := c.created(machine)
+		r := c.createRequestOf(machine)
 		sent := &provisionrv1.Choice{Image: idText(r.Image.ID), Type: r.ServerType.Name, Zone: r.Location, Network: idText(r.Networks[0])}
 		for _, f := range r.Firewalls {
 			sent.Groups = append(sent.Groups, idText(f.Firewall))
@@ -189,7 +192,7 @@ func (c *cloud) controls() providertest.Controls {
 	}
 	controls.Rules = c.rules
 	controls.AddRule = func(_ *testing.T, cluster, pool string, r provider.FirewallRule) {
-		c.firewall(cluster, pool, func(f *schema.Firewall) {
+		c.withFirewall(cluster, pool, func(f *schema.Firewall) {
 			f.Rules = append(f.Rules, schema.FirewallRule{
 				Direction: "in", Protocol: r.Protocol, Port: new(fmt.Sprint(r.First)), SourceIPs: []string{r.From.String()},
 			})
@@ -201,8 +204,8 @@ func (c *cloud) controls() providertest.Controls {
 	return controls
 }
 
-// created returns the request that created a machine's server.
-func (c *cloud) created(machine string) (request schema.ServerCreateRequest) {
+// createRequestOf returns the request that created a machine's server.
+func (c *fakeCloud) createRequestOf(machine string) (request schema.ServerCreateRequest) {
 	c.Do(func(p *project) {
 		for id, s := range p.Servers {
 			if s.Labels[provider.TagMachine] == machine {
@@ -215,7 +218,7 @@ func (c *cloud) created(machine string) (request schema.ServerCreateRequest) {
 
 func TestConformance(t *testing.T) {
 	providertest.RunVirtual(t, func(t *testing.T) providertest.Config {
-		c := newCloud(t)
+		c := newFakeCloud(t)
 		return providertest.Config{
 			Name: "hetzner", New: func(t *testing.T, cluster string) provider.Provider { return c.open(t, cluster, hetznertest.Token) },
 			Network: &provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "main"}, Spec: &provisionrv1.NetworkSpec{Provider: "hetzner"}},

@@ -1,23 +1,25 @@
-// Package hetzner is the provider of Hetzner Cloud: one network zone of one project, through hcloud-go's client and schema types.
-// "The reference" in comments is Hetzner's Cloud API reference.
+// Package hetzner is the provider for Hetzner Cloud. It manages one network zone of one project, through hcloud-go's client and schema
+// types. "The reference" in comments is Hetzner's Cloud API reference, and a "server" is a Hetzner virtual machine.
 //
-// Idempotency. The API has no request tokens, but names are unique in a project. A server's name contains its machine's id, so a
-// second create is refused and the first server is adopted. The name is free again once the server is deleted, so Terminate lets a
-// server reach the age of [linger], by when a delayed create has been refused. Volumes have derived names too.
+// Idempotency. The API has no idempotency tokens, but names are unique in a project. A server's name contains its machine ID, so a
+// repeated create request is rejected and the existing server is used. Deleting a server frees its name, after which a delayed create
+// request would succeed. Terminate therefore waits until a server is at least [minServerAge] old. Volume names are deterministic too.
 //
-// Ownership. Servers, volumes and firewalls carry the cluster's and the region's label, which are checked here as well as by the API's
-// selectors. Kept volumes have no machine label. Primary IPs are only ever created together with their server, because those alone are
-// deleted with it. Other volumes outlive their server, so Terminate deletes them and List reports those that it missed.
+// Ownership. Servers, volumes and firewalls carry labels for the cluster and the region. Lists select by these labels, and the results
+// are checked again locally. Kept volumes, which outlive their machine, have no machine label. Primary IPs are always created together
+// with their server, because only then does Hetzner delete them with it. Hetzner does not delete volumes with a server, so Terminate
+// deletes the volumes that are not kept, and List reports any that were missed.
 //
-// Addresses. A machine's address is the one in its private network. Public addresses come from no range whose reverse zones the
-// cluster could serve, so their names could not be proven. A private address is known only once the server has been created, which
-// Launch therefore waits for.
+// Addresses. A machine's address is its address in the private network. Public addresses are not used, because the cluster cannot serve
+// their reverse DNS zones and so could not verify their names. The private address is known only once the server has been created, so
+// Launch waits for that.
 //
-// Absence. Pages are counted by position, so a deletion during a list would hide another item. Lists are read from the last page to the
-// first, where it can only repeat one.
+// Pagination. Pages are addressed by offset, so a deletion during a listing shifts items to earlier pages. Lists are therefore read
+// from the last page to the first: an item may then be seen twice, but is never skipped.
 //
-// Calls. A project has 3,600 an hour for all its tools. The SDK neither retries nor polls here: all waiting callers share one poll, and
-// the catalogue is cached. Lists have a bucket of their own, so that launches cannot make them time out.
+// Rate limits. All clients of a project share 3,600 requests an hour. To save requests, the SDK's retries and polling are not used: all
+// waiting callers share one poll, and the catalogue is cached. List has its own token bucket, so that launches cannot make it time out.
 //
-// Firewalls filter only the public interface, so a pool's has no rules for pools or for single private addresses.
+// Firewalls. Hetzner's firewalls filter only the public interface, so rules whose source is a pool or a single private address are left
+// out.
 package hetzner

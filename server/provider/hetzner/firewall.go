@@ -12,15 +12,15 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// firewalls returns the firewall of a pool, or those of all for "".
+// firewalls returns the firewall of a pool, or the firewalls of all pools if pool is "".
 func (p *Provider) firewalls(ctx context.Context, pool string) ([]schema.Firewall, error) {
-	return owned(ctx, p, "firewalls", labels{provider.TagPool: pool}, func(f schema.Firewall) (int64, labels) { return f.ID, f.Labels })
+	return listOwned(ctx, p, "firewalls", labels{provider.TagPool: pool}, func(f schema.Firewall) (int64, labels) { return f.ID, f.Labels })
 }
 
 // PlanFirewall implements provider.FirewallGroups.
 func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, _ error) {
-	wanted, notes := expressible(f.Rules)
-	if _, err := pack(wanted); err != nil {
+	wanted, notes := supportedRules(f.Rules)
+	if _, err := packRules(wanted); err != nil {
 		return plan, err
 	}
 	all, err := p.firewalls(ctx, f.Pool)
@@ -29,9 +29,9 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan 
 	}
 	if len(all) == 0 {
 		notes = append(notes, "firewall "+p.firewallName(f.Pool)+" is created; it filters only public addresses")
-		return provider.FirewallPlan{Add: texts(wanted), Notes: notes}, nil
+		return provider.FirewallPlan{Add: formatRules(wanted), Notes: notes}, nil
 	}
-	plan = driver.PlanRules(describe(all[0].Rules), texts(wanted))
+	plan = driver.PlanRules(formatAPIRules(all[0].Rules), formatRules(wanted))
 	plan.Notes = notes
 	return plan, nil
 }
@@ -39,8 +39,8 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan 
 // EnsureFirewall implements provider.FirewallGroups. No rule names another pool's firewall, so it creates only the pool's own.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
 	defer p.firewallEdits.Add(1)
-	set, _ := expressible(f.Rules)
-	rules, err := pack(set)
+	supported, _ := supportedRules(f.Rules)
+	rules, err := packRules(supported)
 	if err != nil {
 		return err
 	}
@@ -48,22 +48,23 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	if err != nil {
 		return err
 	}
-	tags := usersLabels(f.Labels)
+	tags := userLabels(f.Labels)
 	tags[provider.TagPool] = f.Pool
 	wanted := p.labelsOf(tags)
 	if len(all) == 0 {
-		return p.act(ctx, "/firewalls", schema.FirewallCreateRequest{Name: p.firewallName(f.Pool), Labels: wanted, Rules: rules})
+		return p.postAndWait(ctx, "/firewalls", schema.FirewallCreateRequest{Name: p.firewallName(f.Pool), Labels: wanted, Rules: rules})
 	}
 	existing := all[0]
 	path := pathOf("firewalls", existing.ID)
-	if driver.PlanRules(describe(existing.Rules), texts(set)).Differs() {
-		if err := p.act(ctx, path+"/actions/set_rules", schema.FirewallActionSetRulesRequest{Rules: rules}); err != nil {
+	if driver.PlanRules(formatAPIRules(existing.Rules), formatRules(supported)).Differs() {
+		if err := p.postAndWait(ctx, path+"/actions/set_rules", schema.FirewallActionSetRulesRequest{Rules: rules}); err != nil {
 			return err
 		}
 	}
-	// An update replaces all labels, and others may have added theirs.
+	// An update replaces all labels, so merge ours with any that users or other tools have added.
 	merged := maps.Clone(existing.Labels)
-	if maps.Copy(merged, *wanted); !maps.Equal(merged, existing.Labels) {
+	maps.Copy(merged, *wanted)
+	if !maps.Equal(merged, existing.Labels) {
 		_, err = p.call(ctx, http.MethodPut, path, schema.FirewallUpdateRequest{Labels: &merged}, nil)
 	}
 	return err
@@ -90,7 +91,7 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 	}
 	defer p.firewallEdits.Add(1)
 	for _, f := range all {
-		if _, err := p.call(ctx, http.MethodDelete, pathOf("firewalls", f.ID), nil, nil); unlessAbsent(err) != nil {
+		if _, err := p.call(ctx, http.MethodDelete, pathOf("firewalls", f.ID), nil, nil); ignoreNotFound(err) != nil {
 			return err
 		}
 	}

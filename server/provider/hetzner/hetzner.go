@@ -22,21 +22,22 @@ import (
 )
 
 const (
-	// userDataLimit is the 32 KiB of the reference ("Create a Server") without the room for [firstBoot].
+	// userDataLimit is the API's limit of 32 KiB ("Create a Server"), minus room for [firstBootScript].
 	userDataLimit = 30 << 10
-	// settleWindow bounds the delay of a create on its way. Lists themselves do not lag.
+	// settleWindow is the longest that a create request is assumed to be delayed in transit. Lists are always up to date.
 	settleWindow = 2 * time.Minute
-	// tokenVariable is the one that Hetzner's own tools read.
+	// tokenVariable is the environment variable with the API token. Hetzner's own tools read it too.
 	tokenVariable = "HCLOUD_TOKEN"
 )
 
-// Config of a provider.
+// Config configures a Provider.
 type Config struct {
 	// ClusterID marks this cluster's resources. Required; it must be a valid label value.
 	ClusterID string
 	// Spec gives the network zone, the token's variable and the endpoint. Required.
 	Spec *provisionrv1.HetznerProvider
-	// CallsPerSecond bounds all calls together, and lowers the hourly budget if it is below that. Default: only the budget does.
+	// CallsPerSecond limits the rate of all calls together. If that rate is below the hourly budget, it lowers the budget too. Default:
+	// only the hourly budget applies.
 	CallsPerSecond float64
 	// HTTP reaches the API, for tests. Default: the host's proxy and roots, or the endpoint's CA.
 	HTTP http.RoundTripper
@@ -46,7 +47,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Provider is a network zone of a project. All methods may be called concurrently.
+// Provider manages machines in one network zone of a Hetzner Cloud project. All methods may be called concurrently.
 type Provider struct {
 	driver.Instances[schema.Server]
 	provider.DiskKeeper
@@ -57,10 +58,11 @@ type Provider struct {
 	client          *hcloud.Client
 	budget          *budget
 
-	actions   actions
+	actions   actionTracker
 	leftovers driver.Sweep
 	cache     provider.Cache
-	// firewallEdits counts the calls that ensure or delete a firewall. Each outdates the cached ones, so that no offer lacks its pool's.
+	// firewallEdits counts the calls of EnsureFirewall and DeleteFirewall. Each call invalidates the cached firewalls, so that Resolve
+	// never misses a pool's new firewall.
 	firewallEdits atomic.Uint64
 }
 
@@ -84,7 +86,8 @@ func Kind() provider.Kind {
 // New returns a provider. It makes no API call and reads no credentials.
 func New(c Config) (*Provider, error) {
 	region := c.Spec.GetRegion()
-	if c.ClusterID == "" || region == "" || label(c.ClusterID) != c.ClusterID || label(region) != region {
+	validLabel := func(value string) bool { return value != "" && sanitizeLabel(value) == value }
+	if !validLabel(c.ClusterID) || !validLabel(region) {
 		return nil, invalid("cluster id %q and region %q must be valid label values", c.ClusterID, region)
 	}
 	if c.Getenv == nil {
@@ -98,7 +101,8 @@ func New(c Config) (*Provider, error) {
 		c.HTTP = transport
 	}
 	p := &Provider{config: c, cluster: c.ClusterID, region: region, budget: newBudget(c.CallsPerSecond)}
-	p.Instances, p.DiskKeeper = driver.NewInstances(driver.Opened(serverAPI{p})), driver.Disks(driver.Opened(volumeAPI{p}))
+	p.Instances = driver.NewInstances(driver.Opened(serverAPI{p}))
+	p.DiskKeeper = driver.Disks(driver.Opened(volumeAPI{p}))
 	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
 	p.client = hcloud.NewClient(
 		hcloud.WithEndpoint(cmp.Or(c.Spec.GetApi().GetUrl(), hcloud.Endpoint)),
@@ -116,8 +120,9 @@ func (p *Provider) Capabilities() provider.Capabilities {
 	}
 }
 
-// Account implements provider.Identified: token-HASH/REGION, and @HOST for another endpoint. The API does not name a token's project,
-// so a new token counts as the same account only once it lists the machines.
+// Account implements provider.Identified. It returns token-HASH/REGION, followed by @HOST for a custom endpoint. It uses a hash of the
+// token because the API does not reveal a token's project. A new token is therefore accepted as the same account only once its listing
+// shows the cluster's machines.
 func (p *Provider) Account(context.Context) (string, error) {
 	token, err := p.token()
 	if err != nil {
@@ -134,13 +139,13 @@ func (p *Provider) Account(context.Context) (string, error) {
 // Limiter returns the rate limiter of all API calls.
 func (p *Provider) Limiter() *provider.Limiter { return p.budget.limiter }
 
-// variable returns the name of the environment variable with the token.
-func (p *Provider) variable() string {
+// tokenVariableName returns the name of the environment variable with the token.
+func (p *Provider) tokenVariableName() string {
 	return strings.TrimSuffix(tokenVariable+"_"+p.config.Spec.GetCredentials(), "_")
 }
 
 func (p *Provider) token() (string, error) {
-	token := strings.TrimSpace(p.config.Getenv(p.variable()))
+	token := strings.TrimSpace(p.config.Getenv(p.tokenVariableName()))
 	if token == "" {
 		return "", provider.Errorf(provider.Unauthorized, "hetzner: there is no API token: %s", p.tokenRemedy())
 	}
@@ -148,5 +153,5 @@ func (p *Provider) token() (string, error) {
 }
 
 func (p *Provider) tokenRemedy() string {
-	return "start every server with the project's Read & Write token in " + p.variable()
+	return "start every server with the project's Read & Write token in " + p.tokenVariableName()
 }

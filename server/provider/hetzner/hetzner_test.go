@@ -28,9 +28,10 @@ import (
 
 const cluster = "c1"
 
-func inCloud(t *testing.T, f func(*testing.T, *cloud, *Provider)) {
+// inCloud runs f in virtual time, with a fake Hetzner project and a provider that uses it.
+func inCloud(t *testing.T, f func(*testing.T, *fakeCloud, *Provider)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCloud(t)
+		c := newFakeCloud(t)
 		f(t, c, c.open(t, cluster, hetznertest.Token))
 	})
 }
@@ -42,6 +43,7 @@ func newWish() *provisionrv1.Wish {
 	}
 }
 
+// must(f())(t) returns f's value, or fails the test if f returned an error. For a bare error, write must(0, err)(t).
 func must[T any](value T, err error) func(*testing.T) T {
 	return func(t *testing.T) T {
 		t.Helper()
@@ -59,14 +61,15 @@ func requestFor(t *testing.T, p *Provider, w *provisionrv1.Wish, machine string)
 	}}
 }
 
-func (c *cloud) count() (servers, created, calls int) {
+func (c *fakeCloud) count() (servers, created, calls int) {
 	c.Do(func(p *project) { servers, created, calls = len(p.Servers), len(p.Created), p.Calls })
 	return servers, created, calls
 }
 
-func TestListMissesNothingWhileServersGo(t *testing.T) {
-	inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
-		staying := c.fill(cluster, 200)[20:]
+func TestListMissesNoServerDuringConcurrentDeletions(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *fakeCloud, p *Provider) {
+		staying := c.addServers(cluster, 200)[20:]
+		// Each request deletes the oldest server, which shifts the remaining servers between pages.
 		stop := c.gate.Controls().Watch(t, func() {
 			c.Do(func(p *project) { delete(p.Servers, slices.Min(slices.Collect(maps.Keys(p.Servers)))) })
 		})
@@ -80,11 +83,11 @@ func TestListMissesNothingWhileServersGo(t *testing.T) {
 	})
 }
 
-func TestOddAnswerIsNoEmptyList(t *testing.T) {
+func TestMalformedResponseIsNotAnEmptyList(t *testing.T) {
 	for _, body := range []string{
 		`{}`, `{"servers":[]}`, `{"meta":{"pagination":{"last_page":1}}}`, `{"servers":[],"meta":{"pagination":{"next_page":2}}}`,
 	} {
-		inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
+		inCloud(t, func(t *testing.T, c *fakeCloud, p *Provider) {
 			c.gate.Next = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", "application/json")
 				_, _ = io.WriteString(w, body)
@@ -96,8 +99,8 @@ func TestOddAnswerIsNoEmptyList(t *testing.T) {
 	}
 }
 
-func TestCreationFailsLate(t *testing.T) {
-	inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
+func TestAsynchronousPlacementErrorIsNoCapacity(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *fakeCloud, p *Provider) {
 		c.Do(func(p *project) { p.FailCreation = "placement_error" })
 		_, err := p.Launch(t.Context(), requestFor(t, p, newWish(), "m-1"))
 		if servers, _, _ := c.count(); provider.KindOf(err) != provider.NoCapacity || servers != 0 {
@@ -106,14 +109,14 @@ func TestCreationFailsLate(t *testing.T) {
 	})
 }
 
-// TestLateCreateIsRefused: a deposed leader's request arrives while the machine is being terminated.
+// A delayed create request from a former leader arrives while the machine is being terminated. It must not create a second server.
 func TestLateCreateIsRefused(t *testing.T) {
-	inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
+	inCloud(t, func(t *testing.T, c *fakeCloud, p *Provider) {
 		request := requestFor(t, p, newWish(), "m-1")
 		var late sync.WaitGroup
 		late.Go(func() {
-			time.Sleep(linger - time.Second)
-			if err := p.create(t.Context(), request); err != nil {
+			time.Sleep(minServerAge - time.Second)
+			if err := p.createServer(t.Context(), request); err != nil {
 				t.Error(err)
 			}
 		})
@@ -126,14 +129,14 @@ func TestLateCreateIsRefused(t *testing.T) {
 	})
 }
 
-func TestServerOfAnotherAttempt(t *testing.T) {
-	inCloud(t, func(t *testing.T, _ *cloud, p *Provider) {
+func TestOnlyALaterAttemptReplacesAServer(t *testing.T) {
+	inCloud(t, func(t *testing.T, _ *fakeCloud, p *Provider) {
 		w := newWish()
 		w.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 1}}
 		first, second := requestFor(t, p, w, "m-1"), requestFor(t, p, w, "m-1")
 		second.Request.Attempt++
-		void := must(p.Launch(t.Context(), first))(t)
-		if got := must(p.Launch(t.Context(), second))(t); got.ProviderID == void.ProviderID {
+		outdated := must(p.Launch(t.Context(), first))(t)
+		if got := must(p.Launch(t.Context(), second))(t); got.ProviderID == outdated.ProviderID {
 			t.Error("the server with the first attempt's token was adopted")
 		}
 		if _, err := p.Launch(t.Context(), first); provider.KindOf(err) != provider.Unknown {
@@ -143,7 +146,7 @@ func TestServerOfAnotherAttempt(t *testing.T) {
 }
 
 func TestServerThatDidNotStartIsStarted(t *testing.T) {
-	inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
+	inCloud(t, func(t *testing.T, c *fakeCloud, p *Provider) {
 		request := requestFor(t, p, newWish(), "m-1")
 		must(p.Launch(t.Context(), request))(t)
 		c.Do(func(p *project) { slices.Collect(maps.Values(p.Servers))[0].Status = "off" })
@@ -153,21 +156,24 @@ func TestServerThatDidNotStartIsStarted(t *testing.T) {
 	})
 }
 
-// TestUserDataOfAPrivateMachine reads the parts as cloud-init would, of a machine that inherits its second disk.
+// The user-data of a machine without a public address contains the unchanged cloud-config, and a valid script that sets the route and
+// resolvers and records the inherited disk.
 func TestUserDataOfAPrivateMachine(t *testing.T) {
 	var request schema.ServerCreateRequest
 	var kept string
-	inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
+	inCloud(t, func(t *testing.T, c *fakeCloud, p *Provider) {
 		c.Do(func(p *project) {
 			p.Networks[0].Routes = []schema.NetworkRoute{{Destination: "0.0.0.0/0", Gateway: "10.0.0.200"}}
 		})
 		w := newWish()
 		w.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 10}, {SizeGib: 10, Keep: true}}
+		// m-2 inherits the second disk from m-1.
 		for _, machine := range []string{"m-1", "m-2"} {
 			launch := requestFor(t, p, w, machine)
-			launch.Request.KeptDisks, launch.Request.Labels = []uint32{2}, labels{"cost center": "R&D", "provisionr-machine ": "x"}
+			launch.Request.KeptDisks = []uint32{2}
+			launch.Request.Labels = labels{"cost center": "R&D", "provisionr-machine ": "x"}
 			must(p.Launch(t.Context(), launch))(t)
-			request = c.created(machine)
+			request = c.createRequestOf(machine)
 			must(0, p.Terminate(t.Context(), machine, ""))(t)
 		}
 		kept = must(p.KeptDisks(t.Context(), ""))(t)[0].GetId()
@@ -178,8 +184,9 @@ func TestUserDataOfAPrivateMachine(t *testing.T) {
 		})
 	})
 	if *request.PublicNet != (schema.ServerCreatePublicNet{}) || (*request.Labels)["cost_center"] != "R_D" {
-		t.Errorf("public addresses %+v, labels %v", *request.PublicNet, *request.Labels)
+		t.Errorf("public addresses %+v, labels %v; want no public address and cost_center=R_D", *request.PublicNet, *request.Labels)
 	}
+	// Split the multipart user-data as cloud-init does.
 	message := must(mail.ReadMessage(strings.NewReader(request.UserData)))(t)
 	_, parameters, err := mime.ParseMediaType(message.Header.Get("Content-Type"))
 	parts := multipart.NewReader(message.Body, must(parameters, err)(t)["boundary"])
@@ -205,13 +212,13 @@ func TestLongestScriptFits(t *testing.T) {
 		Choice: &provisionrv1.Choice{Extra: labels{extraGateway: "192.168.100.101"}}, DnsServers: slices.Repeat([]string{"192.168.100.102"}, 99),
 	}
 	volumes := slices.Repeat([]keptVolume{{Raw: schema.Volume{ID: 1 << 62}, Number: maxVolumes}}, maxVolumes)
-	if size := len(withScript(make([]byte, userDataLimit), firstBoot(r, volumes))); size > 32<<10 {
-		t.Errorf("user-data of %d bytes", size)
+	if size := len(withScript(make([]byte, userDataLimit), firstBootScript(r, volumes))); size > 32<<10 {
+		t.Errorf("user-data has %d bytes, want at most 32 KiB", size)
 	}
 }
 
 func TestResolve(t *testing.T) {
-	second := func(p *project) {
+	addSecondNetwork := func(p *project) {
 		p.Networks = append(p.Networks, schema.Network{ID: 20, Name: "lab", IPRange: "10.1.0.0/16", Subnets: []schema.NetworkSubnet{
 			{Type: "cloud", IPRange: "10.1.0.0/24", NetworkZone: hetznertest.Region},
 		}})
@@ -224,14 +231,14 @@ func TestResolve(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		change func(*project, *provisionrv1.Wish)
-		// want is in the first choice, a warning or the error.
+		// want is a substring of a warning, of the error, or of the first choice as "IMAGE TYPE ZONE NETWORK".
 		want string
 	}{
-		"cheapest":          {func(*project, *provisionrv1.Wish) {}, "debian-12 cx23 fsn1 10"},
-		"no way out":        {func(*project, *provisionrv1.Wish) {}, "no route for 0.0.0.0/0"},
-		"sold out here":     {func(p *project, _ *provisionrv1.Wish) { sellOut(p, "cx23", 2) }, "cx23 hel1"},
-		"sold out anywhere": {func(p *project, _ *provisionrv1.Wish) { sellOut(p, "cx23", 3) }, "cx33 fsn1"},
-		"root disk":         {func(_ *project, w *provisionrv1.Wish) { w.Hardware.DiskGib = 100 }, "cx53"},
+		"cheapest":            {func(*project, *provisionrv1.Wish) {}, "debian-12 cx23 fsn1 10"},
+		"no outbound route":   {func(*project, *provisionrv1.Wish) {}, "no route for 0.0.0.0/0"},
+		"partly sold out":     {func(p *project, _ *provisionrv1.Wish) { sellOut(p, "cx23", 2) }, "cx23 hel1"},
+		"sold out everywhere": {func(p *project, _ *provisionrv1.Wish) { sellOut(p, "cx23", 3) }, "cx33 fsn1"},
+		"root disk":           {func(_ *project, w *provisionrv1.Wish) { w.Hardware.DiskGib = 100 }, "cx53"},
 		"not in location": {func(_ *project, w *provisionrv1.Wish) {
 			w.Hardware.Architecture, w.Hardware.Types, w.Placement.Zones = "arm64", []string{"cax11"}, []string{"hel1"}
 		}, "none of the pool's locations"},
@@ -239,15 +246,15 @@ func TestResolve(t *testing.T) {
 		"rhel":         {func(_ *project, w *provisionrv1.Wish) { w.Os.Distribution = "rhel" }, "no public image of rhel"},
 		"newest image": {func(_ *project, w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Name: "ubuntu-*"} }, "ubuntu-24.04"},
 		"no network":   {func(p *project, _ *provisionrv1.Wish) { p.Networks = nil }, "hcloud network create"},
-		"two networks": {func(p *project, _ *provisionrv1.Wish) { second(p) }, "networks main, lab"},
-		"by range":     {func(p *project, w *provisionrv1.Wish) { second(p); w.Network.Spec.Cidr = "10.1.0.0/16" }, "fsn1 20"},
+		"two networks": {func(p *project, _ *provisionrv1.Wish) { addSecondNetwork(p) }, "networks main, lab"},
+		"by range":     {func(p *project, w *provisionrv1.Wish) { addSecondNetwork(p); w.Network.Spec.Cidr = "10.1.0.0/16" }, "fsn1 20"},
 		"full network": {func(_ *project, w *provisionrv1.Wish) { w.Count = 101 }, "takes 100"},
 		"encryption": {func(_ *project, w *provisionrv1.Wish) {
 			w.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 10, Encrypted: true}}
 		}, "no encryption"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCloud(t, func(t *testing.T, cloud *cloud, p *Provider) {
+			inCloud(t, func(t *testing.T, cloud *fakeCloud, p *Provider) {
 				w := newWish()
 				cloud.Do(func(p *project) { c.change(p, w) })
 				offer, err := p.Resolve(t.Context(), w)
@@ -266,11 +273,11 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckDetectsReadOnlyTokenWithoutCreatingServers(t *testing.T) {
 	for token, want := range map[string][]string{
 		hetznertest.Token: {provider.Route}, hetznertest.ReadOnlyToken: {provider.Permission, provider.Route},
 	} {
-		inCloud(t, func(t *testing.T, c *cloud, _ *Provider) {
+		inCloud(t, func(t *testing.T, c *fakeCloud, _ *Provider) {
 			var missing []string
 			for _, f := range c.open(t, cluster, token).Check(t.Context(), newWish(), nil) {
 				if f.GetOutcome() == provisionrv1.ProviderFinding_OUTCOME_MISSING {
@@ -285,25 +292,26 @@ func TestCheck(t *testing.T) {
 }
 
 func TestCheckWarnsOfASlowPrivateBoot(t *testing.T) {
-	inCloud(t, func(t *testing.T, _ *cloud, p *Provider) {
+	inCloud(t, func(t *testing.T, _ *fakeCloud, p *Provider) {
 		for _, public := range []bool{false, true} {
 			w := newWish()
 			w.Placement = &provisionrv1.Placement{PublicAddress: public}
 			slow := func(f *provisionrv1.ProviderFinding) bool { return f.GetSubject() == "first boot" }
 			if warned := slices.ContainsFunc(p.Check(t.Context(), w, nil), slow); warned == public {
-				t.Errorf("public address: %t, warned: %t", public, warned)
+				t.Errorf("public address: %t, warned: %t; want a warning only without a public address", public, warned)
 			}
 		}
 	})
 }
 
 func TestAccountFollowsTheNamedToken(t *testing.T) {
-	inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
+	inCloud(t, func(t *testing.T, c *fakeCloud, p *Provider) {
 		lab := c.open(t, cluster, "", func(c *Config) {
-			c.Spec.Credentials, c.Getenv = "LAB", func(name string) string { return labels{"HCLOUD_TOKEN_LAB": "lab-token"}[name] }
+			c.Spec.Credentials = "LAB"
+			c.Getenv = func(name string) string { return labels{"HCLOUD_TOKEN_LAB": "lab-token"}[name] }
 		})
 		if got, other := must(lab.Account(t.Context()))(t), must(p.Account(t.Context()))(t); got == other || strings.Contains(got, "lab") {
-			t.Errorf("the accounts are %s and %s", got, other)
+			t.Errorf("the accounts are %s and %s, want different accounts that do not reveal the token", got, other)
 		}
 	})
 }
@@ -311,13 +319,17 @@ func TestAccountFollowsTheNamedToken(t *testing.T) {
 // TestCallsStayWithinTheBudget calls as fast as the provider lets it, for an hour.
 func TestCallsStayWithinTheBudget(t *testing.T) {
 	for name, c := range map[string]struct {
-		callsPerSecond, left float64
-		most                 int
-	}{"alone": {0, 3600, 3600}, "little left": {0, 5, 2710}, "callsPerSecond": {0.1, 3600, 380}} {
+		callsPerSecond, callsLeft float64
+		maxCalls                  int
+	}{
+		"alone":          {callsLeft: 3600, maxCalls: 3600},
+		"little left":    {callsLeft: 5, maxCalls: 2710},
+		"callsPerSecond": {callsPerSecond: 0.1, callsLeft: 3600, maxCalls: 380},
+	} {
 		t.Run(name, func(t *testing.T) {
-			inCloud(t, func(t *testing.T, cloud *cloud, _ *Provider) {
+			inCloud(t, func(t *testing.T, cloud *fakeCloud, _ *Provider) {
 				p := cloud.open(t, cluster, hetznertest.Token, func(config *Config) { config.CallsPerSecond = c.callsPerSecond })
-				cloud.Do(func(p *project) { p.Left = c.left })
+				cloud.Do(func(p *project) { p.Left = c.callsLeft })
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
 				var callers sync.WaitGroup
@@ -329,8 +341,8 @@ func TestCallsStayWithinTheBudget(t *testing.T) {
 				}
 				callers.Wait()
 				cloud.Do(func(project *project) {
-					if budget := p.Capabilities().CallsPerHour; project.Refused > 0 || project.Calls > c.most || project.Calls < budget*9/10 {
-						t.Errorf("%d calls, %d refused; want about %d to %d", project.Calls, project.Refused, budget, c.most)
+					if budget := p.Capabilities().CallsPerHour; project.Refused > 0 || project.Calls > c.maxCalls || project.Calls < budget*9/10 {
+						t.Errorf("%d calls, %d refused; want about %d to %d", project.Calls, project.Refused, budget, c.maxCalls)
 					}
 				})
 			})
@@ -338,8 +350,8 @@ func TestCallsStayWithinTheBudget(t *testing.T) {
 	}
 }
 
-// TestFakeSpeaksToTheSDK has the SDK's typed client, which the provider does not use, confirm the fake's routes, errors and headers.
-func TestFakeSpeaksToTheSDK(t *testing.T) {
+// The SDK's typed client, which the provider does not use, is an independent check of the fake's routes, errors and headers.
+func TestFakeIsCompatibleWithTheSDK(t *testing.T) {
 	fake := hetznertest.New(hetznertest.Config{})
 	server := httptest.NewServer(fake)
 	defer server.Close()
@@ -355,19 +367,19 @@ func TestFakeSpeaksToTheSDK(t *testing.T) {
 	must(0, err)(t)
 	firewall, _, err := client.Firewall.Create(ctx, hcloud.FirewallCreateOpts{Name: "f"})
 	must(0, err)(t)
-	acted := func(_ any, _ *hcloud.Response, err error) { t.Helper(); must(0, err)(t) }
-	acted(client.Firewall.SetRules(ctx, firewall.Firewall, hcloud.FirewallSetRulesOpts{Rules: []hcloud.FirewallRule{
+	wantSuccess := func(_ any, _ *hcloud.Response, err error) { t.Helper(); must(0, err)(t) }
+	wantSuccess(client.Firewall.SetRules(ctx, firewall.Firewall, hcloud.FirewallSetRulesOpts{Rules: []hcloud.FirewallRule{
 		{Direction: "in", Protocol: "tcp", Port: new("80"), SourceIPs: []net.IPNet{{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}}},
 	}}))
-	acted(client.Volume.Resize(ctx, volume.Volume, 11))
-	acted(client.Server.Reset(ctx, made.Server))
-	acted(client.Server.Shutdown(ctx, made.Server))
-	acted(client.Server.Poweron(ctx, made.Server))
-	acted(client.Server.DeleteWithResult(ctx, made.Server))
+	wantSuccess(client.Volume.Resize(ctx, volume.Volume, 11))
+	wantSuccess(client.Server.Reset(ctx, made.Server))
+	wantSuccess(client.Server.Shutdown(ctx, made.Server))
+	wantSuccess(client.Server.Poweron(ctx, made.Server))
+	wantSuccess(client.Server.DeleteWithResult(ctx, made.Server))
 	must(client.Volume.Delete(ctx, volume.Volume))(t)
 	fake.Do(func(p *project) { p.Left = -1000 })
 	response, err := client.Firewall.Delete(ctx, firewall.Firewall)
 	if !hcloud.IsError(err, hcloud.ErrorCodeRateLimitExceeded) || response.Meta.Ratelimit.Limit != hetznertest.CallsPerHour {
-		t.Errorf("a call too many: got %v", err)
+		t.Errorf("got %v, want a rate limit error with the limit in its headers", err)
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// imagePoll makes the wait for a snapshot cost 240 calls an hour at most.
+// imagePoll is the polling interval for an unfinished snapshot. Polling uses at most 240 API calls an hour.
 const imagePoll = 30 * time.Second
 
-// imageAPI implements driver.ImageAPI.
+// imageAPI implements driver.ImageAPI. It stores baked images, which are captured from a configured machine, as Hetzner snapshots.
 type imageAPI struct{ *Provider }
 
 func (p *Provider) openImages(context.Context) (driver.ImageAPI, error) { return imageAPI{p}, nil }
@@ -32,7 +32,7 @@ func (p imageAPI) imageOf(i schema.Image) driver.Image {
 }
 
 func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Image, _ error) {
-	found, err := owned(ctx, p.Provider, "images", labels{provider.TagBaker: machineID},
+	found, err := listOwned(ctx, p.Provider, "images", labels{provider.TagBaker: machineID},
 		func(i schema.Image) (int64, labels) { return i.ID, i.Labels })
 	for _, i := range found {
 		all = append(all, p.imageOf(i))
@@ -40,16 +40,17 @@ func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Imag
 	return all, err
 }
 
-// Begin needs no unique name: a snapshot is listed from the start, and locks its server until it is finished.
+// Begin starts a snapshot of a powered-off server. Retries cannot create duplicates although names are not unique, because a snapshot
+// is listed immediately and locks its server until it is finished.
 func (p imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
 	server, err := p.InstanceOf(ctx, request.MachineID, request.ProviderID)
-	if unlessAbsent(err) != nil {
+	if ignoreNotFound(err) != nil {
 		return none, err
 	}
 	if server.Status != string(hcloud.ServerStatusOff) {
 		return none, driver.ErrNotOff
 	}
-	request.Labels = usersLabels(request.Labels)
+	request.Labels = userLabels(request.Labels)
 	tags := request.Tags(p.cluster)
 	tags[tagRegion] = p.region
 	_, err = p.call(ctx, http.MethodPost, pathOf("servers", server.ID)+"/actions/create_image", schema.ServerActionCreateImageRequest{

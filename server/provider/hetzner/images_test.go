@@ -9,9 +9,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// A machine that is baked (captured as an image) must use the pool's type with the smallest root disk, so that the image fits all of
+// its types.
 func TestBakesOnTheSmallestDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		offer, err := newCloud(t).open(t, "c1", hetznertest.Token).Resolve(t.Context(), &provisionrv1.Wish{
+		offer, err := newFakeCloud(t).open(t, "c1", hetznertest.Token).Resolve(t.Context(), &provisionrv1.Wish{
 			Os:       &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 			Hardware: &provisionrv1.Hardware{Types: []string{"cx33", "cx23"}}, Bakes: true,
 		})
@@ -26,8 +28,9 @@ func TestBakesOnTheSmallestDisk(t *testing.T) {
 	})
 }
 
+// A machine that is captured as an image must not persist its network settings, because the image may boot in another network.
 func TestBakingMachineKeepsItsRouteOutOfTheImage(t *testing.T) {
-	script := firstBoot(&provisionrv1.LaunchRequest{
+	script := firstBootScript(&provisionrv1.LaunchRequest{
 		ForImage: true, Choice: &provisionrv1.Choice{Extra: map[string]string{extraGateway: "10.0.0.1"}},
 	}, nil)
 	if !strings.Contains(script, "default via 10.0.0.1") || !strings.Contains(script, resolvers[0]) || strings.Contains(script, ">/etc/") {

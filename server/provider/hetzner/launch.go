@@ -18,16 +18,16 @@ func (p *Provider) Launch(ctx context.Context, l provider.LaunchRequest) (provid
 		return provider.Instance{}, invalid("%w", err)
 	}
 	r := l.Request
-	server, err := p.launched(ctx, r)
+	server, err := p.serverOfAttempt(ctx, r)
 	if err != nil {
 		return provider.Instance{}, err
 	}
 	if server == nil {
-		if err := p.create(ctx, l); err != nil {
+		if err := p.createServer(ctx, l); err != nil {
 			return provider.Instance{}, err
 		}
 	}
-	server, err = p.settle(ctx, r, server)
+	server, err = p.awaitRunning(ctx, r, server)
 	if err == nil {
 		err = p.attachVolumes(ctx, r, server)
 	}
@@ -37,8 +37,9 @@ func (p *Provider) Launch(ctx context.Context, l provider.LaunchRequest) (provid
 	return instanceOf(*server), nil
 }
 
-// launched returns the server of the request's attempt, or nil. It deletes one of an earlier attempt, whose token is void.
-func (p *Provider) launched(ctx context.Context, r *provisionrv1.LaunchRequest) (*schema.Server, error) {
+// serverOfAttempt returns the server that this launch attempt has already created, or nil. It deletes a server of an earlier attempt,
+// because that server's join token is invalid.
+func (p *Provider) serverOfAttempt(ctx context.Context, r *provisionrv1.LaunchRequest) (*schema.Server, error) {
 	servers, err := p.serversOf(ctx, r.GetMachineId())
 	if err != nil || len(servers) == 0 {
 		return nil, err
@@ -54,10 +55,11 @@ func (p *Provider) launched(ctx context.Context, r *provisionrv1.LaunchRequest) 
 	return nil, p.Terminate(ctx, r.GetMachineId(), "")
 }
 
-// create creates the server with the slot's existing kept disks, unless a concurrent call is faster.
-func (p *Provider) create(ctx context.Context, l provider.LaunchRequest) error {
+// createServer creates the server, and attaches the volumes kept from the slot's previous machine. It also succeeds if a concurrent
+// call created the server first.
+func (p *Provider) createServer(ctx context.Context, l provider.LaunchRequest) error {
 	r := l.Request
-	inherited, err := p.inherit(ctx, r)
+	inherited, err := p.inheritVolumes(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -65,7 +67,7 @@ func (p *Provider) create(ctx context.Context, l provider.LaunchRequest) error {
 	if err != nil {
 		return err
 	}
-	var s started
+	var s startedActions
 	_, err = p.call(ctx, http.MethodPost, "/servers", request, &s)
 	switch {
 	case hcloud.IsError(err, hcloud.ErrorCodeUniquenessError):
@@ -73,11 +75,12 @@ func (p *Provider) create(ctx context.Context, l provider.LaunchRequest) error {
 	case err != nil:
 		return provider.InvalidIfMissing(err)
 	}
-	failure := p.await(ctx, s)
+	failure := p.awaitActions(ctx, s)
 	if failure == nil || provider.KindOf(failure) == provider.Unknown {
 		return failure
 	}
-	// Hetzner removes a server that it could not create. Only then may the caller try elsewhere.
+	// Hetzner removes a server that it could not create. Report a definite failure, which lets the caller try another choice, only if
+	// the server is gone.
 	if servers, err := p.serversOf(ctx, r.GetMachineId()); err != nil || len(servers) > 0 {
 		return provider.Uncertain(failure)
 	}
@@ -87,7 +90,7 @@ func (p *Provider) create(ctx context.Context, l provider.LaunchRequest) error {
 func (p *Provider) createRequest(l provider.LaunchRequest, inherited []keptVolume) (*schema.ServerCreateRequest, error) {
 	r, c := l.Request, l.Request.GetChoice()
 	var malformed error
-	id := func(text string) int64 {
+	parseID := func(text string) int64 {
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
 			malformed = invalid("the launch request of %s has %q for an ID", r.GetMachineId(), text)
@@ -95,34 +98,37 @@ func (p *Provider) createRequest(l provider.LaunchRequest, inherited []keptVolum
 		return n
 	}
 	request := &schema.ServerCreateRequest{
-		Name: serverName(r), ServerType: schema.IDOrName{Name: c.GetType()}, Image: schema.IDOrName{ID: id(c.GetImage())},
-		Location: c.GetZone(), Networks: []int64{id(c.GetNetwork())}, Labels: p.labelsOf(provider.MachineTags(r)),
-		UserData: withScript(l.UserData, firstBoot(r, inherited)),
-		// Both kinds of public addresses are on unless they are turned off.
+		Name: serverName(r), ServerType: schema.IDOrName{Name: c.GetType()}, Image: schema.IDOrName{ID: parseID(c.GetImage())},
+		Location: c.GetZone(), Networks: []int64{parseID(c.GetNetwork())}, Labels: p.labelsOf(provider.MachineTags(r)),
+		UserData: withScript(l.UserData, firstBootScript(r, inherited)),
+		// Hetzner enables public IPv4 and IPv6 addresses unless the request disables them.
 		PublicNet: &schema.ServerCreatePublicNet{EnableIPv4: r.GetPlacement().GetPublicAddress()},
 	}
-	(*request.Labels)[tagAttempt], (*request.Labels)[tagNetwork] = strconv.Itoa(int(r.GetAttempt())), c.GetNetwork()
+	(*request.Labels)[tagAttempt] = strconv.Itoa(int(r.GetAttempt()))
+	(*request.Labels)[tagNetwork] = c.GetNetwork()
 	for _, group := range c.GetGroups() {
-		request.Firewalls = append(request.Firewalls, schema.ServerCreateFirewalls{Firewall: id(group)})
+		request.Firewalls = append(request.Firewalls, schema.ServerCreateFirewalls{Firewall: parseID(group)})
 	}
-	if key := c.GetExtra()[extraKey]; key != "" {
-		request.SSHKeys = []int64{id(key)}
+	if key := c.GetExtra()[extraSSHKey]; key != "" {
+		request.SSHKeys = []int64{parseID(key)}
 	}
 	if group := c.GetExtra()[extraGroup]; group != "" {
-		request.PlacementGroup = id(group)
+		request.PlacementGroup = parseID(group)
 	}
 	for _, v := range inherited {
-		request.Volumes, request.Automount = append(request.Volumes, v.Raw.ID), new(false)
+		request.Volumes = append(request.Volumes, v.Raw.ID)
+		request.Automount = new(false)
 	}
 	return request, malformed
 }
 
-// settle waits until the machine's server runs and has its address. server is its last known state, or nil.
-func (p *Provider) settle(ctx context.Context, r *provisionrv1.LaunchRequest, server *schema.Server) (*schema.Server, error) {
+// awaitRunning waits until the machine's server runs and has its address. It powers the server on if two polls in a row find it off.
+// server is its last known state, or nil.
+func (p *Provider) awaitRunning(ctx context.Context, r *provisionrv1.LaunchRequest, server *schema.Server) (*schema.Server, error) {
 	wasOff := false
 	err := provider.Await(ctx, pollEvery, 4*pollEvery, func() (done bool, err error) {
 		if server == nil {
-			if server, err = p.launched(ctx, r); err != nil {
+			if server, err = p.serverOfAttempt(ctx, r); err != nil {
 				return false, err
 			}
 		}
@@ -132,9 +138,10 @@ func (p *Provider) settle(ctx context.Context, r *provisionrv1.LaunchRequest, se
 		case instanceOf(*server).State == provider.Running && instanceOf(*server).Address.IsValid():
 			return true, nil
 		case server.Status == string(hcloud.ServerStatusOff) && wasOff: // Every new server is off for a moment.
-			err = p.act(ctx, pathOf("servers", server.ID)+"/actions/poweron", nil)
+			err = p.postAndWait(ctx, pathOf("servers", server.ID)+"/actions/poweron", nil)
 		}
-		wasOff, server = server.Status == string(hcloud.ServerStatusOff), nil
+		wasOff = server.Status == string(hcloud.ServerStatusOff)
+		server = nil // Fetch it again in the next poll.
 		return false, err
 	})
 	return server, err

@@ -15,22 +15,25 @@ import (
 
 type labels = map[string]string
 
-// The labels beside those of package provider.
+// Label keys that are used in addition to those of package provider.
 const (
-	// tagRegion keeps the providers of one cluster and project apart.
+	// tagRegion distinguishes the resources of providers that share a cluster and a project.
 	tagRegion = "provisionr-region"
-	// tagAttempt is the launch attempt whose token a server has, and tagNetwork the ID of the network with its address.
+	// tagAttempt records the launch attempt whose join token a server has. tagNetwork records the ID of the network that gives the
+	// machine its address.
 	tagAttempt = "provisionr-attempt"
 	tagNetwork = "provisionr-network"
 )
 
-// maxLabel is the length of a label's value, and of its key without a prefix (the reference, "Labels"), and of a server's name.
+// maxLabel is the maximum length of a label value, of a label key without its prefix (API reference, "Labels"), and of a server name.
 const maxLabel = 63
 
-// label returns text as a valid label value, which is also a valid key unless it is empty.
-func label(text string) string {
+// sanitizeLabel returns text as a valid label value, which is also a valid key unless it is empty.
+func sanitizeLabel(text string) string {
 	text = strings.Map(func(r rune) rune {
-		if 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '.' {
+		isLetter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
+		isDigit := '0' <= r && r <= '9'
+		if isLetter || isDigit || r == '-' || r == '.' {
 			return r
 		}
 		return '_'
@@ -38,24 +41,24 @@ func label(text string) string {
 	return strings.Trim(text[:min(len(text), maxLabel)], "-_.")
 }
 
-// usersLabels converts the labels of a manifest, and drops those that could be taken for ours.
-func usersLabels(given labels) labels {
+// userLabels converts a manifest's labels to valid Hetzner labels, and drops any that could be mistaken for Provisionr's own.
+func userLabels(given labels) labels {
 	out := labels{}
 	for _, original := range slices.Sorted(maps.Keys(given)) {
 		key := original
 		if ok, _ := hcloud.ValidateResourceLabels(map[string]any{key: ""}); !ok || strings.HasPrefix(key, "hetzner.cloud/") {
-			key = label(key)
+			key = sanitizeLabel(key)
 		}
 		if key != "" && !strings.HasPrefix(key, "provisionr-") {
-			out[key] = label(given[original])
+			out[key] = sanitizeLabel(given[original])
 		}
 	}
 	return out
 }
 
-// labelsOf converts the result of provider.MachineTags or provider.KeptDiskTags.
+// labelsOf converts the result of provider.MachineTags or provider.KeptDiskTags to Hetzner labels, and adds the cluster and region.
 func (p *Provider) labelsOf(tags labels) *labels {
-	out := usersLabels(tags)
+	out := userLabels(tags)
 	for _, key := range []string{provider.TagPool, provider.TagSlot, provider.TagMachine, provider.TagDisk} {
 		if value, ok := tags[key]; ok {
 			out[key] = value
@@ -65,24 +68,30 @@ func (p *Provider) labelsOf(tags labels) *labels {
 	return &out
 }
 
-// named returns a name for people that ends in what makes it unique.
-func named(slot, unique string) string {
-	return strings.TrimLeft(strings.TrimRight(slot[:min(len(slot), max(0, maxLabel-1-len(unique)))], "-")+"-"+unique, "-")
+// resourceName returns "SLOT-UNIQUE", such as "web-1-m-abc". The slot is only there for readability, and is truncated to fit maxLabel.
+func resourceName(slot, unique string) string {
+	room := max(0, maxLabel-1-len(unique))
+	prefix := strings.TrimRight(slot[:min(len(slot), room)], "-")
+	return strings.TrimLeft(prefix+"-"+unique, "-")
 }
 
-// serverName is not the slot's alone, because a machine and its replacement may exist together.
-func serverName(r *provisionrv1.LaunchRequest) string { return named(r.GetSlot(), r.GetMachineId()) }
+// serverName returns the name of a launch's server. It includes the machine ID, because a machine and its replacement share a slot and
+// may exist at the same time.
+func serverName(r *provisionrv1.LaunchRequest) string {
+	return resourceName(r.GetSlot(), r.GetMachineId())
+}
 
-// volumeName is the same for all machines of a slot if the disk is kept.
+// volumeName returns the name of the volume for a data disk. A kept disk outlives its machine, so its name is the same for all machines
+// of the slot.
 func (p *Provider) volumeName(r *provisionrv1.LaunchRequest, number uint32) string {
 	if !slices.Contains(r.GetKeptDisks(), number) {
-		return named(r.GetSlot(), fmt.Sprintf("%s-disk-%d", r.GetMachineId(), number))
+		return resourceName(r.GetSlot(), fmt.Sprintf("%s-disk-%d", r.GetMachineId(), number))
 	}
 	sum := sha256.Sum256([]byte(p.cluster + "/" + p.region + "/" + r.GetSlot()))
-	return named(r.GetSlot(), fmt.Sprintf("%x-disk-%s", sum[:6], provider.DiskName(number, r.GetDiskSet())))
+	return resourceName(r.GetSlot(), fmt.Sprintf("%x-disk-%s", sum[:6], provider.DiskName(number, r.GetDiskSet())))
 }
 
-// firewallName stays within 128 characters, the limit of the reference ("Create a Firewall").
+// firewallName returns the name of a pool's firewall. It fits the API's limit of 128 characters ("Create a Firewall").
 func (p *Provider) firewallName(pool string) string {
 	sum := sha256.Sum256([]byte(p.cluster + "/" + p.region))
 	return fmt.Sprintf("provisionr-%s-%x", pool, sum[:6])

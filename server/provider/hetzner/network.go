@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// networkSize is how many servers and load balancers a network takes (Hetzner Docs, "Networks", limits).
-	networkSize = 100
-	// projectTTL is how long what users create is cached, and catalogueTTL what Hetzner offers.
+	// maxNetworkMembers is the most servers and load balancers that a network can have (Hetzner Docs, "Networks", limits).
+	maxNetworkMembers = 100
+	// Cache lifetimes: projectTTL for resources that users create, such as networks, and catalogueTTL for Hetzner's offerings, such as
+	// server types.
 	projectTTL, catalogueTTL = time.Minute, 5 * time.Minute
 )
 
@@ -30,9 +31,9 @@ type network struct {
 	prefix netip.Prefix
 }
 
-// EnsureNetwork implements provider.Provider. It makes nothing.
+// EnsureNetwork implements provider.Provider. It creates nothing: it finds the existing network, and defaults the CIDR to its range.
 func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
-	found, err := p.network(ctx, n.GetSpec())
+	found, err := p.findNetwork(ctx, n.GetSpec())
 	if err != nil {
 		return nil, err
 	}
@@ -41,9 +42,9 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 	return spec, nil
 }
 
-// network returns the network with the spec's id. Without one, it is the only network in the region whose servers get addresses within
-// the spec's cidr, which keeps a cluster in its network when the project gets another.
-func (p *Provider) network(ctx context.Context, spec *provisionrv1.NetworkSpec) (network, error) {
+// findNetwork returns the network that the spec's id names. Without an id, exactly one network in the region must assign addresses
+// within the spec's cidr. Matching by cidr keeps a cluster in its network when another network is added to the project.
+func (p *Provider) findNetwork(ctx context.Context, spec *provisionrv1.NetworkSpec) (network, error) {
 	if len(spec.GetSubnets()) > 0 {
 		return network{}, invalid("a new server cannot choose its subnet: remove subnets from the Network")
 	}
@@ -58,13 +59,14 @@ func (p *Provider) network(ctx context.Context, spec *provisionrv1.NetworkSpec) 
 		if err != nil {
 			return network{}, invalid("%w", err)
 		}
-		return p.usable(found, spec.GetCidr())
+		return p.validateNetwork(found, spec.GetCidr())
 	}
 	var found network
 	var names []string
 	for _, n := range all {
-		if usable, err := p.usable(n, spec.GetCidr()); err == nil {
-			found, names = usable, append(names, n.Name)
+		if usable, err := p.validateNetwork(n, spec.GetCidr()); err == nil {
+			found = usable
+			names = append(names, n.Name)
 		}
 	}
 	switch len(names) {
@@ -77,8 +79,9 @@ func (p *Provider) network(ctx context.Context, spec *provisionrv1.NetworkSpec) 
 	return network{}, invalid("the project has the networks %s: set the Network's id to one of them", strings.Join(names, ", "))
 }
 
-// usable returns Invalid unless servers in the region get an address from a network, and one within cidr if that is set.
-func (p *Provider) usable(n schema.Network, cidr string) (network, error) {
+// validateNetwork parses n. It returns Invalid if n has no cloud subnet in the region, or if cidr is set and does not contain all those
+// subnets.
+func (p *Provider) validateNetwork(n schema.Network, cidr string) (network, error) {
 	prefix, err := netip.ParsePrefix(n.IPRange)
 	if err != nil {
 		return network{}, unknown("network %s has the range %q", n.Name, n.IPRange)
@@ -89,17 +92,19 @@ func (p *Provider) usable(n schema.Network, cidr string) (network, error) {
 	if len(subnets) == 0 {
 		return network{}, invalid("network %s has no cloud subnet in %s: add one with `hcloud network add-subnet`", n.Name, p.region)
 	}
-	given, _ := netip.ParsePrefix(cidr) // An invalid one contains nothing.
+	given, _ := netip.ParsePrefix(cidr) // An invalid prefix contains nothing.
 	for _, s := range subnets {
-		if own, _ := netip.ParsePrefix(s.IPRange); cidr != "" && (!given.Contains(own.Addr()) || given.Bits() > own.Bits()) {
+		subnet, _ := netip.ParsePrefix(s.IPRange)
+		contained := given.Contains(subnet.Addr()) && given.Bits() <= subnet.Bits()
+		if cidr != "" && !contained {
 			return network{}, invalid("network %s has the subnet %s, which is not within the Network's cidr %s", n.Name, s.IPRange, cidr)
 		}
 	}
 	return network{n, prefix}, nil
 }
 
-// gateway returns the next hop for servers without a public address, or "" if the network leads nowhere. It is the network's first
-// address, whichever server the route leads to (the reference, "Networks").
+// gateway returns the next hop for servers without a public address, or "" if the network has no default route. The next hop is always
+// the network's first address, whichever server the route points to (API reference, "Networks").
 func (n network) gateway() string {
 	if !slices.ContainsFunc(n.Routes, func(r schema.NetworkRoute) bool { return r.Destination == "0.0.0.0/0" }) {
 		return ""
@@ -109,8 +114,9 @@ func (n network) gateway() string {
 
 func (n network) members() int { return len(n.Servers) + len(n.LoadBalancers) }
 
-// routeOut says how the machines of a wish reach their packages, or that they do not.
-func (n network) routeOut(w *provisionrv1.Wish) (how string, ok bool) {
+// outboundRoute reports whether machines with the requirements w can reach package repositories. how describes the route, or why there
+// is none.
+func (n network) outboundRoute(w *provisionrv1.Wish) (how string, ok bool) {
 	spec := w.GetNetwork().GetSpec()
 	switch {
 	case w.GetPlacement().GetPublicAddress():

@@ -18,59 +18,60 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// The keys of Choice.extra.
-const extraKey, extraGroup, extraGateway = "sshKey", "placementGroup", "gateway"
+// The keys of Choice.extra, in which Resolve passes Hetzner-specific values to Launch.
+const extraSSHKey, extraGroup, extraGateway = "sshKey", "placementGroup", "gateway"
 
 const (
-	// maxFirewalls is per server (Hetzner Docs, "Firewalls", limits), and groupSize per placement group ("Placement Groups", limits).
-	maxFirewalls, groupSize = 5, 10
-	// soldOut is added to the price of a type that is available nowhere, which puts it behind all others.
-	soldOut = 1e6
+	// The most firewalls per server (Hetzner Docs, "Firewalls", limits), and servers per placement group ("Placement Groups", limits).
+	maxFirewalls, maxGroupSize = 5, 10
+	// soldOutPenalty is added to a type's price where it is sold out, so that a type that is sold out everywhere sorts last.
+	soldOutPenalty = 1e6
 )
 
 // architectures maps GOARCH values to Hetzner's names.
 var architectures = map[string]string{"amd64": "x86", "arm64": "arm"}
 
-// imageNames maps distributions to the names of Hetzner's images, which a dash and the release follow.
+// imageNames maps distributions to the prefixes of Hetzner's image names. For example, AlmaLinux 9 is "alma-9".
 var imageNames = map[string]string{"debian": "debian", "ubuntu": "ubuntu", "fedora": "fedora", "rocky": "rocky", "almalinux": "alma"}
 
-// Resolve implements provider.Provider. The API does not tell a project's limits, so only a launch finds them.
+// Resolve implements provider.Provider. It turns a pool's requirements (a wish) into an offer: the combinations of server type,
+// location and image that meet them. It cannot check quotas, because the API reveals a project's limits only by rejecting a launch.
 func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
-	if err := supported(w); err != nil {
+	if err := checkSupported(w); err != nil {
 		return nil, err
 	}
 	zones, err := p.locations(ctx, w.GetPlacement().GetZones())
 	if err != nil {
 		return nil, err
 	}
-	n, err := p.network(ctx, w.GetNetwork().GetSpec())
+	n, err := p.findNetwork(ctx, w.GetNetwork().GetSpec())
 	if err != nil {
 		return nil, err
 	}
-	image, err := p.image(ctx, w)
+	image, err := p.resolveImage(ctx, w)
 	if err != nil {
 		return nil, err
 	}
 	offer := &provisionrv1.Offer{}
 	common := &provisionrv1.Choice{Image: idText(image.ID), ImageName: imageName(image), Network: idText(n.ID), Extra: map[string]string{}}
-	if err := p.place(ctx, w, n, common, offer); err != nil {
+	if err := p.resolvePlacement(ctx, w, n, common, offer); err != nil {
 		return nil, err
 	}
 	if err := p.offerTypes(ctx, w, image, zones, common, offer); err != nil {
 		return nil, err
 	}
-	if how, ok := n.routeOut(w); !ok {
+	if how, ok := n.outboundRoute(w); !ok {
 		offer.Warnings = append(offer.Warnings, how+": "+routeRemedy)
 	}
-	if n.members()+int(w.GetCount()) > networkSize {
+	if n.members()+int(w.GetCount()) > maxNetworkMembers {
 		offer.Warnings = append(offer.Warnings, fmt.Sprintf("network %s has %d members and takes %d: more machines need another network",
-			n.Name, n.members(), networkSize))
+			n.Name, n.members(), maxNetworkMembers))
 	}
 	return offer, nil
 }
 
-// supported rejects what Hetzner does not have.
-func supported(w *provisionrv1.Wish) error {
+// checkSupported returns Invalid if w requires a feature that Hetzner lacks.
+func checkSupported(w *provisionrv1.Wish) error {
 	h := w.GetHardware()
 	switch {
 	case w.GetSpot() != nil:
@@ -96,20 +97,22 @@ func (p *Provider) locations(ctx context.Context, wanted []string) ([]string, er
 	if err != nil {
 		return nil, err
 	}
-	var here, regions []string
+	var inRegion, regions []string
 	for _, l := range all {
-		if regions = append(regions, l.NetworkZone); l.NetworkZone == p.region {
-			here = append(here, l.Name)
+		regions = append(regions, l.NetworkZone)
+		if l.NetworkZone == p.region {
+			inRegion = append(inRegion, l.Name)
 		}
 	}
-	if len(here) == 0 {
+	if len(inRegion) == 0 {
 		return nil, invalid("there is no network zone %q%s", p.region, provider.Suggest(p.region, regions))
 	}
-	return driver.Zones(wanted, here)
+	return driver.Zones(wanted, inRegion)
 }
 
-// image returns the system image or snapshot with the wish's ID, or the newest with its name.
-func (p *Provider) image(ctx context.Context, w *provisionrv1.Wish) (found schema.Image, err error) {
+// resolveImage returns the system image or snapshot with the ID in w, or the newest that matches the name in w. If w has neither, it
+// returns Hetzner's image of the operating system.
+func (p *Provider) resolveImage(ctx context.Context, w *provisionrv1.Wish) (found schema.Image, err error) {
 	architecture := provider.Architecture(w.GetHardware())
 	all, err := provider.Cached(ctx, &p.cache, "images/"+architecture, projectTTL, func() ([]schema.Image, error) {
 		return list(ctx, p, "images", url.Values{
@@ -129,7 +132,7 @@ func (p *Provider) image(ctx context.Context, w *provisionrv1.Wish) (found schem
 		name = prefix + "-" + w.GetOs().GetRelease()
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(i schema.Image) bool {
-		return expired(i.DeprecatableResource) || official && i.Type != "system"
+		return expired(i.DeprecatableResource) || (official && i.Type != "system")
 	})
 	var names []string
 	for _, i := range all {
@@ -159,63 +162,64 @@ func expired(r schema.DeprecatableResource) bool {
 	return r.Deprecation != nil && time.Now().After(r.Deprecation.UnavailableAfter)
 }
 
-// item is an SSH key, a placement group or a firewall.
-type item struct {
+// namedResource is an SSH key, a placement group or a firewall.
+type namedResource struct {
 	ID      int64   `json:"id"`
 	Name    string  `json:"name"`
 	Labels  labels  `json:"labels"`
 	Servers []int64 `json:"servers"`
 }
 
-// items returns a collection. The cached one is outdated by another version.
-func (p *Provider) items(ctx context.Context, collection string, version uint64) ([]item, error) {
-	return provider.Cached(ctx, &p.cache, fmt.Sprint(collection, "/", version), projectTTL, func() ([]item, error) {
-		return list(ctx, p, collection, nil, func(i item) int64 { return i.ID })
+// listCached returns a collection through the cache. version is part of the cache key, so a new version forces a reload.
+func (p *Provider) listCached(ctx context.Context, collection string, version uint64) ([]namedResource, error) {
+	return provider.Cached(ctx, &p.cache, fmt.Sprint(collection, "/", version), projectTTL, func() ([]namedResource, error) {
+		return list(ctx, p, collection, nil, func(i namedResource) int64 { return i.ID })
 	})
 }
 
-func find(what, name string, all []item) (item, error) {
-	found, err := provider.Find(what, name, all, func(i item) []string { return []string{i.Name, idText(i.ID)} })
+func findByNameOrID(what, name string, all []namedResource) (namedResource, error) {
+	found, err := provider.Find(what, name, all, func(i namedResource) []string { return []string{i.Name, idText(i.ID)} })
 	if err != nil {
 		return found, invalid("%w", err)
 	}
 	return found, nil
 }
 
-// place adds what the wish's placement names to a choice.
-func (p *Provider) place(ctx context.Context, w *provisionrv1.Wish, n network, c *provisionrv1.Choice, offer *provisionrv1.Offer) error {
+// resolvePlacement looks up the SSH key, placement group, firewalls and gateway for w and stores them in c. It adds notes and warnings
+// to offer.
+func (p *Provider) resolvePlacement(ctx context.Context, w *provisionrv1.Wish, n network, c *provisionrv1.Choice, offer *provisionrv1.Offer) error {
 	placement := w.GetPlacement()
 	for _, named := range []struct{ what, collection, name, extra string }{
-		{"SSH key", "ssh_keys", placement.GetKeyPair(), extraKey},
+		{"SSH key", "ssh_keys", placement.GetKeyPair(), extraSSHKey},
 		{"placement group", "placement_groups", placement.GetGroup(), extraGroup},
 	} {
 		if named.name == "" {
 			continue
 		}
-		all, err := p.items(ctx, named.collection, 0)
+		all, err := p.listCached(ctx, named.collection, 0)
 		if err != nil {
 			return err
 		}
-		found, err := find(named.what, named.name, all)
+		found, err := findByNameOrID(named.what, named.name, all)
 		if err != nil {
 			return err
 		}
 		c.Extra[named.extra] = idText(found.ID)
-		if named.extra == extraGroup && len(found.Servers)+int(w.GetCount()) > groupSize {
+		if named.extra == extraGroup && len(found.Servers)+int(w.GetCount()) > maxGroupSize {
 			offer.Warnings = append(offer.Warnings,
-				fmt.Sprintf("placement group %s has %d servers and takes %d", found.Name, len(found.Servers), groupSize))
+				fmt.Sprintf("placement group %s has %d servers and takes %d", found.Name, len(found.Servers), maxGroupSize))
 		}
 	}
 	if placement.GetKeyPair() == "" {
 		offer.Notes = append(offer.Notes,
 			"without placement.keyPair, Hetzner mails a root password for each machine, which its first boot removes")
 	}
-	switch more := placement.GetFirewallGroups(); {
-	case len(more) >= maxFirewalls:
+	switch extraFirewalls := placement.GetFirewallGroups(); {
+	case len(extraFirewalls) >= maxFirewalls:
 		return invalid("a server takes %d firewalls, including its pool's: shorten placement.firewallGroups", maxFirewalls)
 	case placement.GetPublicAddress():
-		return p.addFirewalls(ctx, w.GetPool(), more, c)
-	case len(more) > 0:
+		return p.addFirewalls(ctx, w.GetPool(), extraFirewalls, c)
+	case len(extraFirewalls) > 0:
 		return invalid("firewalls filter only public addresses: set placement.publicAddress, or remove placement.firewallGroups")
 	case n.gateway() != "":
 		c.Extra[extraGateway] = n.gateway()
@@ -223,17 +227,18 @@ func (p *Provider) place(ctx context.Context, w *provisionrv1.Wish, n network, c
 	return nil
 }
 
-// addFirewalls adds the pool's firewall, which does not exist before the pool is applied, and the named ones.
-func (p *Provider) addFirewalls(ctx context.Context, pool string, more []string, c *provisionrv1.Choice) error {
-	all, err := p.items(ctx, "firewalls", p.firewallEdits.Load())
+// addFirewalls adds to c the IDs of the pool's own firewall and of extraFirewalls. The pool's firewall may be missing, because it is
+// created only when the pool is applied.
+func (p *Provider) addFirewalls(ctx context.Context, pool string, extraFirewalls []string, c *provisionrv1.Choice) error {
+	all, err := p.listCached(ctx, "firewalls", p.firewallEdits.Load())
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(all, func(f item) bool { return p.owns(f.Labels) && f.Labels[provider.TagPool] == pool }); i >= 0 {
+	if i := slices.IndexFunc(all, func(f namedResource) bool { return p.owns(f.Labels) && f.Labels[provider.TagPool] == pool }); i >= 0 {
 		c.Groups = append(c.Groups, idText(all[i].ID))
 	}
-	for _, name := range more {
-		found, err := find("firewall", name, all)
+	for _, name := range extraFirewalls {
+		found, err := findByNameOrID("firewall", name, all)
 		if err != nil {
 			return err
 		}
@@ -248,8 +253,8 @@ func (p *Provider) owns(l labels) bool {
 	return l[provider.TagCluster] == p.cluster && l[tagRegion] == p.region
 }
 
-// offerTypes adds a choice for each suitable type in each location that has it. Those that are sold out come last and not never, because
-// that changes by the minute, and a kept disk may allow no other location.
+// offerTypes adds a choice for each suitable type in each location that has it. Sold-out choices are put last instead of being omitted,
+// because availability changes by the minute, and a kept disk may tie a machine to one location.
 func (p *Provider) offerTypes(
 	ctx context.Context, w *provisionrv1.Wish, image schema.Image, zones []string, common *provisionrv1.Choice, offer *provisionrv1.Offer,
 ) error {
@@ -262,9 +267,10 @@ func (p *Provider) offerTypes(
 	}
 	var catalogue []driver.Type
 	sites := map[string][]schema.ServerTypeLocation{}
+	minRootGiB := max(int(h.GetDiskGib()), int(math.Ceil(float64(image.DiskSize))))
 	for _, t := range all {
 		sites[t.Name] = sitesOf(t, zones)
-		catalogue = append(catalogue, machineType(t, sites[t.Name], max(int(h.GetDiskGib()), int(math.Ceil(float64(image.DiskSize))))))
+		catalogue = append(catalogue, machineType(t, sites[t.Name], minRootGiB))
 	}
 	picked, err := driver.PickTypes(catalogue, h)
 	if err != nil {
@@ -273,26 +279,26 @@ func (p *Provider) offerTypes(
 	if w.GetBakes() {
 		picked = driver.SmallestDisks(picked)
 	}
-	var later []*provisionrv1.Choice
+	var soldOutChoices []*provisionrv1.Choice
 	for _, c := range driver.Choices(w, picked, common) {
 		if slices.ContainsFunc(sites[c.GetType()], func(l schema.ServerTypeLocation) bool { return l.Name == c.GetZone() && l.Available }) {
 			offer.Choices = append(offer.Choices, c)
 		} else {
-			later = append(later, c)
+			soldOutChoices = append(soldOutChoices, c)
 		}
 	}
 	if len(offer.Choices) == 0 {
 		offer.Warnings = append(offer.Warnings, "all suitable server types are sold out for now: allow more hardware.types or placement.zones")
 	}
-	offer.Choices = append(offer.Choices, later...)
-	if first := picked[0]; len(h.GetTypes()) == 0 && first.Cost < soldOut {
+	offer.Choices = append(offer.Choices, soldOutChoices...)
+	if first := picked[0]; len(h.GetTypes()) == 0 && first.Cost < soldOutPenalty {
 		offer.Notes = append(offer.Notes,
 			fmt.Sprintf("%s is the cheapest suitable type in stock, from %.4f an hour before tax", first.Name, first.Cost))
 	}
 	return nil
 }
 
-// sitesOf returns those of the zones in which a type can be ordered, in their order.
+// sitesOf returns the locations among zones in which a type can still be ordered, in the order of zones.
 func sitesOf(t schema.ServerType, zones []string) (sites []schema.ServerTypeLocation) {
 	for _, zone := range zones {
 		i := slices.IndexFunc(t.Locations, func(l schema.ServerTypeLocation) bool { return l.Name == zone })
@@ -303,10 +309,11 @@ func sitesOf(t schema.ServerType, zones []string) (sites []schema.ServerTypeLoca
 	return sites
 }
 
-// machineType describes a type for machines in some sites that need a root disk of a size.
-func machineType(t schema.ServerType, sites []schema.ServerTypeLocation, disk int) driver.Type {
+// machineType converts a server type for driver.PickTypes. Its cost is the lowest hourly price in sites. It is marked unfit if sites is
+// empty or its root disk is smaller than minRootGiB.
+func machineType(t schema.ServerType, sites []schema.ServerTypeLocation, minRootGiB int) driver.Type {
 	m := driver.Type{RootGiB: t.Disk, MachineType: provider.MachineType{
-		Name: t.Name, CPUs: uint32(t.Cores), MemoryMiB: uint32(t.Memory * 1024), Architecture: t.Architecture, Cost: 2 * soldOut,
+		Name: t.Name, CPUs: uint32(t.Cores), MemoryMiB: uint32(t.Memory * 1024), Architecture: t.Architecture, Cost: 2 * soldOutPenalty,
 		Special: !slices.ContainsFunc(sites, func(l schema.ServerTypeLocation) bool { return l.Deprecation == nil }),
 	}}
 	for _, site := range sites {
@@ -324,15 +331,15 @@ func machineType(t schema.ServerType, sites []schema.ServerTypeLocation, disk in
 			continue
 		}
 		if !sites[i].Available {
-			hourly += soldOut
+			hourly += soldOutPenalty
 		}
 		m.Cost = min(m.Cost, hourly)
 	}
 	switch {
 	case len(sites) == 0:
 		m.Unfit = "none of the pool's locations has it"
-	case t.Disk < disk:
-		m.Unfit = fmt.Sprintf("its root disk has %d GB, and the pool or its image needs %d", t.Disk, disk)
+	case t.Disk < minRootGiB:
+		m.Unfit = fmt.Sprintf("its root disk has %d GB, and the pool or its image needs %d", t.Disk, minRootGiB)
 	}
 	return m
 }

@@ -15,20 +15,26 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// The limits of a firewall (the reference, "Set Rules"). Each source of each rule is an effective rule.
+// The limits of a firewall (API reference, "Set Rules"): rules, sources per rule, and effective rules. Each source of each rule is one
+// effective rule.
 const maxRules, maxSources, maxEffective = 50, 100, 500
 
-// protocols maps those of [provider.FirewallRule] to the only ones that Hetzner has. Its icmp is that of the source's IP version.
+// protocols maps the protocols of [provider.FirewallRule] to Hetzner's, which supports no others. Hetzner's "icmp" means ICMPv6 if the
+// source is an IPv6 range.
 var protocols = map[string]string{"tcp": "tcp", "udp": "udp", "icmp": "icmp", "icmp6": "icmp", "47": "gre", "50": "esp"}
 
-// ruleSet holds rules in one spelling: with a range as the source, one of the protocols, and no ports for all.
+// ruleSet is a set of normalized rules: the source is a masked address range, ICMP matches the source's IP version, and "all ports" is
+// written as ports 0 to 0.
 type ruleSet map[provider.FirewallRule]bool
 
 func (s ruleSet) add(r provider.FirewallRule) {
 	if r.First <= 1 && r.Last == math.MaxUint16 {
 		r.First, r.Last = 0, 0
 	}
-	r.First, r.From = max(r.First, min(r.Last, 1)), r.From.Masked()
+	if r.First == 0 && r.Last > 0 {
+		r.First = 1
+	}
+	r.From = r.From.Masked()
 	if protocols[r.Protocol] == "icmp" {
 		r.Protocol = icmpOf(r.From)
 	}
@@ -42,24 +48,25 @@ func icmpOf(source netip.Prefix) string {
 	return "icmp"
 }
 
-// everything returns the rules that come closest to allowing a source every protocol.
-func everything(source netip.Prefix) (rules []provider.FirewallRule) {
+// allProtocols returns the rules that come closest to allowing a source every protocol.
+func allProtocols(source netip.Prefix) (rules []provider.FirewallRule) {
 	for _, protocol := range []string{"tcp", "udp", icmpOf(source), "47", "50"} {
 		rules = append(rules, provider.FirewallRule{Protocol: protocol, From: source})
 	}
 	return rules
 }
 
-// expressible returns the rules that a firewall needs and can have, and notes on those that it cannot. Machines reach each other through
-// the private interface, which is not filtered. Rules for their addresses would only cost a call for each launch.
-func expressible(rules []provider.FirewallRule) (set ruleSet, notes []string) {
+// supportedRules returns the rules that a Hetzner firewall needs and can express, and notes for the user about rules that it cannot
+// express. It omits rules whose source is a pool or a single private address, because machines reach each other through the private
+// interface, which is not filtered. Such rules would only add an API call to each launch.
+func supportedRules(rules []provider.FirewallRule) (set ruleSet, notes []string) {
 	set = ruleSet{}
 	for _, r := range rules {
 		private := r.From.Addr().IsPrivate()
 		switch {
 		case r.Pool != "", private && r.From.IsSingleIP():
 		case r.Protocol == "all":
-			for _, part := range everything(r.From) {
+			for _, part := range allProtocols(r.From) {
 				set.add(part)
 			}
 		case protocols[r.Protocol] != "":
@@ -71,8 +78,9 @@ func expressible(rules []provider.FirewallRule) (set ruleSet, notes []string) {
 	return set, notes
 }
 
-// pack returns as few of Hetzner's rules as hold the set. The result is not nil: it takes an empty array to remove all rules.
-func pack(set ruleSet) ([]schema.FirewallRuleRequest, error) {
+// packRules converts the set to as few Hetzner rules as possible, by grouping sources with the same protocol and ports. The result is
+// never nil on success, because the API needs an empty array to remove all rules.
+func packRules(set ruleSet) ([]schema.FirewallRuleRequest, error) {
 	type traffic struct{ protocol, ports string }
 	sources := map[traffic][]string{}
 	for r := range set {
@@ -94,8 +102,8 @@ func pack(set ruleSet) ([]schema.FirewallRuleRequest, error) {
 	}
 	for _, t := range slices.SortedFunc(maps.Keys(sources), order) {
 		slices.Sort(sources[t])
-		for some := range slices.Chunk(sources[t], maxSources) {
-			rule := schema.FirewallRuleRequest{Direction: "in", Protocol: t.protocol, SourceIPs: some}
+		for chunk := range slices.Chunk(sources[t], maxSources) {
+			rule := schema.FirewallRuleRequest{Direction: "in", Protocol: t.protocol, SourceIPs: chunk}
 			if t.ports != "" {
 				rule.Port = &t.ports
 			}
@@ -109,8 +117,9 @@ func pack(set ruleSet) ([]schema.FirewallRuleRequest, error) {
 	return rules, nil
 }
 
-// describe returns a firewall's rules as [texts] does, and in Hetzner's terms those that are no [provider.FirewallRule].
-func describe(rules []schema.FirewallRule) []string {
+// formatAPIRules formats a firewall's rules as [formatRules] does. A rule that [provider.FirewallRule] cannot express, such as an
+// outbound rule, is formatted in Hetzner's terms.
+func formatAPIRules(rules []schema.FirewallRule) []string {
 	set := ruleSet{}
 	var others []string
 	for _, rule := range rules {
@@ -124,7 +133,7 @@ func describe(rules []schema.FirewallRule) []string {
 			}
 		}
 	}
-	return append(texts(set), others...)
+	return append(formatRules(set), others...)
 }
 
 func parsePorts(text string) (first, last uint16, ok bool) {
@@ -137,10 +146,11 @@ func parsePorts(text string) (first, last uint16, ok bool) {
 	return uint16(a), uint16(b), errFirst == nil && errLast == nil
 }
 
-// texts returns the rules as a plan writes them, sorted. The parts of [everything] are one rule again, as in the manifest.
-func texts(set ruleSet) (all []string) {
+// formatRules returns the rules as sorted lines for a plan. If the set contains every rule of [allProtocols] for a source, they become
+// the single rule "all", as in the manifest.
+func formatRules(set ruleSet) (all []string) {
 	for r := range set {
-		parts := everything(r.From)
+		parts := allProtocols(r.From)
 		if slices.Contains(parts, r) && !slices.ContainsFunc(parts, func(part provider.FirewallRule) bool { return !set[part] }) {
 			r.Protocol = "all"
 		}

@@ -11,14 +11,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// TestPackets counts as admitted what comes from a machine through the private interface.
+// TestPackets checks that the rules stored at Hetzner admit the packets that the wanted rules do.
 func TestPackets(t *testing.T) {
-	inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
+	inCloud(t, func(t *testing.T, c *fakeCloud, p *Provider) {
 		providertest.Packets(t, "web", func(wanted []provider.FirewallRule) []provider.FirewallRule {
 			f := provider.Firewall{Pool: "web", Rules: wanted}
 			must(0, p.EnsureFirewall(t.Context(), f))(t)
 			if plan := must(p.PlanFirewall(t.Context(), f))(t); plan.Differs() {
-				t.Errorf("there is still to do %q", plan.Lines())
+				t.Errorf("plan after EnsureFirewall = %q, want no changes", plan.Lines())
 			}
 			rules, _ := c.rules(t, cluster, "web")
 			for i, r := range rules {
@@ -26,6 +26,8 @@ func TestPackets(t *testing.T) {
 					rules[i].Protocol = "icmp6"
 				}
 			}
+			// Other machines connect through the private interface, which Hetzner does not filter, so their rules are in effect without
+			// being stored.
 			return append(rules, slices.DeleteFunc(wanted, func(r provider.FirewallRule) bool {
 				return r.Pool == "" && !(r.From.IsSingleIP() && r.From.Addr().IsPrivate())
 			})...)
@@ -33,14 +35,15 @@ func TestPackets(t *testing.T) {
 	})
 }
 
-func TestPlanSpeaksOfTheManifestsRules(t *testing.T) {
-	inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
+// Hetzner stores "allow all" as five rules, which a plan must show as one. The unsupported protocol 112 yields a note.
+func TestPlanFormatsRulesAsInTheManifest(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *fakeCloud, p *Provider) {
 		allow := func(protocol string) provider.Firewall {
 			office := provider.FirewallRule{Protocol: protocol, From: netip.MustParsePrefix("192.0.2.0/24")}
 			return provider.Firewall{Pool: "web", Rules: []provider.FirewallRule{office}}
 		}
 		must(0, p.EnsureFirewall(t.Context(), allow("all")))(t)
-		c.firewall(cluster, "web", func(f *schema.Firewall) {
+		c.withFirewall(cluster, "web", func(f *schema.Firewall) {
 			f.Rules = append(f.Rules, schema.FirewallRule{Direction: "out", Protocol: "icmp", DestinationIPs: []string{"0.0.0.0/0"}})
 		})
 		plan := must(p.PlanFirewall(t.Context(), allow("112")))(t)
@@ -55,8 +58,13 @@ func TestLimitsOfAFirewall(t *testing.T) {
 	for _, c := range []struct {
 		ports, sources int
 		want           provider.ErrorKind
-	}{{50, 10, ""}, {2, 250, ""}, {51, 1, provider.Invalid}, {3, 167, provider.Invalid}} {
-		inCloud(t, func(t *testing.T, _ *cloud, p *Provider) {
+	}{
+		{ports: 50, sources: 10},                         // exactly 50 rules and 500 sources
+		{ports: 2, sources: 250},                         // must be split into rules of at most 100 sources
+		{ports: 51, sources: 1, want: provider.Invalid},  // 51 rules
+		{ports: 3, sources: 167, want: provider.Invalid}, // 501 sources
+	} {
+		inCloud(t, func(t *testing.T, _ *fakeCloud, p *Provider) {
 			f := provider.Firewall{Pool: "web"}
 			for i := range c.ports * c.sources {
 				port, from := uint16(1+i/c.sources), netip.AddrFrom4([4]byte{192, 0, 2, byte(i % c.sources)})
@@ -69,12 +77,12 @@ func TestLimitsOfAFirewall(t *testing.T) {
 	}
 }
 
-// FuzzDescribe: a rule that somebody has added always shows, so that it is removed.
+// FuzzDescribe checks that formatAPIRules never drops a rule, so that any manually added rule is noticed and removed.
 func FuzzDescribe(f *testing.F) {
 	f.Add("in", "tcp", "80-90", "0.0.0.0/0")
 	f.Add("in", "udp", "x", "::/0")
 	f.Fuzz(func(t *testing.T, direction, protocol, ports, source string) {
-		got := describe([]schema.FirewallRule{{Direction: direction, Protocol: protocol, Port: &ports, SourceIPs: []string{source}}})
+		got := formatAPIRules([]schema.FirewallRule{{Direction: direction, Protocol: protocol, Port: &ports, SourceIPs: []string{source}}})
 		if len(got) != 1 {
 			t.Errorf("got %q, want one rule", got)
 		}

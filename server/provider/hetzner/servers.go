@@ -16,8 +16,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// linger is the least age at which a server is deleted. Servers are billed by the started hour, so it costs nothing.
-const linger = time.Minute
+// minServerAge is how old a server must be before it is deleted. While the server exists its name is taken, so a delayed duplicate of
+// its create request is rejected. The wait is free, because servers are billed per started hour.
+const minServerAge = time.Minute
 
 // List implements provider.Provider.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
@@ -27,19 +28,19 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 		if err != nil {
 			return nil, err
 		}
-		left, err := p.sweep(ctx)
+		leftovers, err := p.leftoverVolumes(ctx)
 		if err != nil {
 			return nil, err
 		}
 		for _, s := range servers {
 			all = append(all, instanceOf(s))
 		}
-		return driver.WithLeftovers(all, left), nil
+		return driver.WithLeftovers(all, leftovers), nil
 	})
 }
 
 func (p *Provider) servers(ctx context.Context, with labels) ([]schema.Server, error) {
-	return owned(ctx, p, "servers", with, func(s schema.Server) (int64, labels) { return s.ID, s.Labels })
+	return listOwned(ctx, p, "servers", with, func(s schema.Server) (int64, labels) { return s.ID, s.Labels })
 }
 
 // serversOf returns a machine's server, and the copies that somebody may have made of it.
@@ -48,7 +49,7 @@ func (p *Provider) serversOf(ctx context.Context, machineID string) ([]schema.Se
 }
 
 func instanceOf(s schema.Server) provider.Instance {
-	// A stopped machine may be replaced, so the status unknown, and any new one, must not count as that.
+	// The status "unknown" and unrecognized statuses map to Running, because reporting a machine as stopped could get it replaced.
 	i := provider.Instance{MachineID: s.Labels[provider.TagMachine], ProviderID: idText(s.ID), State: provider.Running}
 	switch hcloud.ServerStatus(s.Status) {
 	case hcloud.ServerStatusInitializing, hcloud.ServerStatusStarting, hcloud.ServerStatusRebuilding:
@@ -59,7 +60,7 @@ func instanceOf(s schema.Server) provider.Instance {
 	i.Public, _ = netip.ParseAddr(s.PublicNet.IPv4.IP)
 	for _, private := range s.PrivateNet {
 		if idText(private.Network) == s.Labels[tagNetwork] {
-			i.Address, _ = netip.ParseAddr(private.IP) // The zero address is unknown.
+			i.Address, _ = netip.ParseAddr(private.IP) // The zero Addr means unknown.
 		}
 	}
 	return i
@@ -76,22 +77,22 @@ func (p serverAPI) FindInstances(ctx context.Context, machineID, _ string) (all 
 	return all, err
 }
 
-// DeleteInstance waits until the server's volumes are detached.
+// DeleteInstance deletes a server. If the server has volumes, it waits for the deletion to finish, so that they are detached.
 func (p serverAPI) DeleteInstance(ctx context.Context, s schema.Server, _ bool) error {
 	if err := p.shutDown(ctx, s); err != nil {
 		return err
 	}
-	if err := provider.Sleep(ctx, min(linger, time.Until(s.Created.Add(linger)))); err != nil {
+	if err := provider.Sleep(ctx, min(minServerAge, time.Until(s.Created.Add(minServerAge)))); err != nil {
 		return unknown("waiting to delete server %s: %w", s.Name, err)
 	}
-	deletion, err := p.start(ctx, http.MethodDelete, pathOf("servers", s.ID), nil)
+	deletion, err := p.startActions(ctx, http.MethodDelete, pathOf("servers", s.ID), nil)
 	if err != nil || len(s.Volumes) == 0 {
-		return unlessAbsent(err)
+		return ignoreNotFound(err)
 	}
-	return provider.Uncertain(p.await(ctx, deletion))
+	return provider.Uncertain(p.awaitActions(ctx, deletion))
 }
 
-// shutDown lets a server finish writing if any of its volumes outlives it.
+// shutDown shuts a server down gracefully if any of its volumes will outlive it, so that pending writes reach the volume.
 func (p serverAPI) shutDown(ctx context.Context, s schema.Server) error {
 	if len(s.Volumes) == 0 || s.Status == string(hcloud.ServerStatusOff) {
 		return nil
@@ -106,35 +107,35 @@ func (p serverAPI) shutDown(ctx context.Context, s schema.Server) error {
 	}
 	return driver.Guest{
 		Machine: machine, Poll: pollEvery, Log: p.config.Logger,
-		// The action tells only that the button was pressed (the reference, "Shutdown a Server").
+		// Do not wait for the action: it only confirms that the shutdown signal was sent (API reference, "Shutdown a Server").
 		Ask: func() error {
 			_, err := p.call(ctx, http.MethodPost, pathOf("servers", s.ID)+"/actions/shutdown", nil, nil)
 			return err
 		},
 		Off: func() (bool, error) {
-			var now schema.ServerGetResponse
-			_, err := p.call(ctx, http.MethodGet, pathOf("servers", s.ID), nil, &now)
-			return now.Server.Status == string(hcloud.ServerStatusOff) || provider.KindOf(err) == provider.NotFound, unlessAbsent(err)
+			var current schema.ServerGetResponse
+			_, err := p.call(ctx, http.MethodGet, pathOf("servers", s.ID), nil, &current)
+			return current.Server.Status == string(hcloud.ServerStatusOff) || provider.KindOf(err) == provider.NotFound, ignoreNotFound(err)
 		},
 	}.ShutDown(ctx)
 }
 
-// RestartInstance cuts the power.
+// RestartInstance resets the server without a graceful shutdown.
 func (p serverAPI) RestartInstance(ctx context.Context, s schema.Server) error {
-	return p.act(ctx, pathOf("servers", s.ID)+"/actions/reset", nil)
+	return p.postAndWait(ctx, pathOf("servers", s.ID)+"/actions/reset", nil)
 }
 
 func (p serverAPI) StartInstance(ctx context.Context, s schema.Server) error {
 	switch hcloud.ServerStatus(s.Status) {
 	case hcloud.ServerStatusOff:
-		return p.act(ctx, pathOf("servers", s.ID)+"/actions/poweron", nil)
+		return p.postAndWait(ctx, pathOf("servers", s.ID)+"/actions/poweron", nil)
 	case hcloud.ServerStatusStopping:
 		return unknown("cannot start server %s yet: it is still stopping", s.Name)
 	}
 	return nil
 }
 
-// ReadConsole says where to look, because Hetzner keeps no text of a console.
+// ReadConsole returns directions to the graphical console, because Hetzner has no console log.
 func (serverAPI) ReadConsole(_ context.Context, s schema.Server) (string, error) {
 	return fmt.Sprintf("Hetzner has only a graphical console: open that of server %s, which is %s, in the Hetzner Console\n",
 		s.Name, s.Status), nil

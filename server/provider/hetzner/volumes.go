@@ -17,20 +17,21 @@ import (
 )
 
 const (
-	// The sizes of a volume (the reference, "Create a Volume"), and how many a server takes (Hetzner Docs, "Volumes", limits).
+	// The size range of a volume (API reference, "Create a Volume"), and the most volumes per server (Hetzner Docs, "Volumes", limits).
 	smallestVolume, largestVolume = 10, 10240
 	maxVolumes                    = 16
-	// sweepEvery is how often a page of volumes is searched for leftovers.
+	// sweepEvery is the interval between searches for leftover volumes. It is multiplied by the number of pages of volumes.
 	sweepEvery = 5 * time.Minute
 )
 
 type keptVolume = driver.Disk[schema.Volume]
 
-// volumeAPI implements driver.DiskAPI.
+// volumeAPI implements driver.DiskAPI. It manages kept volumes, which belong to a slot (a stable identity in a pool, such as web-1) and
+// outlive the slot's machines.
 type volumeAPI struct{ *Provider }
 
 func (p *Provider) volumes(ctx context.Context, with labels) ([]schema.Volume, error) {
-	return owned(ctx, p, "volumes", with, func(v schema.Volume) (int64, labels) { return v.ID, v.Labels })
+	return listOwned(ctx, p, "volumes", with, func(v schema.Volume) (int64, labels) { return v.ID, v.Labels })
 }
 
 func (p *Provider) diskOf(v schema.Volume) keptVolume {
@@ -38,15 +39,16 @@ func (p *Provider) diskOf(v schema.Volume) keptVolume {
 	d.Kept = p.owns(v.Labels) && v.Labels[provider.TagDisk] != "" && v.Labels[provider.TagMachine] == ""
 	d.Number, d.Set = provider.ParseDiskName(v.Labels[provider.TagDisk])
 	if v.Server != nil {
-		d.Holder = holder(*v.Server)
+		d.Holder = holderName(*v.Server)
 	}
 	return d
 }
 
-func holder(server int64) string { return "server " + idText(server) }
+// holderName returns the value of driver.Disk.Holder for a volume that is attached to the server.
+func holderName(server int64) string { return "server " + idText(server) }
 
-// kept returns the kept volumes of a slot, or of all for "", without their machines.
-func (p *Provider) kept(ctx context.Context, slot string) (all []keptVolume, err error) {
+// keptVolumes returns the kept volumes of a slot, or of all slots if slot is "". It does not fill in their Machine field.
+func (p *Provider) keptVolumes(ctx context.Context, slot string) (all []keptVolume, err error) {
 	volumes, err := p.volumes(ctx, labels{provider.TagSlot: slot, provider.TagDisk: ""})
 	for _, v := range volumes {
 		all = append(all, p.diskOf(v))
@@ -54,17 +56,17 @@ func (p *Provider) kept(ctx context.Context, slot string) (all []keptVolume, err
 	return all, err
 }
 
-// keptFor is kept for a launch.
-func (p *Provider) keptFor(ctx context.Context, r *provisionrv1.LaunchRequest) ([]keptVolume, error) {
+// keptVolumesFor returns the kept volumes of a launch's slot. It makes no API call if the launch has no kept disks.
+func (p *Provider) keptVolumesFor(ctx context.Context, r *provisionrv1.LaunchRequest) ([]keptVolume, error) {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil, nil
 	}
-	return p.kept(ctx, r.GetSlot())
+	return p.keptVolumes(ctx, r.GetSlot())
 }
 
-// inherit returns the volumes that a new server gets from its slot, in order.
-func (p *Provider) inherit(ctx context.Context, r *provisionrv1.LaunchRequest) ([]keptVolume, error) {
-	listed, err := p.keptFor(ctx, r)
+// inheritVolumes returns the existing kept volumes that a new server gets, sorted by disk number. It grows any that are too small.
+func (p *Provider) inheritVolumes(ctx context.Context, r *provisionrv1.LaunchRequest) ([]keptVolume, error) {
+	listed, err := p.keptVolumesFor(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -76,21 +78,21 @@ func volumeSize(r *provisionrv1.LaunchRequest, number uint32) int {
 	return max(smallestVolume, int(r.GetHardware().GetDisks()[number-1].GetSizeGib()))
 }
 
-// attachVolumes gives a server the volumes that it lacks. It creates them one after the other, because the agent numbers them by their
-// IDs: see VolumesPath in package cloudinit.
+// attachVolumes creates and attaches the volumes that a server still lacks. It creates them in order, because the agent derives disk
+// numbers from the order of their IDs: see VolumesPath in package cloudinit.
 func (p *Provider) attachVolumes(ctx context.Context, r *provisionrv1.LaunchRequest, server *schema.Server) error {
 	disks := len(r.GetHardware().GetDisks())
-	listed, err := p.keptFor(ctx, r)
+	listed, err := p.keptVolumesFor(ctx, r)
 	if err != nil {
 		return err
 	}
-	kept, err := driver.MatchDisks(r, holder(server.ID), listed)
+	kept, err := driver.MatchDisks(r, holderName(server.ID), listed)
 	if err != nil {
 		return err
 	}
 	existing := map[string]schema.Volume{}
 	for _, v := range kept {
-		existing[p.volumeName(r, v.Number)] = v.Raw // Its own name may have been changed.
+		existing[p.volumeName(r, v.Number)] = v.Raw // Use the expected name, because the volume may have been renamed.
 	}
 	if disks > len(r.GetKeptDisks()) {
 		own, err := p.volumes(ctx, labels{provider.TagMachine: r.GetMachineId()})
@@ -108,11 +110,11 @@ func (p *Provider) attachVolumes(ctx context.Context, r *provisionrv1.LaunchRequ
 		}
 		switch v, ok := existing[name]; {
 		case !ok:
-			err = p.act(ctx, "/volumes", schema.VolumeCreateRequest{
+			err = p.postAndWait(ctx, "/volumes", schema.VolumeCreateRequest{
 				Name: name, Size: volumeSize(r, number), Server: &server.ID, Labels: p.labelsOf(tags), Automount: new(false),
 			})
 		case v.Server == nil:
-			err = p.act(ctx, pathOf("volumes", v.ID)+"/actions/attach",
+			err = p.postAndWait(ctx, pathOf("volumes", v.ID)+"/actions/attach",
 				schema.VolumeActionAttachVolumeRequest{Server: server.ID, Automount: new(false)})
 		case *v.Server != server.ID:
 			err = provider.Errorf(provider.Held, "hetzner: volume %s is attached to server %d", v.Name, *v.Server)
@@ -134,7 +136,7 @@ func (p serverAPI) DeleteLeftovers(ctx context.Context, machineID string) error 
 		if v.Server != nil {
 			return unknown("volume %s is still attached to server %d", v.Name, *v.Server)
 		}
-		if _, err := p.call(ctx, http.MethodDelete, pathOf("volumes", v.ID), nil, nil); unlessAbsent(err) != nil {
+		if _, err := p.call(ctx, http.MethodDelete, pathOf("volumes", v.ID), nil, nil); ignoreNotFound(err) != nil {
 			return err
 		}
 	}
@@ -142,8 +144,9 @@ func (p serverAPI) DeleteLeftovers(ctx context.Context, machineID string) error 
 	return nil
 }
 
-// sweep returns the machines' detached volumes. It looks for them less often the more pages that takes.
-func (p *Provider) sweep(ctx context.Context) ([]provider.Instance, error) {
+// leftoverVolumes returns an instance for each detached volume that should have been deleted with its machine. The result is cached,
+// for longer if there are more pages to list.
+func (p *Provider) leftoverVolumes(ctx context.Context) ([]provider.Instance, error) {
 	return p.leftovers.Leftovers(func() (left []provider.Instance, valid time.Duration, err error) {
 		volumes, err := p.volumes(ctx, labels{provider.TagMachine: ""})
 		for _, v := range volumes {
@@ -156,14 +159,14 @@ func (p *Provider) sweep(ctx context.Context) ([]provider.Instance, error) {
 }
 
 func (p volumeAPI) ListDisks(ctx context.Context, slot string) ([]keptVolume, error) {
-	all, err := p.kept(ctx, slot)
+	all, err := p.keptVolumes(ctx, slot)
 	if err != nil || !slices.ContainsFunc(all, func(v keptVolume) bool { return v.Holder != "" }) {
 		return all, err
 	}
 	servers, err := p.servers(ctx, labels{provider.TagSlot: slot})
 	machines := map[string]string{}
 	for _, s := range servers {
-		machines[holder(s.ID)] = s.Labels[provider.TagMachine]
+		machines[holderName(s.ID)] = s.Labels[provider.TagMachine]
 	}
 	for n, v := range all {
 		all[n].Machine = machines[v.Holder]
@@ -185,7 +188,7 @@ func (p volumeAPI) GrowDisk(ctx context.Context, v keptVolume, gib uint32) error
 	if gib > largestVolume {
 		return invalid("a volume has at most %d GiB, not %d", largestVolume, gib)
 	}
-	return p.act(ctx, pathOf("volumes", v.Raw.ID)+"/actions/resize", schema.VolumeActionResizeVolumeRequest{Size: int(gib)})
+	return p.postAndWait(ctx, pathOf("volumes", v.Raw.ID)+"/actions/resize", schema.VolumeActionResizeVolumeRequest{Size: int(gib)})
 }
 
 func (p volumeAPI) DeleteDisk(ctx context.Context, v keptVolume) error {
