@@ -14,23 +14,24 @@ import (
 
 var _ provider.Balancer = (*Provider)(nil)
 
-// balancerPool is a pool of Octavia.
+// balancerPool is a backend pool in Octavia, OpenStack's load balancer service.
 type balancerPool struct {
 	api       *gophercloud.ServiceClient
 	id        string
 	monitored bool
-	// members are those with the wanted port, by name.
+	// members contains the pool's members that use the requested port, by name.
 	members map[string]pools.Member
 }
 
-// memberName tells a machine's member from that of its address's next owner.
+// memberName returns the name of a machine's pool member. Members are identified by name, because a later machine may reuse the
+// address.
 func memberName(m *provisionrv1.BalancerTarget) string { return "provisionr-" + m.GetMachineId() }
 
-// Targets implements provider.Balancer. Octavia does not tell whether a member still has connections.
+// Targets implements provider.Balancer. Octavia does not report whether a member still has connections.
 func (p *Provider) Targets(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget,
 ) (*provisionrv1.BalancerReport, error) {
-	pool, err := p.balancerPool(ctx, group)
+	pool, err := p.readBalancerPool(ctx, group)
 	if err != nil {
 		return nil, err
 	}
@@ -60,16 +61,17 @@ func (b balancerPool) healthOf(m pools.Member) *provisionrv1.BalancerReport_Targ
 	return target
 }
 
-// ChangeTarget implements provider.Balancer. A member of weight 0 gets no new connections, and keeps those that it has.
+// ChangeTarget implements provider.Balancer. It drains a member by setting its weight to 0, which stops new connections and keeps
+// existing connections open.
 func (p *Provider) ChangeTarget(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machine *provisionrv1.BalancerTarget, change provisionrv1.TargetChange,
 ) error {
-	pool, err := p.balancerPool(ctx, group)
+	pool, err := p.readBalancerPool(ctx, group)
 	if err != nil {
 		return err
 	}
 	member, listed := pool.members[memberName(machine)]
-	weigh := func(weight int) error {
+	setWeight := func(weight int) error {
 		return pools.UpdateMember(ctx, pool.api, pool.id, member.ID, pools.UpdateMemberOpts{Weight: &weight}).Err
 	}
 	switch add := change == provisionrv1.TargetChange_TARGET_CHANGE_ADD; {
@@ -78,18 +80,18 @@ func (p *Provider) ChangeTarget(
 			Name: memberName(machine), Address: machine.GetAddress(), ProtocolPort: int(group.GetPort()), SubnetID: machine.GetSubnet(),
 		}).Err
 	case add && member.Weight == 0:
-		err = weigh(1)
-	case add, !listed:
+		err = setWeight(1)
+	case add, !listed: // already in the requested state
 	case change == provisionrv1.TargetChange_TARGET_CHANGE_REMOVE:
 		err = pools.DeleteMember(ctx, pool.api, pool.id, member.ID).Err
 	case member.Weight != 0:
-		err = weigh(0)
+		err = setWeight(0)
 	}
 	return balancerError(err, "changing member "+memberName(machine)+" of load balancer pool "+group.GetName())
 }
 
-// balancerPool reads the project's pool with a name or id.
-func (p *Provider) balancerPool(ctx context.Context, group *provisionrv1.LoadBalancer) (b balancerPool, err error) {
+// readBalancerPool fetches the project's Octavia pool that group identifies by name or ID, and its members.
+func (p *Provider) readBalancerPool(ctx context.Context, group *provisionrv1.LoadBalancer) (b balancerPool, err error) {
 	name := group.GetName()
 	if group.GetPort() == 0 {
 		return b, provider.Errorf(provider.Invalid, "openstack: load balancer pool %s has no port of its own: set port", name)
@@ -101,9 +103,9 @@ func (p *Provider) balancerPool(ctx context.Context, group *provisionrv1.LoadBal
 	if err != nil {
 		return b, provider.Reclassify(err, provider.Unknown, provider.NotFound)
 	}
-	found, err := pages(ctx, pools.List(b.api, pools.ListOpts{Name: name, ProjectID: s.project}), pools.ExtractPools)
+	found, err := allPages(ctx, pools.List(b.api, pools.ListOpts{Name: name, ProjectID: s.project}), pools.ExtractPools)
 	if err == nil && len(found) == 0 {
-		found, err = pages(ctx, pools.List(b.api, pools.ListOpts{ID: name, ProjectID: s.project}), pools.ExtractPools)
+		found, err = allPages(ctx, pools.List(b.api, pools.ListOpts{ID: name, ProjectID: s.project}), pools.ExtractPools)
 	}
 	if err != nil {
 		return b, balancerError(err, "finding load balancer pool "+name)
@@ -117,8 +119,10 @@ func (p *Provider) balancerPool(ctx context.Context, group *provisionrv1.LoadBal
 	if err != nil {
 		return b, err
 	}
-	b.id, b.monitored, b.members = pool.ID, pool.MonitorID != "", map[string]pools.Member{}
-	members, err := pages(ctx, pools.ListMembers(b.api, b.id, nil), pools.ExtractMembers)
+	b.id = pool.ID
+	b.monitored = pool.MonitorID != ""
+	b.members = map[string]pools.Member{}
+	members, err := allPages(ctx, pools.ListMembers(b.api, b.id, nil), pools.ExtractMembers)
 	for _, m := range members {
 		if m.ProtocolPort == int(group.GetPort()) {
 			b.members[m.Name] = m
@@ -127,24 +131,26 @@ func (p *Provider) balancerPool(ctx context.Context, group *provisionrv1.LoadBal
 	return b, balancerError(err, "listing the members of load balancer pool "+name)
 }
 
-// octavia finds the API. That takes a call, which is no part of the login so that its failure stops no launch.
+// octavia returns a client for the load balancer API. Discovering the API takes a request, which is made here rather than at login so
+// that its failure cannot block launches.
 func (s *session) octavia(ctx context.Context) (*gophercloud.ServiceClient, error) {
 	return provider.Cached(ctx, &s.cache, "octavia", cacheTTL, func() (*gophercloud.ServiceClient, error) {
 		api, err := openstack.NewLoadBalancerV2(s.compute.ProviderClient, s.endpoint)
 		if err != nil {
-			return nil, noEndpoint(s.compute.ProviderClient, "load-balancer", s.endpoint, err)
+			return nil, endpointError(s.compute.ProviderClient, "load-balancer", s.endpoint, err)
 		}
 		return api, nil
 	})
 }
 
-// balancerError classifies an error of Octavia. A 404 may be a proxy's or concern a subnet, so it does not prove that the pool is gone.
+// balancerError classifies an Octavia error. A 404 becomes Unknown, because it may come from a proxy or refer to a subnet, and so does
+// not prove that the pool is gone.
 func balancerError(err error, doing string) error {
-	failed := fail(err, doing)
+	failed := classify(err, doing)
 	switch {
-	case code(err) == http.StatusConflict: // The balancer is applying a change, or another member has the address.
+	case statusCode(err) == http.StatusConflict: // The balancer is applying a change, or another member has the address.
 		return provider.Errorf(provider.Held, "%w", failed)
-	case code(err) == http.StatusForbidden && provider.KindOf(failed) == provider.Unauthorized:
+	case statusCode(err) == http.StatusForbidden && provider.KindOf(failed) == provider.Unauthorized:
 		return provider.Errorf(provider.Unauthorized, "%w; give the user the role load-balancer_member in the project", failed)
 	}
 	return provider.Reclassify(failed, provider.Unknown, provider.NotFound)

@@ -15,9 +15,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// octavia follows the service's controller of members. Only the pool "web" has any. A change takes a second, and locks the balancer.
-type octavia struct {
-	*cloud
+// fakeOctavia imitates the member API of Octavia, OpenStack's load balancer service. Only the pool "web" has members. Each change takes
+// a second, during which the load balancer rejects other changes.
+type fakeOctavia struct {
+	*fakeCloud
 	monitor   string
 	forbidden bool
 	members   []*octaviaMember
@@ -37,8 +38,8 @@ type octaviaMember struct {
 	Operating    string `json:"operating_status"`
 }
 
-func newOctavia(monitor string) *octavia {
-	o := &octavia{cloud: newCloud(), monitor: monitor, health: map[string]string{}}
+func newFakeOctavia(monitor string) *fakeOctavia {
+	o := &fakeOctavia{fakeCloud: newFakeCloud(), monitor: monitor, health: map[string]string{}}
 	const pools, members = "/balancer/v2.0/lbaas/pools", "/balancer/v2.0/lbaas/pools/pool-1/members"
 	o.On("GET /balancer/{$}", 200, func(*http.Request, object) any {
 		return object{"versions": []object{{"id": "v2.0", "status": "SUPPORTED"}, {"id": "v2.27", "status": "CURRENT"}}}
@@ -51,11 +52,11 @@ func newOctavia(monitor string) *octavia {
 	return o
 }
 
-func (o *octavia) handle(pattern string, answer func(*http.Request) (int, any)) {
+func (o *fakeOctavia) handle(pattern string, answer func(*http.Request) (int, any)) {
 	o.Mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		var status int
 		var body any
-		switch idle := o.settle(); {
+		switch idle := o.finishChange(); {
 		case o.forbidden:
 			status, body = 403, "Policy does not allow this request to be performed."
 		case !idle && r.Method != http.MethodGet:
@@ -69,12 +70,12 @@ func (o *octavia) handle(pattern string, answer func(*http.Request) (int, any)) 
 			o.busyUntil = time.Now().Add(time.Second)
 		}
 		w.WriteHeader(status)
-		_ = json.NewEncoder(w).Encode(body) // 204 has none
+		_ = json.NewEncoder(w).Encode(body) // fails for a 204, which has no body
 	})
 }
 
-// settle finishes the last change if it is due, and reports whether it was.
-func (o *octavia) settle() bool {
+// finishChange completes the pending change if its time has passed, and reports whether the load balancer is idle.
+func (o *fakeOctavia) finishChange() bool {
 	if time.Now().Before(o.busyUntil) {
 		return false
 	}
@@ -85,7 +86,7 @@ func (o *octavia) settle() bool {
 	return true
 }
 
-func (o *octavia) listPools(r *http.Request) (int, any) {
+func (o *fakeOctavia) listPools(r *http.Request) (int, any) {
 	all := []object{
 		{"id": "pool-1", "name": "web", "project_id": "p", "healthmonitor_id": o.monitor},
 		{"id": "pool-2", "name": "web", "project_id": "other"},
@@ -97,14 +98,14 @@ func (o *octavia) listPools(r *http.Request) (int, any) {
 	return 200, object{"pools": all}
 }
 
-// readMember refuses fields that into lacks.
+// readMember decodes the member in a request body, and rejects unknown fields.
 func readMember(r *http.Request, into any) error {
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
 	return d.Decode(&struct{ Member any }{into})
 }
 
-func (o *octavia) createMember(r *http.Request) (int, any) {
+func (o *fakeOctavia) createMember(r *http.Request) (int, any) {
 	m := &octaviaMember{ID: o.NewID("member"), Weight: 1, Provisioning: "PENDING_CREATE", Operating: "OFFLINE"}
 	switch err := readMember(r, m); {
 	case err != nil || m.Address == "" || m.Port == 0:
@@ -118,7 +119,7 @@ func (o *octavia) createMember(r *http.Request) (int, any) {
 	return 201, object{"member": m}
 }
 
-func (o *octavia) changeMember(r *http.Request) (int, any) {
+func (o *fakeOctavia) changeMember(r *http.Request) (int, any) {
 	i := slices.IndexFunc(o.members, func(m *octaviaMember) bool { return m.ID == r.PathValue("id") })
 	if i < 0 {
 		return 404, "Member not found."
@@ -135,8 +136,8 @@ func (o *octavia) changeMember(r *http.Request) (int, any) {
 	return 200, object{"member": m}
 }
 
-func (o *octavia) serving() (n int) {
-	o.settle()
+func (o *fakeOctavia) countServing() (n int) {
+	o.finishChange()
 	for _, m := range o.members {
 		if m.Weight > 0 && m.Port == 8080 && m.Provisioning == "ACTIVE" {
 			n++
@@ -145,28 +146,28 @@ func (o *octavia) serving() (n int) {
 	return n
 }
 
-func (o *octavia) conforms(t *testing.T, name string, check func(*provisionrv1.BalancerTarget, bool)) {
+func (o *fakeOctavia) runConformance(t *testing.T, name string, check func(*provisionrv1.BalancerTarget, bool)) {
 	providertest.RunBalancer(t, providertest.Config{New: o.provider}, providertest.Balancer{
-		Group: &provisionrv1.LoadBalancer{Name: name, Port: 8080}, Serving: o.serving, Check: check, StaysToDrain: true,
+		Group: &provisionrv1.LoadBalancer{Name: name, Port: 8080}, Serving: o.countServing, Check: check, StaysToDrain: true,
 		Unusable: map[string]*provisionrv1.LoadBalancer{"set port": {Name: "web"}, "give its id": {Name: "twin", Port: 80}},
 	})
 }
 
-func TestBalancer(t *testing.T) {
+func TestBalancerConformance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := newOctavia("monitor-1")
-		o.conforms(t, "web", func(m *provisionrv1.BalancerTarget, healthy bool) {
+		o := newFakeOctavia("monitor-1")
+		o.runConformance(t, "web", func(m *provisionrv1.BalancerTarget, healthy bool) {
 			o.health[memberName(m)] = map[bool]string{true: "ONLINE", false: "ERROR"}[healthy]
 		})
 	})
 }
 
 func TestBalancerByIDWithoutMonitor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { newOctavia("").conforms(t, "pool-1", nil) })
+	synctest.Test(t, func(t *testing.T) { newFakeOctavia("").runConformance(t, "pool-1", nil) })
 }
 
 func TestBalancerNamesMissingRole(t *testing.T) {
-	o := newOctavia("")
+	o := newFakeOctavia("")
 	o.forbidden = true
 	_, err := provider.BalancerOf(o.provider(t, "c1")).Targets(t.Context(), &provisionrv1.LoadBalancer{Name: "web", Port: 80}, nil)
 	const want = "pool web: Policy does not allow this request to be performed (403); give the user the role load-balancer_member"
@@ -176,7 +177,7 @@ func TestBalancerNamesMissingRole(t *testing.T) {
 }
 
 func TestUnreachableBalancerIsNotGone(t *testing.T) {
-	p := newCloud().provider(t, "c1") // Its catalogue names an Octavia that answers 404.
+	p := newFakeCloud().provider(t, "c1") // Its catalogue names an Octavia that answers 404.
 	_, err := provider.BalancerOf(p).Targets(t.Context(), &provisionrv1.LoadBalancer{Name: "web", Port: 80}, nil)
 	if err == nil || provider.KindOf(err) == provider.NotFound {
 		t.Errorf("got %v, want an error other than NotFound", err)

@@ -3,6 +3,7 @@ package openstack
 import (
 	"encoding/json"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,12 +26,15 @@ func testProvider(t *testing.T) *Provider {
 
 func testRequest() *provisionrv1.LaunchRequest {
 	return &provisionrv1.LaunchRequest{
-		MachineId: "m-1", Attempt: 1, Pool: "web", Slot: "web-1", Address: "10.0.0.9", Labels: map[string]string{"team/x": "a", keyCluster: "forged"},
-		Choice: &provisionrv1.Choice{Image: "img", Type: "flv", Zone: "az1", Network: "net", Subnet: "sub", Groups: []string{"sg"}, Extra: map[string]string{}},
+		MachineId: "m-1", Attempt: 1, Pool: "web", Slot: "web-1", Address: "10.0.0.9",
+		Labels: map[string]string{"team/x": "a", keyCluster: "forged"},
+		Choice: &provisionrv1.Choice{
+			Image: "img", Type: "flv", Zone: "az1", Network: "net", Subnet: "sub", Groups: []string{"sg"}, Extra: map[string]string{},
+		},
 	}
 }
 
-// asJSON brings a value and JSON text into one form.
+// asJSON converts a Go value or a JSON string to generic decoded JSON, so that the two can be compared.
 func asJSON(t *testing.T, v any) any {
 	t.Helper()
 	raw, ok := v.(string)
@@ -63,9 +67,9 @@ func TestPortBody(t *testing.T) {
 	}
 	r.Address = ""
 	if opts := p.portBody(r); opts.MACAddress != hardwareAddress("c1", "m-1") || opts.MACAddress == hardwareAddress("c2", "m-1") {
-		t.Errorf("without an address the claim is %q", opts.MACAddress)
+		t.Errorf("MAC address without an IP address = %q, want one derived from the cluster and machine", opts.MACAddress)
 	}
-	if mac := hardwareAddress("c1", "m-1"); mac[1] != '2' && mac[1] != '6' && mac[1] != 'a' && mac[1] != 'e' {
+	if mac := hardwareAddress("c1", "m-1"); !strings.Contains("26ae", mac[1:2]) {
 		t.Errorf("%s is not a locally administered unicast address", mac)
 	}
 }
@@ -75,14 +79,15 @@ func TestServerBody(t *testing.T) {
 	r := testRequest()
 	r.Placement = &provisionrv1.Placement{KeyPair: "key"}
 	r.Choice.Extra[extraGroup] = "grp"
-	opts, hints := (&session{Provider: p, tags: true}).serverBody(provider.LaunchRequest{Request: r, UserData: []byte("IyE=")}, "port1")
+	opts, hints := (&session{Provider: p, supportsTags: true}).serverBody(provider.LaunchRequest{Request: r, UserData: []byte("IyE=")}, "port1")
 	body, err := opts.ToServerCreateMap()
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := `{"server": {"name": "web-1-m-1", "imageRef": "img", "flavorRef": "flv", "availability_zone": "az1", "config_drive": true, "key_name": "key",
-		"networks": [{"port": "port1"}], "user_data": "SXlFPQ==",
-		"metadata": {"team_x": "a", "provisionr-cluster": "c1", "provisionr-machine": "m-1", "provisionr-pool": "web", "provisionr-slot": "web-1", "Name": "web-1"},
+	want := `{"server": {"name": "web-1-m-1", "imageRef": "img", "flavorRef": "flv", "availability_zone": "az1", "config_drive": true,
+		"key_name": "key", "networks": [{"port": "port1"}], "user_data": "SXlFPQ==",
+		"metadata": {"team_x": "a", "provisionr-cluster": "c1", "provisionr-machine": "m-1", "provisionr-pool": "web",
+			"provisionr-slot": "web-1", "Name": "web-1"},
 		"tags": ["provisionr-cluster=c1", "provisionr-machine=m-1", "provisionr-pool=web", "provisionr-slot=web-1"]}}`
 	if diff := cmp.Diff(asJSON(t, want), asJSON(t, body)); diff != "" {
 		t.Error(diff)
@@ -93,11 +98,11 @@ func TestServerBody(t *testing.T) {
 	}
 	r.Attempt = 2
 	if name := serverName(r); name != "web-1-m-1-2" {
-		t.Errorf("the second attempt's server is %s", name)
+		t.Errorf("the second attempt's server is named %s, want web-1-m-1-2", name)
 	}
 }
 
-func TestDevices(t *testing.T) {
+func TestBlockDevices(t *testing.T) {
 	choice := func(gib string) *provisionrv1.Choice {
 		return &provisionrv1.Choice{Image: "img", Extra: map[string]string{extraRootGib: gib}}
 	}
@@ -117,21 +122,24 @@ func TestDevices(t *testing.T) {
 		{"a root volume to keep", &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Keep: true}}, choice("10"), []servers.BlockDevice{
 			{SourceType: "image", UUID: "img", DestinationType: "volume", VolumeSize: 10},
 		}},
-		{"further disks", &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 7}, {SizeGib: 8, Keep: true, Type: "hdd"}}}, choice(""), []servers.BlockDevice{
+		{"data disks", &provisionrv1.Hardware{
+			Disks: []*provisionrv1.Disk{{SizeGib: 7}, {SizeGib: 8, Keep: true, Type: "hdd"}},
+		}, choice(""), []servers.BlockDevice{
 			{SourceType: "image", UUID: "img", DestinationType: "local", DeleteOnTermination: true},
 			{SourceType: "blank", DestinationType: "volume", BootIndex: -1, VolumeSize: 7, DeleteOnTermination: true},
 			{SourceType: "blank", DestinationType: "volume", BootIndex: -1, VolumeSize: 8, VolumeType: "hdd"},
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if diff := cmp.Diff(test.want, devices(test.hardware, len(test.hardware.GetDisks()), test.choice, true)); diff != "" {
+			if diff := cmp.Diff(test.want, blockDevices(test.hardware, len(test.hardware.GetDisks()), test.choice, true)); diff != "" {
 				t.Error(diff)
 			}
 		})
 	}
 }
 
-func TestRemaining(t *testing.T) {
+// A launch claims a machine's port as a lock on creating its server. The claim expires claimWindow after the port was last updated.
+func TestClaimTimeLeft(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 1, 0, 0, time.UTC)
 	h := http.Header{"Date": {now.Format(http.TimeFormat)}}
 	for _, test := range []struct {
@@ -154,21 +162,27 @@ func TestRemaining(t *testing.T) {
 
 func TestTag(t *testing.T) {
 	if got := tag(keyPool, "web"); got != "provisionr-pool=web" {
-		t.Error(got)
+		t.Errorf("tag = %q, want provisionr-pool=web", got)
 	}
 	long := string(make([]byte, 63))
 	if got := tag(keyPool, long); len(got) > maxTag || got == tag(keyPool, long+"x") {
-		t.Errorf("%q", got)
+		t.Errorf("tag of a long value = %q, want a distinct tag of at most %d bytes", got, maxTag)
 	}
 }
 
-func TestStates(t *testing.T) {
+func TestStateOf(t *testing.T) {
 	for _, test := range []struct {
 		status, task string
 		want         provider.State
 	}{
-		{"BUILD", "scheduling", provider.Starting}, {"ACTIVE", "", provider.Running}, {"SHUTOFF", "", provider.Stopped}, {"ERROR", "", provider.Stopped},
-		{"DELETED", "", provider.Gone}, {"ACTIVE", "deleting", provider.Stopped}, {"UNKNOWN", "", provider.Running}, {"REBOOT", "rebooting", provider.Running},
+		{"BUILD", "scheduling", provider.Starting},
+		{"ACTIVE", "", provider.Running},
+		{"SHUTOFF", "", provider.Stopped},
+		{"ERROR", "", provider.Stopped},
+		{"DELETED", "", provider.Gone},
+		{"ACTIVE", "deleting", provider.Stopped},
+		{"UNKNOWN", "", provider.Running},
+		{"REBOOT", "rebooting", provider.Running},
 	} {
 		if got := stateOf(&servers.Server{Status: test.status, TaskState: test.task}); got != test.want {
 			t.Errorf("%s %s is %s, want %s", test.status, test.task, got, test.want)
@@ -182,10 +196,11 @@ func TestInstanceAddresses(t *testing.T) {
 		map[string]any{"addr": "2001:db8::5", "OS-EXT-IPS:type": "fixed"},
 		map[string]any{"addr": "10.0.0.5", "OS-EXT-IPS:type": "fixed"},
 	}}}
-	if i := instance("m", server, nil); i.Address.String() != "10.0.0.5" || i.Address6.String() != "2001:db8::5" {
-		t.Errorf("%+v", i)
+	if i := instanceOf("m", server, nil); i.Address.String() != "10.0.0.5" || i.Address6.String() != "2001:db8::5" {
+		t.Errorf("instance without a port = %+v, want the server's fixed addresses", i)
 	}
-	if i := instance("m", server, &ports.Port{FixedIPs: []ports.IP{{IPAddress: "2001:db8::6"}}}); i.Address.String() != "2001:db8::6" || i.Address6.IsValid() {
-		t.Errorf("%+v", i)
+	port := &ports.Port{FixedIPs: []ports.IP{{IPAddress: "2001:db8::6"}}}
+	if i := instanceOf("m", server, port); i.Address.String() != "2001:db8::6" || i.Address6.IsValid() {
+		t.Errorf("instance with a port = %+v, want only the port's address", i)
 	}
 }

@@ -12,44 +12,45 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-func debian() *provisionrv1.Wish {
+// debianWish returns the minimal requirements of a pool of Debian machines.
+func debianWish() *provisionrv1.Wish {
 	return &provisionrv1.Wish{Pool: "web", Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}
 }
 
-func TestWayOut(t *testing.T) {
+func TestCheckReportsOutboundRoute(t *testing.T) {
 	const ok, missing = provisionrv1.ProviderFinding_OUTCOME_OK, provisionrv1.ProviderFinding_OUTCOME_MISSING
 	const unknown = provisionrv1.ProviderFinding_OUTCOME_UNKNOWN
-	for says, test := range map[string]struct {
-		change func(*cloud, *provisionrv1.Wish)
+	for wantDetail, test := range map[string]struct {
+		change func(*fakeCloud, *provisionrv1.Wish)
 		want   provisionrv1.ProviderFinding_Outcome
 	}{
-		"has no router":           {func(*cloud, *provisionrv1.Wish) {}, missing},
-		"has no external gateway": {func(c *cloud, _ *provisionrv1.Wish) { c.AddRouter(nil) }, missing},
-		"through router edge":     {func(c *cloud, _ *provisionrv1.Wish) { c.AddRouter(object{"network_id": "public"}) }, ok},
-		"translates no addresses": {func(c *cloud, _ *provisionrv1.Wish) {
+		"has no router":           {func(*fakeCloud, *provisionrv1.Wish) {}, missing},
+		"has no external gateway": {func(c *fakeCloud, _ *provisionrv1.Wish) { c.AddRouter(nil) }, missing},
+		"through router edge":     {func(c *fakeCloud, _ *provisionrv1.Wish) { c.AddRouter(object{"network_id": "public"}) }, ok},
+		"translates no addresses": {func(c *fakeCloud, _ *provisionrv1.Wish) {
 			c.AddRouter(object{"network_id": "public", "enable_snat": false})
 		},
 			unknown},
-		"this project can see": {func(c *cloud, _ *provisionrv1.Wish) { c.Foreign = 1 }, unknown},
-		"httpProxy": {func(_ *cloud, w *provisionrv1.Wish) {
+		"this project can see": {func(c *fakeCloud, _ *provisionrv1.Wish) { c.Foreign = 1 }, unknown}, // another project's network
+		"httpProxy": {func(_ *fakeCloud, w *provisionrv1.Wish) {
 			w.Network = &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{HttpProxy: "http://proxy.test"}}
 		}, ok},
 	} {
-		c, w := newCloud(), debian()
+		c, w := newFakeCloud(), debianWish()
 		test.change(c, w)
 		p := c.provider(t, "c1").(*Provider)
 		found := p.Check(t.Context(), w, nil)
-		if got := found[len(found)-1]; got.GetOutcome() != test.want || !strings.Contains(got.GetDetail(), says) {
-			t.Errorf("got %v, want %s and %q", got, test.want, says)
+		if got := found[len(found)-1]; got.GetOutcome() != test.want || !strings.Contains(got.GetDetail(), wantDetail) {
+			t.Errorf("got %v, want %s and %q", got, test.want, wantDetail)
 		}
 		if offer, err := p.Resolve(t.Context(), w); err != nil || (len(offer.GetWarnings()) > 0) != (test.want == missing) {
-			t.Errorf("%s: the offer warns %q, %v", says, offer.GetWarnings(), err)
+			t.Errorf("%s: warnings = %q, %v; want a warning only if the route is missing", wantDetail, offer.GetWarnings(), err)
 		}
 	}
 }
 
 func TestCheckNamesEachQuota(t *testing.T) {
-	c, w := newCloud(), debian()
+	c, w := newFakeCloud(), debianWish()
 	c.AddRouter(object{"network_id": "public"})
 	c.Answers("/compute/v2.1/limits",
 		object{"limits": object{"absolute": object{"maxTotalInstances": -1, "maxTotalCores": 5, "maxTotalRAMSize": 3072}}})
@@ -59,6 +60,7 @@ func TestCheckNamesEachQuota(t *testing.T) {
 	c.Answers("/network/v2.0/quotas/p/details.json", object{"quota": object{
 		"port": quota(0, 3), "security_group": quota(1, 10), "security_group_rule": quota(95, 100), "floatingip": quota(0, 2),
 	}})
+	// Three machines need 6 cores, about 10 rules, 3 floating IPs and 30 GiB of volumes, which exceeds those four quotas.
 	w.Count, w.Hardware = 3, &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 10}}}
 	w.Placement = &provisionrv1.Placement{PublicAddress: true}
 	var got []string
@@ -73,17 +75,17 @@ func TestCheckNamesEachQuota(t *testing.T) {
 }
 
 func TestCheckNamesAServiceThatRefuses(t *testing.T) {
-	c := newCloud()
+	c := newFakeCloud()
 	c.ListImages = func(string) any { return openstacktest.Refusal{Status: 403, Message: "Policy does not allow it."} }
-	found := c.provider(t, "c1").(*Provider).Check(t.Context(), debian(), nil)
+	found := c.provider(t, "c1").(*Provider).Check(t.Context(), debianWish(), nil)
 	if f := found[2]; f.GetTopic() != provider.Permission || f.GetSubject() != "image (glance)" ||
 		f.GetOutcome() != provisionrv1.ProviderFinding_OUTCOME_MISSING {
-		t.Errorf("got %v", f)
+		t.Errorf("got %v, want a missing permission for glance", f)
 	}
 }
 
 func TestCommunityImageNeedsItsOwner(t *testing.T) {
-	c := newCloud()
+	c := newFakeCloud()
 	c.ListImages = func(visibility string) any {
 		if visibility != "community" {
 			return object{"images": []object{}}
@@ -96,10 +98,11 @@ func TestCommunityImageNeedsItsOwner(t *testing.T) {
 		"project bob has no image": {Name: "debian-*", Owner: "bob"},
 		"no image of debian 12":    nil,
 	} {
-		w := debian()
+		w := debianWish()
 		w.Image = image
-		if _, err := c.provider(t, "c1").Resolve(t.Context(), w); (err == nil) != (want == "") || err != nil &&
-			!strings.Contains(err.Error(), want) {
+		_, err := c.provider(t, "c1").Resolve(t.Context(), w)
+		wrongText := err != nil && !strings.Contains(err.Error(), want)
+		if (err == nil) != (want == "") || wrongText {
 			t.Errorf("%v: got %v, want %q", image, err, want)
 		}
 	}
@@ -111,13 +114,14 @@ func TestEverywhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	objects, err := spec.Parse("everywhere.yaml", []byte("{apiVersion: provisionr/v1, kind: Provider, metadata: {name: cloud}, spec: {openstack: {}}}\n---\n"+
-		strings.NewReplacer("PROVIDER", "cloud", "NETWORK", "cloud").Replace(string(pool))))
+	manifest := "{apiVersion: provisionr/v1, kind: Provider, metadata: {name: cloud}, spec: {openstack: {}}}\n---\n" +
+		strings.NewReplacer("PROVIDER", "cloud", "NETWORK", "cloud").Replace(string(pool))
+	objects, err := spec.Parse("everywhere.yaml", []byte(manifest))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, r := objects[1].GetPool().GetSpec(), keeping("m-everywhere")
-	p := newCloud().provider(t, "c1")
+	s, r := objects[1].GetPool().GetSpec(), requestWithDisks("m-everywhere")
+	p := newFakeCloud().provider(t, "c1")
 	offer, err := p.Resolve(t.Context(), &provisionrv1.Wish{Pool: "web", Os: s.GetOs(), Hardware: s.GetHardware(), Count: s.GetSize()})
 	if err != nil {
 		t.Fatal(err)

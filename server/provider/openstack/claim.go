@@ -47,8 +47,8 @@ func (p *Provider) portBody(r *provisionrv1.LaunchRequest) ports.CreateOpts {
 		// Without an assigned IP address the claim is a hardware address, which is equally exclusive.
 		opts.MACAddress = hardwareAddress(p.cluster, r.GetMachineId())
 	}
-	if six := choice.GetExtra()[extraSubnet6]; six != "" {
-		fixed = append(fixed, ports.IP{SubnetID: six})
+	if subnet6 := choice.GetExtra()[extraSubnet6]; subnet6 != "" {
+		fixed = append(fixed, ports.IP{SubnetID: subnet6})
 	}
 	if choice.GetSubnet() != "" || r.GetAddress() != "" {
 		opts.FixedIPs = fixed
@@ -59,13 +59,13 @@ func (p *Provider) portBody(r *provisionrv1.LaunchRequest) ports.CreateOpts {
 	return opts
 }
 
-// hardwareAddress is a locally administered unicast address that only this machine has.
+// hardwareAddress derives a locally administered unicast MAC address from the cluster and machine ID.
 func hardwareAddress(cluster, machineID string) string {
 	sum := sha256.Sum256([]byte(cluster + "/" + machineID))
 	return net.HardwareAddr{0x02 | sum[0]&0xfc, sum[1], sum[2], sum[3], sum[4], sum[5]}.String()
 }
 
-// claim creates or takes over the machine's port, which entitles the caller to create the server. found holds the existing ports.
+// claim creates or takes over the machine's port, which entitles the caller to create the server. found lists its existing ports.
 func (s *session) claim(ctx context.Context, r *provisionrv1.LaunchRequest, found []ports.Port) (*ports.Port, error) {
 	if len(found) > 0 {
 		return s.takeOver(ctx, r, &found[0])
@@ -79,10 +79,10 @@ func (s *session) claim(ctx context.Context, r *provisionrv1.LaunchRequest, foun
 		return nil, s.addressInUse(ctx, r)
 	case refusedByPolicy:
 		return nil, provider.Errorf(provider.Unauthorized, "openstack: the cloud's policy lets only the owner of a network choose addresses in it: "+
-			"remove managed from the Network, or use a network of the project: %w", fail(err, "creating a port"))
+			"remove managed from the Network, or use a network of the project: %w", classify(err, "creating a port"))
 	}
 	if err != nil {
-		return nil, provider.InvalidIfMissing(fail(err, "creating a port"))
+		return nil, provider.InvalidIfMissing(classify(err, "creating a port"))
 	}
 	return port, nil
 }
@@ -100,7 +100,7 @@ func (s *session) claimShared(ctx context.Context, r *provisionrv1.LaunchRequest
 		port, err = ports.Create(ctx, s.network, body).Extract()
 	}
 	if err != nil {
-		return nil, provider.InvalidIfMissing(fail(err, "creating a port"))
+		return nil, provider.InvalidIfMissing(classify(err, "creating a port"))
 	}
 	all, err := s.ports(ctx, r.GetMachineId())
 	if err != nil {
@@ -112,7 +112,7 @@ func (s *session) claimShared(ctx context.Context, r *provisionrv1.LaunchRequest
 	if err := s.deletePort(ctx, port.ID); err != nil {
 		return nil, provider.Uncertain(err)
 	}
-	return nil, busy(0, "another launch of machine %s is under way", r.GetMachineId())
+	return nil, busyError(0, "another launch of machine %s is under way", r.GetMachineId())
 }
 
 // tagPort tags a port, which is not possible at creation. The tags are informational; name and description identify the port.
@@ -122,16 +122,16 @@ func (s *session) tagPort(ctx context.Context, r *provisionrv1.LaunchRequest, po
 		return nil
 	}
 	_, err := attributestags.ReplaceAll(ctx, s.network, "ports", port.ID, attributestags.ReplaceAllOpts{Tags: tags}).Extract()
-	if missing(err) {
+	if isNotFound(err) {
 		return nil // tags are unsupported, or the port is gone and Nova will report that
 	}
-	return fail(err, "tagging a port")
+	return classify(err, "tagging a port")
 }
 
 // errBusy means that another launch of the machine may be about to create its server.
 var errBusy = errors.New("another launch is under way")
 
-func busy(after time.Duration, format string, args ...any) error {
+func busyError(after time.Duration, format string, args ...any) error {
 	return &provider.Error{Kind: provider.Unknown, After: after, Message: "openstack: " + fmt.Sprintf(format, args...), Err: errBusy}
 }
 
@@ -145,9 +145,9 @@ func (s *session) addressInUse(ctx context.Context, r *provisionrv1.LaunchReques
 	} else {
 		opts.MACAddress = hardwareAddress(s.cluster, r.GetMachineId())
 	}
-	holders, err := pages(ctx, ports.List(s.network, opts), ports.ExtractPorts)
+	holders, err := allPages(ctx, ports.List(s.network, opts), ports.ExtractPorts)
 	if err != nil {
-		return fail(err, "looking for the port with "+what)
+		return classify(err, "looking for the port with "+what)
 	}
 	if len(holders) == 0 {
 		return provider.Errorf(provider.Invalid, "openstack: %s is taken by a port that this project cannot see", what)
@@ -155,12 +155,13 @@ func (s *session) addressInUse(ctx context.Context, r *provisionrv1.LaunchReques
 	holder := holders[0]
 	if machine, ok := s.machineOfPort(&holder); ok {
 		if machine == r.GetMachineId() {
-			return busy(0, "another launch of machine %s is under way", machine)
+			return busyError(0, "another launch of machine %s is under way", machine)
 		}
 		return provider.Errorf(provider.Unknown, "openstack: %s is still in use by machine %s", what, machine)
 	}
 	return provider.Errorf(provider.Invalid, "openstack: %s is taken by port %s (%s), which does not belong to this cluster: "+
-		"give the network a cidr outside the subnet's allocation pools", what, strings.TrimSpace(holder.ID+" "+holder.Name), cmp.Or(holder.DeviceOwner, "unused"))
+		"give the network a cidr outside the subnet's allocation pools",
+		what, strings.TrimSpace(holder.ID+" "+holder.Name), cmp.Or(holder.DeviceOwner, "unused"))
 }
 
 // takeOver takes over the expired claim of an earlier launch.
@@ -171,18 +172,18 @@ func (s *session) takeOver(ctx context.Context, r *provisionrv1.LaunchRequest, f
 	got := ports.Get(ctx, s.network, found.ID)
 	port, err := got.Extract()
 	if err != nil {
-		return nil, provider.Errorf(provider.Unknown, "openstack: %w", fail(err, "looking at a port"))
+		return nil, provider.Errorf(provider.Unknown, "openstack: %w", classify(err, "looking at a port"))
 	}
 	if left := claimTimeLeft(port, got.Header); left > 0 {
-		return nil, busy(left, "an earlier launch may still create the server of port %s: try again in %s", port.ID, left)
+		return nil, busyError(left, "an earlier launch may still create the server of port %s: try again in %s", port.ID, left)
 	}
-	mark := fmt.Sprintf("%s%d", claimPrefix, port.RevisionNumber)
-	taken, err := ports.Update(ctx, s.network, port.ID, ports.UpdateOpts{DeviceOwner: &mark, RevisionNumber: &port.RevisionNumber}).Extract()
+	newOwner := fmt.Sprintf("%s%d", claimPrefix, port.RevisionNumber)
+	taken, err := ports.Update(ctx, s.network, port.ID, ports.UpdateOpts{DeviceOwner: &newOwner, RevisionNumber: &port.RevisionNumber}).Extract()
 	switch {
-	case code(err) == http.StatusPreconditionFailed:
-		return nil, busy(0, "another launch has taken port %s", port.ID)
+	case statusCode(err) == http.StatusPreconditionFailed:
+		return nil, busyError(0, "another launch has taken port %s", port.ID)
 	case err != nil:
-		return nil, provider.Errorf(provider.Unknown, "openstack: %w", fail(err, "taking over a port"))
+		return nil, provider.Errorf(provider.Unknown, "openstack: %w", classify(err, "taking over a port"))
 	}
 	return taken, nil
 }
@@ -210,6 +211,6 @@ func (s *session) releaseClaim(ctx context.Context, found *ports.Port) {
 		_, err = ports.Update(ctx, s.network, port.ID, ports.UpdateOpts{DeviceOwner: new(""), RevisionNumber: &port.RevisionNumber}).Extract()
 	}
 	if err != nil {
-		s.log.Debug("cannot release claim", "port", found.ID, "err", fail(err, "releasing a port"))
+		s.log.Debug("cannot release claim", "port", found.ID, "err", classify(err, "releasing a port"))
 	}
 }

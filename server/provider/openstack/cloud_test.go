@@ -10,15 +10,15 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// cloud is the imitation, with the helpers of these tests.
-type cloud struct{ *openstacktest.Cloud }
+// fakeCloud is an in-memory OpenStack, with helper methods for this package's tests.
+type fakeCloud struct{ *openstacktest.Cloud }
 
 type object = openstacktest.Object
 
-func newCloud() *cloud { return &cloud{openstacktest.New()} }
+func newFakeCloud() *fakeCloud { return &fakeCloud{openstacktest.New()} }
 
 // provider returns a provider of this cloud.
-func (c *cloud) provider(t *testing.T, cluster string) provider.Provider {
+func (c *fakeCloud) provider(t *testing.T, cluster string) provider.Provider {
 	t.Helper()
 	p, err := New(Config{ClusterID: cluster, Spec: &provisionrv1.OpenstackProvider{}, CallsPerSecond: 1e5, HTTP: &http.Client{Transport: c}})
 	if err != nil {

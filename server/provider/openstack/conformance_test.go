@@ -12,17 +12,18 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// noCinder is why the suite's cases about kept disks are left out here: TestKeptDisks has them.
+// noCinder is the reason for skipping the suite's kept-disk cases. TestKeptDisks runs them against a fake.
 const noCinder = "the control plane has no Cinder"
 
-// noGuest is why those about images are: TestImages has them.
+// noGuest is the reason for skipping the suite's image cases. TestImages runs them against a fake.
 const noGuest = "no guest runs that could power off, and its snapshot would have no data"
 
-// testRate keeps the limiter out of the way but in use.
+// testRate is a rate limit in calls per second that is high enough not to slow the tests.
 const testRate = 500
 
-// network is the lab's. Its subnet gives out .240 to .250 by itself; the suite takes addresses from the beginning.
-var network = &provisionrv1.Network{
+// labNetwork is the network of the test installation. Neutron allocates .240 to .250; the suite assigns addresses from the start of the
+// range.
+var labNetwork = &provisionrv1.Network{
 	Metadata: &provisionrv1.Metadata{Name: "lab", Generation: 1},
 	Spec:     &provisionrv1.NetworkSpec{Id: "provisionr-net", Subnets: []string{"provisionr-subnet"}, Cidr: "10.55.4.0/22", Managed: true},
 }
@@ -34,18 +35,20 @@ func (l *lab) provider(t *testing.T, cluster, cloud string, transport http.Round
 	}))
 }
 
-// TestConformance runs the contract's suite against a real control plane.
+// TestConformance runs the provider conformance suite against a real OpenStack control plane.
 func TestConformance(t *testing.T) {
 	l := newLab(t)
-	w := &wire{}
+	w := &faultyTransport{}
 	c := providertest.Config{
 		Name:    "openstack",
 		New:     func(t *testing.T, cluster string) provider.Provider { return l.provider(t, cluster, "provisionr", w) },
-		Network: network,
+		Network: labNetwork,
 		Many:    60, // in pages of 25
 		Timeout: 2 * time.Minute,
 		Typos: []providertest.Typo{
-			{Name: "image", Change: func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Name: "debian-12-genric"} }, Nearest: "debian-12-generic"},
+			{Name: "image", Change: func(w *provisionrv1.Wish) {
+				w.Image = &provisionrv1.Image{Name: "debian-12-genric"}
+			}, Nearest: "debian-12-generic"},
 			{Name: "zone", Change: func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Zones: []string{"novo"}} }, Nearest: "nova"},
 			{Name: "network", Change: func(w *provisionrv1.Wish) { w.Network.Spec.Id = "provisioner-net" }, Nearest: "provisionr-net"},
 			{Name: "public network", Change: func(w *provisionrv1.Wish) {
@@ -53,7 +56,8 @@ func TestConformance(t *testing.T) {
 			}, Nearest: "public"},
 		},
 		Cloud: providertest.Controls{
-			Capacity: l.capacity(), Quota: l.quota, Fill: l.fill, Duplicate: l.server, Leftover: l.leftover, Sent: l.sent,
+			Capacity: l.capacityLimiter(), Quota: l.limitQuota, Fill: l.createServers, Duplicate: l.createServer,
+			Leftover: l.createLeftoverPort, Sent: l.launchedChoice,
 			Rules: l.rules, AddRule: l.addRule,
 			Limited: func(p provider.Provider) uint64 { return p.(*Provider).limiter.Calls() },
 			NoCredentials: func(t *testing.T, cluster string) provider.Provider {
@@ -80,6 +84,6 @@ func TestConformance(t *testing.T) {
 			providertest.ResolveSpot: "OpenStack has no spot capacity: the wish is refused, or falls back to on-demand where it may",
 		},
 	}
-	w.controls(&c.Cloud)
+	w.addControls(&c.Cloud)
 	providertest.Run(t, c)
 }

@@ -18,7 +18,7 @@ func (s *session) ReadConsole(ctx context.Context, server *servers.Server) (stri
 		return "server " + server.ID + " is in error: " + why + "\n", nil
 	}
 	text, err := servers.ShowConsoleOutput(ctx, s.compute, server.ID, servers.ShowConsoleOutputOpts{Length: consoleLines}).Extract()
-	switch code(err) {
+	switch statusCode(err) {
 	case http.StatusNotFound: // the server was just deleted, or never had a console
 		return "", provider.Errorf(provider.NotFound, "openstack: server %s has no console output", server.ID)
 	case http.StatusConflict:
@@ -26,5 +26,5 @@ func (s *session) ReadConsole(ctx context.Context, server *servers.Server) (stri
 	case http.StatusNotImplemented:
 		return "", provider.Errorf(provider.Invalid, "openstack: the cloud's hypervisor keeps no console output")
 	}
-	return text, fail(err, "reading the console of server "+server.ID)
+	return text, classify(err, "reading the console of server "+server.ID)
 }

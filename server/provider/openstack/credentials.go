@@ -14,30 +14,30 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// access holds the credentials and endpoint options for a login.
-type access struct {
+// loginOptions contains the credentials and endpoint options for a login.
+type loginOptions struct {
 	auth     gophercloud.AuthOptions
 	endpoint gophercloud.EndpointOpts
 	tls      *tls.Config
-	// chain describes where they were looked for, for error messages.
-	chain string
+	// source describes where the credentials were looked for, for error messages.
+	source string
 }
 
-// credentials follows the chain of OpenStack's own clients: the cloud's entry in clouds.yaml and secure.yaml, else the OS_
-// variables. The provider's specification overrides identity endpoint, region, interface and certificates.
-func (p *Provider) credentials() (access, error) {
-	var a access
+// credentials looks up the login options as OpenStack's own clients do: in the named cloud's entry in clouds.yaml and secure.yaml, or
+// else in the OS_ variables. The provider's spec overrides the identity endpoint, region, interface and certificates.
+func (p *Provider) credentials() (loginOptions, error) {
+	var a loginOptions
 	var err error
 	cloud := cmp.Or(p.spec.GetCloud(), p.getenv("OS_CLOUD"))
 	if cloud != "" {
 		where := cmp.Or(p.getenv("OS_CLIENT_CONFIG_FILE"), "./, ~/.config/openstack/ or /etc/openstack/")
-		a.chain = "cloud " + cloud + " of clouds.yaml and secure.yaml in " + where
+		a.source = "cloud " + cloud + " of clouds.yaml and secure.yaml in " + where
 		a.auth, a.endpoint, a.tls, err = clouds.Parse(clouds.WithCloudName(cloud))
 		if err != nil {
-			return a, a.refused("it cannot be read: " + redactYAMLError(err))
+			return a, a.unusableError("it cannot be read: " + redactYAMLError(err))
 		}
 	} else {
-		a.chain = "no cloud is named by the provider or OS_CLOUD; the OS_ variables"
+		a.source = "no cloud is named by the provider or OS_CLOUD; the OS_ variables"
 		if err = a.fromEnvironment(p.getenv); err != nil {
 			return a, err
 		}
@@ -46,12 +46,12 @@ func (p *Provider) credentials() (access, error) {
 	a.endpoint.Region = cmp.Or(p.spec.GetRegion(), a.endpoint.Region)
 	a.endpoint.Availability = cmp.Or(gophercloud.Availability(p.spec.GetInterface()), a.endpoint.Availability, gophercloud.AvailabilityPublic)
 	if ca := p.spec.GetIdentity().GetCa(); ca != "" {
-		if err := a.trust([]byte(ca), "the provider's identity.ca"); err != nil {
+		if err := a.setRootCAs([]byte(ca), "the provider's identity.ca"); err != nil {
 			return a, err
 		}
 	}
 	a.auth.AllowReauth = a.auth.TokenID == ""
-	return a, a.complete()
+	return a, a.validate()
 }
 
 var yamlLine = regexp.MustCompile(`line [0-9]+`)
@@ -65,37 +65,37 @@ func redactYAMLError(err error) string {
 	return "a file is not valid YAML (check " + cmp.Or(yamlLine.FindString(detail), "that passwords are quoted") + ")"
 }
 
-func (a *access) refused(why string) error {
+func (a *loginOptions) unusableError(why string) error {
 	return provider.Errorf(provider.Unauthorized, "openstack: there are no usable credentials (%s): %s; "+
 		"in the servers' clouds.yaml or OS_ variables, set an auth_url and an application credential or a user with a project",
-		a.chain, why)
+		a.source, why)
 }
 
-// complete reports missing credentials more clearly than Keystone would.
-func (a *access) complete() error {
+// validate reports missing credentials more clearly than Keystone would.
+func (a *loginOptions) validate() error {
 	o := a.auth
 	switch {
 	case o.IdentityEndpoint == "":
-		return a.refused("there is no auth_url")
+		return a.unusableError("there is no auth_url")
 	case o.TokenID != "":
 	case o.ApplicationCredentialID != "" || o.ApplicationCredentialName != "":
 		if o.ApplicationCredentialSecret == "" {
-			return a.refused("the application credential has no secret")
+			return a.unusableError("the application credential has no secret")
 		}
 		if o.ApplicationCredentialID == "" && o.UserID == "" && o.Username == "" {
-			return a.refused("an application credential that is given by name needs its user")
+			return a.unusableError("an application credential that is given by name needs its user")
 		}
 	case o.UserID == "" && o.Username == "":
-		return a.refused("there is neither an application credential nor a user")
+		return a.unusableError("there is neither an application credential nor a user")
 	case o.Password == "" && o.Passcode == "":
-		return a.refused("the user has no password")
+		return a.unusableError("the user has no password")
 	}
 	return nil
 }
 
 // fromEnvironment reads the variables that python-openstackclient documents; gophercloud's own reader lacks the domains of
 // user and project.
-func (a *access) fromEnvironment(getenv func(string) string) error {
+func (a *loginOptions) fromEnvironment(getenv func(string) string) error {
 	first := func(name, other string) string { return cmp.Or(getenv(name), getenv(other)) }
 	a.auth = gophercloud.AuthOptions{
 		IdentityEndpoint: getenv("OS_AUTH_URL"), UserID: first("OS_USER_ID", "OS_USERID"), Username: getenv("OS_USERNAME"),
@@ -129,15 +129,15 @@ func (a *access) fromEnvironment(getenv func(string) string) error {
 	if file := getenv("OS_CACERT"); file != "" {
 		pem, err := os.ReadFile(file)
 		if err != nil {
-			return a.refused("OS_CACERT: " + err.Error())
+			return a.unusableError("OS_CACERT: " + err.Error())
 		}
-		return a.trust(pem, "OS_CACERT")
+		return a.setRootCAs(pem, "OS_CACERT")
 	}
 	return nil
 }
 
-// trust replaces the trusted root certificates.
-func (a *access) trust(pem []byte, from string) error {
+// setRootCAs replaces the trusted root certificates.
+func (a *loginOptions) setRootCAs(pem []byte, from string) error {
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(pem) {
 		return provider.Errorf(provider.Invalid, "openstack: %s has no certificate in PEM format", from)

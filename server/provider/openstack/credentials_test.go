@@ -33,10 +33,10 @@ func TestCredentialsFromEnvironment(t *testing.T) {
 		return m
 	}
 	for _, test := range []struct {
-		name  string
-		env   map[string]string
-		scope *gophercloud.AuthScope
-		error string
+		name      string
+		env       map[string]string
+		wantScope *gophercloud.AuthScope
+		wantErr   string
 	}{
 		{"nothing", nil, nil, "there is no auth_url"},
 		{"no user", base, nil, "neither an application credential nor a user"},
@@ -44,7 +44,8 @@ func TestCredentialsFromEnvironment(t *testing.T) {
 		{"no secret", with("OS_APPLICATION_CREDENTIAL_ID", "i"), nil, "no secret"},
 		{"credential by name", with("OS_APPLICATION_CREDENTIAL_NAME", "i", "OS_APPLICATION_CREDENTIAL_SECRET", "hush"), nil, "needs its user"},
 		{"application credential", with("OS_APPLICATION_CREDENTIAL_ID", "i", "OS_APPLICATION_CREDENTIAL_SECRET", "hush"), nil, ""},
-		{"project by name", with("OS_USERNAME", "u", "OS_PASSWORD", "hush", "OS_PROJECT_NAME", "p", "OS_USER_DOMAIN_NAME", "ud", "OS_PROJECT_DOMAIN_NAME", "pd"),
+		{"project by name",
+			with("OS_USERNAME", "u", "OS_PASSWORD", "hush", "OS_PROJECT_NAME", "p", "OS_USER_DOMAIN_NAME", "ud", "OS_PROJECT_DOMAIN_NAME", "pd"),
 			&gophercloud.AuthScope{ProjectName: "p", DomainName: "pd"}, ""},
 		{"one domain for both", with("OS_USERNAME", "u", "OS_PASSWORD", "hush", "OS_PROJECT_NAME", "p", "OS_USER_DOMAIN_NAME", "ud"),
 			&gophercloud.AuthScope{ProjectName: "p", DomainName: "ud"}, ""},
@@ -56,21 +57,24 @@ func TestCredentialsFromEnvironment(t *testing.T) {
 			p := testProvider(t)
 			p.getenv = env(test.env)
 			a, err := p.credentials()
-			if test.error != "" {
-				if provider.KindOf(err) != provider.Unauthorized || !strings.Contains(err.Error(), test.error) || !strings.Contains(err.Error(), "OS_ variables") ||
-					strings.Contains(err.Error(), "hush") {
-					t.Errorf("%q, want %q", err, test.error)
+			if test.wantErr != "" {
+				if provider.KindOf(err) != provider.Unauthorized || !strings.Contains(err.Error(), test.wantErr) {
+					t.Fatalf("got %v, want Unauthorized with %q", err, test.wantErr)
+				}
+				if !strings.Contains(err.Error(), "OS_ variables") || strings.Contains(err.Error(), "hush") {
+					t.Errorf("got %q, want an error that mentions the OS_ variables and quotes no secret", err)
 				}
 				return
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			if diff := cmp.Diff(test.scope, a.auth.Scope); diff != "" {
+			if diff := cmp.Diff(test.wantScope, a.auth.Scope); diff != "" {
 				t.Error(diff)
 			}
 			if a.auth.AllowReauth == (test.env["OS_TOKEN"] != "") || a.endpoint.Availability != gophercloud.AvailabilityPublic {
-				t.Errorf("%+v", a.endpoint)
+				t.Errorf("AllowReauth = %t, endpoint = %+v; want reauthentication unless a token is given, and the public interface",
+					a.auth.AllowReauth, a.endpoint)
 			}
 		})
 	}
@@ -79,7 +83,8 @@ func TestCredentialsFromEnvironment(t *testing.T) {
 func TestCredentialsFromFiles(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"clouds.yaml": "clouds:\n  c:\n    region_name: r1\n    interface: internal\n    auth: {auth_url: http://k/v3, username: u, project_name: p, user_domain_name: d}\n",
+		"clouds.yaml": "clouds:\n  c:\n    region_name: r1\n    interface: internal\n" +
+			"    auth: {auth_url: http://k/v3, username: u, project_name: p, user_domain_name: d}\n",
 		"secure.yaml": "clouds:\n  c: {auth: {password: hush}}\n",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -97,37 +102,40 @@ func TestCredentialsFromFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a.auth.Password != "hush" || a.endpoint.Region != "r1" || a.endpoint.Availability != gophercloud.AvailabilityInternal {
-		t.Errorf("%+v", a.endpoint)
+		t.Errorf("endpoint = %+v, want r1 and internal, and the password from secure.yaml", a.endpoint)
 	}
+	// The provider's spec overrides the files.
 	p.spec = &provisionrv1.OpenstackProvider{Cloud: "c", Region: "r2", Interface: "admin", Identity: &provisionrv1.Endpoint{Url: "https://other/v3"}}
-	if a, err = p.credentials(); err != nil || a.endpoint.Region != "r2" || a.endpoint.Availability != gophercloud.AvailabilityAdmin || a.auth.IdentityEndpoint != "https://other/v3" {
-		t.Errorf("%v %+v %s", err, a.endpoint, a.auth.IdentityEndpoint)
+	a, err = p.credentials()
+	overridden := a.endpoint.Region == "r2" && a.endpoint.Availability == gophercloud.AvailabilityAdmin
+	if err != nil || !overridden || a.auth.IdentityEndpoint != "https://other/v3" {
+		t.Errorf("got %+v, %s, %v; want the spec's region, interface and identity endpoint", a.endpoint, a.auth.IdentityEndpoint, err)
 	}
 	p.spec.Identity.Ca = "no certificate"
 	if _, err := p.credentials(); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("a CA that is none: %v", err)
+		t.Errorf("malformed CA: got %v, want Invalid", err)
 	}
 	p.spec = &provisionrv1.OpenstackProvider{Cloud: "d"}
 	if _, err := p.credentials(); provider.KindOf(err) != provider.Unauthorized || !strings.Contains(err.Error(), `"d" not found`) {
-		t.Errorf("%v", err)
+		t.Errorf("unknown cloud: got %v, want Unauthorized with the cloud's name", err)
 	}
 }
 
-func TestLingering(t *testing.T) {
+func TestWithGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		longer, stop := lingering(ctx, time.Second)
+		longer, stop := withGracePeriod(ctx, time.Second)
 		defer stop()
 		cancel()
 		time.Sleep(999 * time.Millisecond)
 		synctest.Wait()
 		if longer.Err() != nil {
-			t.Error("it ended early")
+			t.Error("the context ended before the grace period was over")
 		}
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		if longer.Err() == nil {
-			t.Error("it has no end")
+			t.Error("the context did not end after the grace period")
 		}
 	})
 }
@@ -142,7 +150,7 @@ func TestMalformedCloudsFileIsNotQuoted(t *testing.T) {
 		p := testProvider(t)
 		p.spec = &provisionrv1.OpenstackProvider{Cloud: "c"}
 		if _, err := p.credentials(); err == nil || strings.Contains(err.Error(), "hush") || !strings.Contains(err.Error(), want) {
-			t.Errorf("auth: %s: %v", auth, err)
+			t.Errorf("auth: %s: got %v, want %q without the secret", auth, err, want)
 		}
 	}
 }

@@ -18,8 +18,9 @@ import (
 // maxMessage bounds a quoted error message, in bytes.
 const maxMessage = 512
 
-// fail converts a gophercloud error to a provider error. It quotes only the message of the response.
-func fail(err error, doing string) error {
+// classify converts a gophercloud error to a provider.Error, and returns nil for nil. doing describes the operation, such as "listing
+// ports". Of an HTTP response, only the message and status are quoted.
+func classify(err error, doing string) error {
 	if err == nil {
 		return nil
 	}
@@ -27,12 +28,12 @@ func fail(err error, doing string) error {
 		return err
 	}
 	if reauth, ok := errors.AsType[*gophercloud.ErrUnableToReauthenticate](err); ok {
-		if f := fail(reauth.ErrReauth, doing); provider.KindOf(f) != provider.Unauthorized {
+		if f := classify(reauth.ErrReauth, doing); provider.KindOf(f) != provider.Unauthorized {
 			return f
 		}
 		return provider.Errorf(provider.Unauthorized, "openstack: %s: the credentials are not accepted any more", doing)
 	}
-	if response, ok := answer(err); ok {
+	if response, ok := responseOf(err); ok {
 		kind, message := kindOf(response)
 		after := provider.RetryAfter(response.ResponseHeader)
 		return &provider.Error{Kind: kind, Message: "openstack: " + doing + ": " + message, After: after, Err: err}
@@ -45,8 +46,8 @@ func fail(err error, doing string) error {
 	return provider.Errorf(provider.Unknown, "openstack: %s: %w", doing, err)
 }
 
-// answer returns the HTTP response in err, if any.
-func answer(err error) (gophercloud.ErrUnexpectedResponseCode, bool) {
+// responseOf returns the HTTP response in err, if any.
+func responseOf(err error) (gophercloud.ErrUnexpectedResponseCode, bool) {
 	var response gophercloud.ErrUnexpectedResponseCode
 	if errors.As(err, &response) {
 		return response, true
@@ -57,24 +58,24 @@ func answer(err error) (gophercloud.ErrUnexpectedResponseCode, bool) {
 	return response, false
 }
 
-// code returns the HTTP status in err, or 0.
-func code(err error) int {
-	response, _ := answer(err)
+// statusCode returns the HTTP status in err, or 0.
+func statusCode(err error) int {
+	response, _ := responseOf(err)
 	return response.Actual
 }
 
 // neutronType returns the type of a Neutron error, such as IpAddressAlreadyAllocated, or "".
 func neutronType(err error) string {
-	response, _ := answer(err)
-	kind, _ := parse(response.Body)
+	response, _ := responseOf(err)
+	kind, _ := parseFault(response.Body)
 	return kind
 }
 
 // kindOf classifies a response according to the "Faults" and "Response codes" sections of the compute and network API references.
 func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.ErrorKind, string) {
-	kind, message := parse(r.Body)
+	faultType, message := parseFault(r.Body)
 	message = fmt.Sprintf("%s (%d)", cmp.Or(message, strings.ToLower(http.StatusText(r.Actual))), r.Actual)
-	quota := strings.Contains(strings.ToLower(message), "quota")
+	mentionsQuota := strings.Contains(strings.ToLower(message), "quota")
 	switch r.Actual {
 	case http.StatusTooManyRequests, 498:
 		return provider.RateLimited, message
@@ -83,22 +84,22 @@ func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.ErrorKind, string
 		switch {
 		case r.ResponseHeader.Get("Retry-After") != "":
 			return provider.RateLimited, message
-		case quota:
+		case mentionsQuota:
 			return provider.QuotaExceeded, message
 		}
 		return provider.Invalid, message
 	case http.StatusUnauthorized:
 		return provider.Unauthorized, message
 	case http.StatusForbidden:
-		if quota {
+		if mentionsQuota {
 			return provider.QuotaExceeded, message
 		}
 		return provider.Unauthorized, message
 	case http.StatusConflict:
 		switch {
-		case kind == "OverQuota" || quota:
+		case faultType == "OverQuota" || mentionsQuota:
 			return provider.QuotaExceeded, message
-		case kind == "IpAddressGenerationFailure":
+		case faultType == "IpAddressGenerationFailure":
 			return provider.NoCapacity, message
 		}
 		return provider.Unknown, message
@@ -110,9 +111,13 @@ func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.ErrorKind, string
 	return provider.Unknown, message
 }
 
-// parse finds type and message in the bodies of the services: {"NeutronError": {"type", "message", "detail"}} of Neutron,
-// {"forbidden": {"message", "code"}} of Nova and Cinder, {"error": {"message", "title"}} of Keystone, {"faultstring"} of Octavia.
-func parse(body []byte) (kind, message string) {
+// parseFault extracts the type and message from the body of an error response. Each service has its own format:
+//
+//	Neutron       {"NeutronError": {"type", "message", "detail"}}
+//	Nova, Cinder  {"forbidden": {"message", "code"}}
+//	Keystone      {"error": {"message", "title"}}
+//	Octavia       {"faultstring"}
+func parseFault(body []byte) (kind, message string) {
 	var faults map[string]json.RawMessage
 	if json.Unmarshal(body, &faults) != nil {
 		return "", ""
@@ -136,5 +141,5 @@ func oneLine(message string) string {
 	return text.Clip(strings.TrimSuffix(strings.Join(strings.Fields(message), " "), "."), maxMessage)
 }
 
-// missing reports whether err is a 404 response.
-func missing(err error) bool { return code(err) == http.StatusNotFound }
+// isNotFound reports whether err is a 404 response.
+func isNotFound(err error) bool { return statusCode(err) == http.StatusNotFound }

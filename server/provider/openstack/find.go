@@ -11,12 +11,12 @@ import (
 	"github.com/gophercloud/gophercloud/v2/pagination"
 )
 
-// pages collects all pages of a list. It returns no partial result.
-func pages[T any](ctx context.Context, pager pagination.Pager, extract func(pagination.Page) ([]T, error)) ([]T, error) {
+// allPages collects all pages of a list. It returns no partial result.
+func allPages[T any](ctx context.Context, pager pagination.Pager, extract func(pagination.Page) ([]T, error)) ([]T, error) {
 	var all []T
 	err := pager.EachPage(ctx, func(_ context.Context, page pagination.Page) (bool, error) {
-		some, err := extract(page)
-		all = append(all, some...)
+		items, err := extract(page)
+		all = append(all, items...)
 		return true, err
 	})
 	if err != nil {
@@ -29,15 +29,15 @@ func pages[T any](ctx context.Context, pager pagination.Pager, extract func(pagi
 // because Nova ignores unknown filters.
 func (s *session) servers(ctx context.Context, machineID string) ([]servers.Server, error) {
 	opts := servers.ListOpts{Limit: listPage}
-	if s.tags {
+	if s.supportsTags {
 		opts.Tags = tag(keyCluster, s.cluster)
 		if machineID != "" {
 			opts.Tags += "," + tag(keyMachine, machineID)
 		}
 	}
-	all, err := pages(ctx, servers.List(s.compute, opts), servers.ExtractServers)
+	all, err := allPages(ctx, servers.List(s.compute, opts), servers.ExtractServers)
 	if err != nil {
-		return nil, fail(err, "listing servers")
+		return nil, classify(err, "listing servers")
 	}
 	return slices.DeleteFunc(all, func(server servers.Server) bool { return !s.owns(&server, machineID) }), nil
 }
@@ -48,13 +48,14 @@ func (s *session) ports(ctx context.Context, machineID string) ([]ports.Port, er
 	if machineID != "" {
 		opts.Name = portPrefix + machineID
 	}
-	all, err := pages(ctx, ports.List(s.network, opts), ports.ExtractPorts)
+	all, err := allPages(ctx, ports.List(s.network, opts), ports.ExtractPorts)
 	if err != nil {
-		return nil, fail(err, "listing ports")
+		return nil, classify(err, "listing ports")
 	}
 	return slices.DeleteFunc(all, func(port ports.Port) bool {
 		id, ok := s.machineOfPort(&port)
-		return !ok || machineID != "" && id != machineID
+		otherMachine := machineID != "" && id != machineID
+		return !ok || otherMachine
 	}), nil
 }
 
@@ -64,34 +65,34 @@ type machineResources struct {
 	ports   []ports.Port
 }
 
-// find returns a machine's ports, and the servers that have its tag or are attached to those ports.
-func (s *session) find(ctx context.Context, machineID string) (machineResources, error) {
-	var t machineResources
+// findResources returns a machine's ports, and the servers that have its tag or are attached to those ports.
+func (s *session) findResources(ctx context.Context, machineID string) (machineResources, error) {
+	var found machineResources
 	var err error
 	// List ports first. A port is created before its server, so a concurrent new server is found by its port or its tag.
-	if t.ports, err = s.ports(ctx, machineID); err != nil {
-		return t, err
+	if found.ports, err = s.ports(ctx, machineID); err != nil {
+		return found, err
 	}
-	if t.servers, err = s.servers(ctx, machineID); err != nil {
-		return t, err
+	if found.servers, err = s.servers(ctx, machineID); err != nil {
+		return found, err
 	}
-	for _, port := range t.ports {
-		if slices.ContainsFunc(t.servers, func(server servers.Server) bool { return server.ID == port.DeviceID }) {
+	for _, port := range found.ports {
+		if slices.ContainsFunc(found.servers, func(server servers.Server) bool { return server.ID == port.DeviceID }) {
 			continue
 		}
 		server, err := s.serverOfPort(ctx, &port)
 		if err != nil {
-			return t, err
+			return found, err
 		}
 		if server != nil && s.owns(server, machineID) {
-			t.servers = append(t.servers, *server)
+			found.servers = append(found.servers, *server)
 		}
 	}
-	slices.SortFunc(t.servers, func(a, b servers.Server) int {
+	slices.SortFunc(found.servers, func(a, b servers.Server) int {
 		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
 	})
-	slices.SortFunc(t.ports, oldestFirst)
-	return t, nil
+	slices.SortFunc(found.ports, oldestFirst)
+	return found, nil
 }
 
 func oldestFirst(a, b ports.Port) int {
@@ -106,45 +107,45 @@ func (s *session) serverOfPort(ctx context.Context, port *ports.Port) (*servers.
 	}
 	server, err := servers.Get(ctx, s.compute, port.DeviceID).Extract()
 	switch {
-	case missing(err):
+	case isNotFound(err):
 		return nil, nil
 	case err != nil:
-		return nil, fail(err, "looking at the server of port "+port.ID)
+		return nil, classify(err, "looking at the server of port "+port.ID)
 	}
 	return server, nil
 }
 
-// main returns the server attached to one of the ports, and that port; otherwise the oldest of each. Either may be nil.
-func (t machineResources) main() (*servers.Server, *ports.Port) {
-	for n := range t.ports {
-		for m := range t.servers {
-			if t.servers[m].ID == t.ports[n].DeviceID {
-				return &t.servers[m], &t.ports[n]
+// primary returns the server attached to one of the ports, and that port; otherwise the oldest of each. Either may be nil.
+func (r machineResources) primary() (*servers.Server, *ports.Port) {
+	for n := range r.ports {
+		for m := range r.servers {
+			if r.servers[m].ID == r.ports[n].DeviceID {
+				return &r.servers[m], &r.ports[n]
 			}
 		}
 	}
 	var server *servers.Server
 	var port *ports.Port
-	if len(t.servers) > 0 {
-		server = &t.servers[0]
+	if len(r.servers) > 0 {
+		server = &r.servers[0]
 	}
-	if len(t.ports) > 0 {
-		port = &t.ports[0]
+	if len(r.ports) > 0 {
+		port = &r.ports[0]
 	}
 	return server, port
 }
 
-// ignoreMissing classifies err, treating a 404 as success.
-func ignoreMissing(err error, doing string) error {
-	if missing(err) {
+// ignoreNotFound classifies err, treating a 404 as success.
+func ignoreNotFound(err error, doing string) error {
+	if isNotFound(err) {
 		return nil
 	}
-	return fail(err, doing)
+	return classify(err, doing)
 }
 
-// finished reports whether the service has finished processing a failed request. After a proxy's 502 or 504 it may still be
+// requestFinished reports whether the service has finished processing a failed request. After a proxy's 502 or 504 it may still be
 // working.
-func finished(err error) bool {
-	response, ok := answer(err)
+func requestFinished(err error) bool {
+	response, ok := responseOf(err)
 	return ok && response.Actual != http.StatusBadGateway && response.Actual != http.StatusGatewayTimeout
 }

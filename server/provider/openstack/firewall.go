@@ -16,14 +16,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// groupName is the name of a pool's security group.
+// groupName returns the name of a pool's security group.
 func (p *Provider) groupName(pool string) string { return "provisionr-" + p.cluster + "-" + pool }
 
 // groups lists the cluster's groups by pool, oldest first. Concurrent creation can leave a pool with several.
 func (s *session) groups(ctx context.Context) (map[string][]groups.SecGroup, error) {
-	all, err := pages(ctx, groups.List(s.network, groups.ListOpts{Description: s.clusterDescription(), Limit: listPage}), groups.ExtractGroups)
+	all, err := allPages(ctx, groups.List(s.network, groups.ListOpts{Description: s.clusterDescription(), Limit: listPage}), groups.ExtractGroups)
 	if err != nil {
-		return nil, fail(err, "listing security groups")
+		return nil, classify(err, "listing security groups")
 	}
 	slices.SortFunc(all, func(a, b groups.SecGroup) int {
 		return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
@@ -37,23 +37,24 @@ func (s *session) groups(ctx context.Context) (map[string][]groups.SecGroup, err
 	return found, nil
 }
 
-// extraGroups finds the project's additional security groups for machines, by id, name or tag.
+// extraGroups returns the IDs of the existing security groups that a pool requests in addition to its own. Each of names is an ID, a
+// name or a tag.
 func (s *session) extraGroups(ctx context.Context, names []string) ([]string, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
-	all, err := pages(ctx, groups.List(s.network, groups.ListOpts{Limit: listPage}), groups.ExtractGroups)
+	all, err := allPages(ctx, groups.List(s.network, groups.ListOpts{Limit: listPage}), groups.ExtractGroups)
 	if err != nil {
-		return nil, fail(err, "listing security groups")
+		return nil, classify(err, "listing security groups")
 	}
 	var ids []string
 	for _, name := range names {
-		some, err := chooseAll("security group", name, all,
+		matches, err := chooseAll("security group", name, all,
 			func(g groups.SecGroup) (string, string) { return g.ID, g.Name }, func(g groups.SecGroup) []string { return g.Tags })
 		if err != nil {
 			return nil, err
 		}
-		for _, group := range some {
+		for _, group := range matches {
 			ids = append(ids, group.ID)
 		}
 	}
@@ -63,10 +64,10 @@ func (s *session) extraGroups(ctx context.Context, names []string) ([]string, er
 
 type groupRule = driver.GroupRule[rule]
 
-// groupAPI implements driver.GroupAPI. A rule's handle is its ID.
+// groupAPI implements driver.GroupAPI with Neutron security groups, one for each pool. A rule's handle is its ID.
 type groupAPI struct {
 	*session
-	// groupTags are those of the groups that were listed or created, by ID.
+	// groupTags contains the tags of each group that was listed or created, by group ID.
 	groupTags map[string][]string
 }
 
@@ -75,6 +76,7 @@ func (p *Provider) openGroups(ctx context.Context) (driver.GroupAPI[rule], error
 	return groupAPI{s, map[string][]string{}}, err
 }
 
+// Network returns "", because a Neutron security group applies in all networks.
 func (groupAPI) Network(context.Context, provider.Firewall) (string, error) { return "", nil }
 
 func (a groupAPI) groupOf(pool string, g groups.SecGroup) driver.Group[rule] {
@@ -88,8 +90,8 @@ func (a groupAPI) groupOf(pool string, g groups.SecGroup) driver.Group[rule] {
 
 func (a groupAPI) List(ctx context.Context) (all []driver.Group[rule], _ error) {
 	found, err := a.groups(ctx)
-	for pool, some := range found {
-		for _, g := range some {
+	for pool, poolGroups := range found {
+		for _, g := range poolGroups {
 			all = append(all, a.groupOf(pool, g))
 		}
 	}
@@ -97,12 +99,12 @@ func (a groupAPI) List(ctx context.Context) (all []driver.Group[rule], _ error) 
 }
 
 func (a groupAPI) Create(ctx context.Context, pool string, _ map[string]string) (driver.Group[rule], error) {
-	g, err := a.makeGroup(ctx, pool)
+	g, err := a.createGroup(ctx, pool)
 	return a.groupOf(pool, g), err
 }
 
 func (groupAPI) Pack(rules []provider.FirewallRule, ids map[string]string) ([]rule, error) {
-	return wanted(rules, func(pool string) string { return ids[pool] }), nil
+	return neutronRules(rules, func(pool string) string { return ids[pool] }), nil
 }
 
 func (a groupAPI) Write(ctx context.Context, f provider.Firewall, id string, c *driver.RuleChange[groupRule]) error {
@@ -114,9 +116,9 @@ func (a groupAPI) Write(ctx context.Context, f provider.Firewall, id string, c *
 	}
 	add := func(missing []groupRule) ([]groupRule, error) {
 		for i, r := range missing {
-			_, err := rules.Create(ctx, a.network, r.Rule.body(id)).Extract()
+			_, err := rules.Create(ctx, a.network, r.Rule.createOpts(id)).Extract()
 			if err != nil && neutronType(err) != "SecurityGroupRuleExists" {
-				return missing[i:], provider.InvalidIfMissing(fail(err, "adding a rule to group "+a.groupName(f.Pool)))
+				return missing[i:], provider.InvalidIfMissing(classify(err, "adding a rule to group "+a.groupName(f.Pool)))
 			}
 		}
 		return nil, nil
@@ -130,7 +132,7 @@ func (a groupAPI) Write(ctx context.Context, f provider.Firewall, id string, c *
 
 func (a groupAPI) Remove(ctx context.Context, extra []groupRule) error {
 	for _, r := range extra {
-		if err := ignoreMissing(rules.Delete(ctx, a.network, r.Handle).ExtractErr(), "deleting firewall rule "+r.Handle); err != nil {
+		if err := ignoreNotFound(rules.Delete(ctx, a.network, r.Handle).ExtractErr(), "deleting firewall rule "+r.Handle); err != nil {
 			return err
 		}
 	}
@@ -138,23 +140,23 @@ func (a groupAPI) Remove(ctx context.Context, extra []groupRule) error {
 }
 
 func (a groupAPI) Users(ctx context.Context, id string) (int, error) {
-	used, err := pages(ctx, ports.List(a.network, ports.ListOpts{SecurityGroups: []string{id}}), ports.ExtractPorts)
-	return len(used), fail(err, "listing the ports of group "+id)
+	used, err := allPages(ctx, ports.List(a.network, ports.ListOpts{SecurityGroups: []string{id}}), ports.ExtractPorts)
+	return len(used), classify(err, "listing the ports of group "+id)
 }
 
 func (a groupAPI) Delete(ctx context.Context, id string) error {
 	err := groups.Delete(ctx, a.network, id).ExtractErr()
-	if code(err) == http.StatusConflict {
+	if statusCode(err) == http.StatusConflict {
 		return provider.Errorf(provider.Unknown, "openstack: security group %s is still used by a port", id)
 	}
-	return ignoreMissing(err, "deleting security group "+id)
+	return ignoreNotFound(err, "deleting security group "+id)
 }
 
-// makeGroup creates the pool's group. Neutron allows duplicate names, so if an older group turns up it deletes the new one.
-func (s *session) makeGroup(ctx context.Context, pool string) (groups.SecGroup, error) {
+// createGroup creates the pool's group. Neutron allows duplicate names, so if an older group turns up it deletes the new one.
+func (s *session) createGroup(ctx context.Context, pool string) (groups.SecGroup, error) {
 	made, err := groups.Create(ctx, s.network, groups.CreateOpts{Name: s.groupName(pool), Description: s.clusterDescription()}).Extract()
 	if err != nil {
-		return groups.SecGroup{}, fail(err, "creating security group "+s.groupName(pool))
+		return groups.SecGroup{}, classify(err, "creating security group "+s.groupName(pool))
 	}
 	all, err := s.groups(ctx)
 	if err != nil {
@@ -165,7 +167,7 @@ func (s *session) makeGroup(ctx context.Context, pool string) (groups.SecGroup, 
 	}
 	first := all[pool][0]
 	if first.ID != made.ID {
-		err = ignoreMissing(groups.Delete(ctx, s.network, made.ID).ExtractErr(), "deleting the second security group "+made.Name)
+		err = ignoreNotFound(groups.Delete(ctx, s.network, made.ID).ExtractErr(), "deleting the second security group "+made.Name)
 	}
 	return first, err
 }
@@ -174,6 +176,6 @@ func (s *session) makeGroup(ctx context.Context, pool string) (groups.SecGroup, 
 func (s *session) setTags(ctx context.Context, kind, id string, tags []string) {
 	_, err := attributestags.ReplaceAll(ctx, s.network, kind, id, attributestags.ReplaceAllOpts{Tags: tags}).Extract()
 	if err != nil {
-		s.log.DebugContext(ctx, "cannot set tags", "kind", kind, "id", id, "err", fail(err, "setting tags"))
+		s.log.DebugContext(ctx, "cannot set tags", "kind", kind, "id", id, "err", classify(err, "setting tags"))
 	}
 }

@@ -12,22 +12,23 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// floating lists the cluster's floating IPs, or those of one machine. A cloud without routers has none.
-func (s *session) floating(ctx context.Context, machineID string) ([]floatingips.FloatingIP, error) {
+// floatingIPs lists the cluster's floating IPs, or those of one machine. A cloud without routers has none.
+func (s *session) floatingIPs(ctx context.Context, machineID string) ([]floatingips.FloatingIP, error) {
 	opts := floatingips.ListOpts{Limit: listPage}
 	if machineID != "" {
 		opts.Description = s.machineDescription(machineID)
 	}
-	all, err := pages(ctx, floatingips.List(s.network, opts), floatingips.ExtractFloatingIPs)
-	if missing(err) {
+	all, err := allPages(ctx, floatingips.List(s.network, opts), floatingips.ExtractFloatingIPs)
+	if isNotFound(err) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fail(err, "listing floating IPs")
+		return nil, classify(err, "listing floating IPs")
 	}
 	return slices.DeleteFunc(all, func(ip floatingips.FloatingIP) bool {
 		id, ok := s.machineOf(ip.Description)
-		return !ok || machineID != "" && id != machineID
+		otherMachine := machineID != "" && id != machineID
+		return !ok || otherMachine
 	}), nil
 }
 
@@ -40,14 +41,14 @@ func (s *session) ensureFloatingIP(ctx context.Context, r *provisionrv1.LaunchRe
 	if network == "" || port == nil {
 		return nil
 	}
-	there, err := s.floating(ctx, r.GetMachineId())
-	if err != nil || len(there) > 0 {
+	existing, err := s.floatingIPs(ctx, r.GetMachineId())
+	if err != nil || len(existing) > 0 {
 		return err
 	}
 	made, err := floatingips.Create(ctx, s.network, floatingips.CreateOpts{
 		Description: s.machineDescription(r.GetMachineId()), FloatingNetworkID: network, PortID: port.ID, FixedIP: r.GetAddress(),
 	}).Extract()
-	if err = fail(err, "creating a floating IP"); provider.KindOf(err) == provider.QuotaExceeded {
+	if err = classify(err, "creating a floating IP"); provider.KindOf(err) == provider.QuotaExceeded {
 		return provider.Errorf(provider.QuotaExceeded, "%w; to reuse the project's unused floating IPs, list them in placement.publicAddresses", err)
 	}
 	if err != nil {
@@ -57,11 +58,12 @@ func (s *session) ensureFloatingIP(ctx context.Context, r *provisionrv1.LaunchRe
 	return nil
 }
 
-// reserved returns the project's own floating IP with an address, or nil.
-func (s *session) reserved(ctx context.Context, address string) (*floatingips.FloatingIP, error) {
-	all, err := pages(ctx, floatingips.List(s.network, floatingips.ListOpts{FloatingIP: address, Limit: listPage}), floatingips.ExtractFloatingIPs)
+// findFloatingIP returns the project's floating IP with the given address, or nil.
+func (s *session) findFloatingIP(ctx context.Context, address string) (*floatingips.FloatingIP, error) {
+	opts := floatingips.ListOpts{FloatingIP: address, Limit: listPage}
+	all, err := allPages(ctx, floatingips.List(s.network, opts), floatingips.ExtractFloatingIPs)
 	if err != nil {
-		return nil, fail(err, "looking for floating IP "+address)
+		return nil, classify(err, "looking for floating IP "+address)
 	}
 	if n := slices.IndexFunc(all, func(ip floatingips.FloatingIP) bool { return ip.FloatingIP == address }); n >= 0 {
 		return &all[n], nil
@@ -72,20 +74,22 @@ func (s *session) reserved(ctx context.Context, address string) (*floatingips.Fl
 // checkAddresses rejects floating IPs that the project does not own.
 func (s *session) checkAddresses(ctx context.Context, wanted []string) error {
 	for _, address := range wanted {
-		ip, err := s.reserved(ctx, address)
+		ip, err := s.findFloatingIP(ctx, address)
 		if err != nil {
 			return err
 		}
 		if ip == nil {
-			return provider.Errorf(provider.Invalid, "openstack: the project has no floating IP %s: allocate it, or remove it from placement.publicAddresses", address)
+			return provider.Errorf(provider.Invalid,
+				"openstack: the project has no floating IP %s: allocate it, or remove it from placement.publicAddresses", address)
 		}
 	}
 	return nil
 }
 
-// associateReserved associates the machine's reserved floating IP with its port. Neutron disassociates it when the port is deleted.
+// associateReserved associates the machine's port with the floating IP that the user reserved in placement.publicAddresses. Neutron
+// disassociates the IP when the port is deleted.
 func (s *session) associateReserved(ctx context.Context, r *provisionrv1.LaunchRequest, port *ports.Port) error {
-	ip, err := s.reserved(ctx, r.GetPublicAddress())
+	ip, err := s.findFloatingIP(ctx, r.GetPublicAddress())
 	switch {
 	case err != nil:
 		return err
@@ -97,16 +101,16 @@ func (s *session) associateReserved(ctx context.Context, r *provisionrv1.LaunchR
 		return provider.Errorf(provider.Held, "openstack: floating IP %s of %s is in use by port %s", ip.FloatingIP, r.GetSlot(), ip.PortID)
 	}
 	_, err = floatingips.Update(ctx, s.network, ip.ID, floatingips.UpdateOpts{PortID: &port.ID}).Extract()
-	return fail(err, "giving floating IP "+ip.FloatingIP+" to a port")
+	return classify(err, "giving floating IP "+ip.FloatingIP+" to a port")
 }
 
-func (s *session) releaseAddresses(ctx context.Context, machineID string) error {
-	there, err := s.floating(ctx, machineID)
+func (s *session) deleteFloatingIPs(ctx context.Context, machineID string) error {
+	existing, err := s.floatingIPs(ctx, machineID)
 	if err != nil {
 		return err
 	}
-	for _, ip := range there {
-		err = errors.Join(err, ignoreMissing(floatingips.Delete(ctx, s.network, ip.ID).ExtractErr(), "deleting floating IP "+ip.FloatingIP))
+	for _, ip := range existing {
+		err = errors.Join(err, ignoreNotFound(floatingips.Delete(ctx, s.network, ip.ID).ExtractErr(), "deleting floating IP "+ip.FloatingIP))
 	}
 	return err
 }

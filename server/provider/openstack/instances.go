@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// goneTime is how long to wait for the deletion of a server that never ran, and so needs no shutdown.
-const goneTime = 10 * time.Second
+// deleteTimeout is how long to wait for the deletion of a server that never ran, and so needs no shutdown.
+const deleteTimeout = 10 * time.Second
 
 // Terminate deletes the machine's servers, then its floating IPs and ports, then its volumes. Servers stay listed until Nova has
 // finished, but deleting the port disconnects the machine at once.
@@ -40,12 +40,13 @@ func (p *Provider) lockMachine(ctx context.Context, machineID string) (s *sessio
 	return s, unlock, nil
 }
 
+// FindInstances returns a machine's servers. The server that is attached to the machine's port, or else the oldest, comes first.
 func (s *session) FindInstances(ctx context.Context, machineID, _ string) (all []driver.Instance[*servers.Server], err error) {
-	there, err := s.find(ctx, machineID)
-	main, _ := there.main()
-	for n, server := range there.servers {
+	resources, err := s.findResources(ctx, machineID)
+	primary, _ := resources.primary()
+	for n, server := range resources.servers {
 		all = append(all, driver.Instance[*servers.Server]{ID: server.ID, Ending: server.TaskState == "deleting", Raw: &server})
-		if server.ID == main.ID {
+		if server.ID == primary.ID {
 			all[0], all[n] = all[n], all[0]
 		}
 	}
@@ -57,39 +58,40 @@ func (s *session) DeleteInstance(ctx context.Context, server *servers.Server, du
 		return err
 	}
 	err := servers.Delete(ctx, s.compute, server.ID).ExtractErr()
-	if code(err) == http.StatusConflict { // it is being deleted or changed; the caller retries
-		return provider.Errorf(provider.Unknown, "openstack: server %s is busy: %w", server.ID, fail(err, "deleting it"))
+	if statusCode(err) == http.StatusConflict { // it is being deleted or changed; the caller retries
+		return provider.Errorf(provider.Unknown, "openstack: server %s is busy: %w", server.ID, classify(err, "deleting it"))
 	}
-	return ignoreMissing(err, "deleting server "+server.ID)
+	return ignoreNotFound(err, "deleting server "+server.ID)
 }
 
-// releaseVolumes prepares a server's volumes for its deletion. Nova gives a guest time when it stops a server, but not when it deletes one
-// (nova.conf, shutdown_timeout).
+// releaseVolumes prepares a server's volumes for its deletion. It marks them, and stops the server if any volume will outlive it,
+// because Nova lets the guest shut down cleanly on a stop but not on a delete (nova.conf, shutdown_timeout).
 func (s *session) releaseVolumes(ctx context.Context, server *servers.Server, duplicate bool) error {
 	if s.volume == nil || len(server.AttachedVolumes) == 0 {
 		return nil
 	}
-	ends, err := s.deleteOnTermination(ctx, server.ID)
+	deletedWithServer, err := s.deleteOnTermination(ctx, server.ID)
 	if err == nil {
-		err = s.markVolumes(ctx, server, ends, duplicate)
+		err = s.markVolumes(ctx, server, deletedWithServer, duplicate)
 	}
-	keeps := slices.ContainsFunc(server.AttachedVolumes, func(v servers.AttachedVolume) bool { return !ends[v.ID] })
-	if err != nil || !keeps || stateOf(server) != provider.Running {
+	anySurvives := slices.ContainsFunc(server.AttachedVolumes, func(v servers.AttachedVolume) bool { return !deletedWithServer[v.ID] })
+	if err != nil || !anySurvives || stateOf(server) != provider.Running {
 		return err
 	}
 	doing := "stopping server " + server.ID
 	return driver.Guest{
 		Machine: server.Metadata[keyMachine], Poll: 4 * s.poll, Log: s.log,
-		Ask: func() error { return fail(servers.Stop(ctx, s.compute, server.ID).ExtractErr(), doing) },
+		Ask: func() error { return classify(servers.Stop(ctx, s.compute, server.ID).ExtractErr(), doing) },
 		Off: func() (bool, error) {
-			now, err := servers.Get(ctx, s.compute, server.ID).Extract()
-			return missing(err) || err == nil && stateOf(now) != provider.Running, ignoreMissing(err, doing)
+			current, err := servers.Get(ctx, s.compute, server.ID).Extract()
+			stopped := err == nil && stateOf(current) != provider.Running
+			return isNotFound(err) || stopped, ignoreNotFound(err, doing)
 		},
 	}.ShutDown(ctx)
 }
 
 func (s *session) DeleteLeftovers(ctx context.Context, machineID string) error {
-	if err := s.releaseAddresses(ctx, machineID); err != nil {
+	if err := s.deleteFloatingIPs(ctx, machineID); err != nil {
 		return err
 	}
 	all, err := s.ports(ctx, machineID)
@@ -102,14 +104,14 @@ func (s *session) DeleteLeftovers(ctx context.Context, machineID string) error {
 	return s.removeVolumes(ctx, machineID)
 }
 
-// RestartInstance is a hard reboot: a soft one depends on the guest, and on the hypervisor to give up on it.
+// RestartInstance does a hard reboot, because a soft reboot needs the guest to cooperate or the hypervisor to time out.
 func (s *session) RestartInstance(ctx context.Context, server *servers.Server) error {
 	err := servers.Reboot(ctx, s.compute, server.ID, servers.RebootOpts{Type: servers.HardReboot}).ExtractErr()
-	return fail(err, "rebooting server "+server.ID)
+	return classify(err, "rebooting server "+server.ID)
 }
 
-// StartInstance sends the action that leads out of the server's status (compute API reference, "Servers - run an action"). The status
-// stays the same while Nova is at work, and only the task state shows that.
+// StartInstance sends the action that starts a server from its current status (compute API reference, "Servers - run an action"). It
+// does nothing if a start is already in progress, which shows only in the task state and not in the status.
 func (s *session) StartInstance(ctx context.Context, server *servers.Server) error {
 	if slices.Contains([]string{"powering-on", "unpausing", "resuming", "unshelving", "spawning"}, server.TaskState) {
 		return nil
@@ -127,15 +129,15 @@ func (s *session) StartInstance(ctx context.Context, server *servers.Server) err
 	case "ERROR":
 		return s.RestartInstance(ctx, server)
 	}
-	return fail(err, "starting server "+server.ID)
+	return classify(err, "starting server "+server.ID)
 }
 
-// remove terminates a machine that failed to launch, and waits until its servers are gone. The caller holds its lock.
-func (s *session) remove(ctx context.Context, machineID string) error {
+// terminateAndWait terminates a machine that failed to launch, and waits until its servers are gone. The caller holds its lock.
+func (s *session) terminateAndWait(ctx context.Context, machineID string) error {
 	if err := s.Instances.Terminate(ctx, machineID, ""); err != nil {
 		return err
 	}
-	return s.await(ctx, goneTime, func() (string, error) {
+	return s.await(ctx, deleteTimeout, func() (string, error) {
 		if left, err := s.servers(ctx, machineID); err != nil || len(left) > 0 {
 			return "deleting the server of machine " + machineID, err
 		}
@@ -145,17 +147,17 @@ func (s *session) remove(ctx context.Context, machineID string) error {
 
 // removePort deletes the machine's floating IPs and then the port.
 func (s *session) removePort(ctx context.Context, machineID string, port *ports.Port) error {
-	if err := s.releaseAddresses(ctx, machineID); err != nil {
+	if err := s.deleteFloatingIPs(ctx, machineID); err != nil {
 		return err
 	}
 	return s.deletePort(ctx, port.ID)
 }
 
 func (s *session) deletePort(ctx context.Context, id string) error {
-	return ignoreMissing(ports.Delete(ctx, s.network, id).ExtractErr(), "deleting port "+id)
+	return ignoreNotFound(ports.Delete(ctx, s.network, id).ExtractErr(), "deleting port "+id)
 }
 
-// Prune implements provider.Provider. It also deletes the ports of launches that lost the claim.
+// Prune implements provider.Provider. It also deletes surplus ports that concurrent launches of the machine left behind.
 func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 	s, unlock, err := p.lockMachine(ctx, machineID)
 	if err != nil {
@@ -167,7 +169,7 @@ func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 	}
 	all, err := s.ports(ctx, machineID)
 	for _, port := range all {
-		// Among several ports, an unattached one has lost the claim.
+		// If there are several ports, an unattached port belongs to a launch that lost the race to create the server.
 		if len(all) > 1 && port.DeviceID == "" {
 			err = cmp.Or(err, s.deletePort(ctx, port.ID))
 		}

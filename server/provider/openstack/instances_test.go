@@ -6,12 +6,13 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-func TestStartLeadsOutOfEveryStoppedStatus(t *testing.T) {
-	c := newCloud()
+func TestStartWorksFromEveryStoppedStatus(t *testing.T) {
+	c := newFakeCloud()
 	p := c.provider(t, "c1").(*Provider)
-	launch(t, p, keeping("m-1"))
+	launch(t, p, requestWithDisks("m-1"))
 	for _, status := range []string{"SHUTOFF", "PAUSED", "SUSPENDED", "SHELVED", "SHELVED_OFFLOADED", "ERROR"} {
 		c.SetStatus("m-1", status)
+		// Start must be idempotent.
 		for range 2 {
 			if err := p.Start(t.Context(), "m-1", ""); err != nil {
 				t.Errorf("from %s: %v", status, err)

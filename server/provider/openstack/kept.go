@@ -16,8 +16,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// A kept disk is a volume whose metadata names cluster, slot and number, and no machine. Cinder stores metadata at creation and its
-// lists are consistent, so a retry always finds the volume.
+// A kept disk belongs to a slot (a stable identity in a pool, such as web-1) and outlives the slot's machines. It is a volume whose
+// metadata names the cluster, slot and disk number, but no machine. Cinder stores metadata at creation and its lists are consistent, so
+// a retry always finds the volume.
 
 // diskMetadata returns the metadata of a new disk: the pool's labels and the disk's identity.
 func (p *Provider) diskMetadata(r *provisionrv1.LaunchRequest, n int) map[string]string {
@@ -25,31 +26,31 @@ func (p *Provider) diskMetadata(r *provisionrv1.LaunchRequest, n int) map[string
 	for key, value := range r.GetLabels() {
 		all[invalidKeyChars.ReplaceAllString(key, "_")] = value
 	}
-	maps.Copy(all, p.diskMark(r, n))
+	maps.Copy(all, p.diskIdentity(r, n))
 	return all
 }
 
-// diskMark returns the metadata that identifies disk n of hardware.disks.
-func (p *Provider) diskMark(r *provisionrv1.LaunchRequest, n int) map[string]string {
-	mark := map[string]string{keyCluster: p.cluster, keyPool: r.GetPool(), keySlot: r.GetSlot(), keyDisk: strconv.Itoa(n)}
+// diskIdentity returns the metadata that identifies disk n of hardware.disks.
+func (p *Provider) diskIdentity(r *provisionrv1.LaunchRequest, n int) map[string]string {
+	identity := map[string]string{keyCluster: p.cluster, keyPool: r.GetPool(), keySlot: r.GetSlot(), keyDisk: strconv.Itoa(n)}
 	if slices.Contains(r.GetKeptDisks(), uint32(n)) {
-		mark[keyDisk] = provider.DiskName(uint32(n), r.GetDiskSet())
+		identity[keyDisk] = provider.DiskName(uint32(n), r.GetDiskSet())
 	} else {
-		mark[keyMachine] = r.GetMachineId()
+		identity[keyMachine] = r.GetMachineId()
 	}
-	return mark
+	return identity
 }
 
-// marked lists the cluster's volumes whose metadata has all of want.
-func (s *session) marked(ctx context.Context, want map[string]string) ([]volumes.Volume, error) {
+// listVolumes lists the cluster's volumes whose metadata has all of want.
+func (s *session) listVolumes(ctx context.Context, want map[string]string) ([]volumes.Volume, error) {
 	if s.volume == nil {
 		return nil, nil
 	}
 	filter := map[string]string{keyCluster: s.cluster}
 	maps.Copy(filter, want)
-	all, err := pages(ctx, volumes.List(s.volume, volumes.ListOpts{Metadata: filter, Limit: listPage}), volumes.ExtractVolumes)
+	all, err := allPages(ctx, volumes.List(s.volume, volumes.ListOpts{Metadata: filter, Limit: listPage}), volumes.ExtractVolumes)
 	if err != nil {
-		return nil, fail(err, "listing volumes")
+		return nil, classify(err, "listing volumes")
 	}
 	return slices.DeleteFunc(all, func(v volumes.Volume) bool {
 		for key, value := range filter {
@@ -61,13 +62,14 @@ func (s *session) marked(ctx context.Context, want map[string]string) ([]volumes
 	}), nil
 }
 
-// keptDisk has a volume's status as Raw.
+// keptDisk is a volume in the driver's form. Raw is the volume's status.
 type keptDisk = driver.Disk[string]
 
-// diskOf converts a volume, without its zone. A deleted server does not hold it. Servers in known are not looked up again.
+// diskOf converts a volume to a keptDisk, leaving Zone empty. It ignores attachments to deleted servers. known lists servers that need
+// not be fetched again.
 func (s *session) diskOf(ctx context.Context, v *volumes.Volume, known []servers.Server) (d keptDisk, err error) {
 	d = keptDisk{ID: v.ID, Slot: v.Metadata[keySlot], GiB: uint32(v.Size), Raw: v.Status}
-	d.Kept = v.Metadata[keyCluster] == s.cluster && kept(v)
+	d.Kept = v.Metadata[keyCluster] == s.cluster && isKept(v)
 	d.Number, d.Set = provider.ParseDiskName(v.Metadata[keyDisk])
 	for _, a := range v.Attachments {
 		if a.ServerID == "" {
@@ -76,10 +78,10 @@ func (s *session) diskOf(ctx context.Context, v *volumes.Volume, known []servers
 		var server *servers.Server
 		if n := slices.IndexFunc(known, func(server servers.Server) bool { return server.ID == a.ServerID }); n >= 0 {
 			server = &known[n]
-		} else if server, err = servers.Get(ctx, s.compute, a.ServerID).Extract(); missing(err) {
+		} else if server, err = servers.Get(ctx, s.compute, a.ServerID).Extract(); isNotFound(err) {
 			continue
 		} else if err != nil {
-			return d, fail(err, "looking at the server that has volume "+v.ID)
+			return d, classify(err, "looking at the server that has volume "+v.ID)
 		}
 		d.Holder, d.Machine = server.ID, server.Metadata[keyMachine]
 		break
@@ -87,8 +89,8 @@ func (s *session) diskOf(ctx context.Context, v *volumes.Volume, known []servers
 	return d, nil
 }
 
-// kept reports whether a volume of the cluster outlives its machines.
-func kept(v *volumes.Volume) bool { return v.Metadata[keyDisk] != "" && v.Metadata[keyMachine] == "" }
+// isKept reports whether a volume of the cluster outlives its machines.
+func isKept(v *volumes.Volume) bool { return v.Metadata[keyDisk] != "" && v.Metadata[keyMachine] == "" }
 
 // placeNearDisks sets the request's zone to that of the slot's kept disks. It returns Held if another machine has one of them.
 func (s *session) placeNearDisks(ctx context.Context, request provider.LaunchRequest) (provider.LaunchRequest, error) {
@@ -97,7 +99,8 @@ func (s *session) placeNearDisks(ctx context.Context, request provider.LaunchReq
 		return request, nil
 	}
 	if s.volume == nil {
-		return request, provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder) for the disks of %s", r.GetSlot())
+		return request, provider.Errorf(provider.Invalid,
+			"openstack: the cloud's catalogue has no block storage (cinder) for the disks of %s", r.GetSlot())
 	}
 	all, err := s.ListDisks(ctx, r.GetSlot())
 	if err != nil {
@@ -111,34 +114,34 @@ func (s *session) placeNearDisks(ctx context.Context, request provider.LaunchReq
 // volumesAreZonal reports whether servers must be in their volumes' zone, which is assumed if Cinder has all of Nova's zones. Otherwise the
 // two sets of zones are unrelated, and Nova attaches across them (nova.conf, cross_az_attach).
 func (s *session) volumesAreZonal(ctx context.Context) (bool, error) {
-	own, err := s.serverZones(ctx)
+	novaZones, err := s.serverZones(ctx)
 	if err != nil {
 		return false, err
 	}
-	there, err := provider.Cached(ctx, &s.cache, "volume zones", cacheTTL, func() ([]string, error) {
+	cinderZones, err := provider.Cached(ctx, &s.cache, "volume zones", cacheTTL, func() ([]string, error) {
 		page, err := availabilityzones.List(s.volume).AllPages(ctx)
 		if err != nil {
-			return nil, fail(err, "listing the zones of volumes")
+			return nil, classify(err, "listing the zones of volumes")
 		}
 		all, err := availabilityzones.ExtractAvailabilityZones(page)
 		var names []string
 		for _, zone := range all {
 			names = append(names, zone.ZoneName)
 		}
-		return names, fail(err, "listing the zones of volumes")
+		return names, classify(err, "listing the zones of volumes")
 	})
-	return containsAll(there, own), err
+	return containsAll(cinderZones, novaZones), err
 }
 
-// zoneOf returns the zone that a server needs to attach the volume, or "" for any. A cloud's only zone is never requested: Nova's
-// administration guide, "Availability Zones", warns of requests that name the default one.
+// zoneOf returns the zone that a server must be in to attach the volume, or "" for any zone. It also returns "" if the cloud has only
+// one zone, because Nova's administration guide ("Availability Zones") warns against naming the default zone in requests.
 func (s *session) zoneOf(ctx context.Context, v *volumes.Volume) (string, error) {
-	bound, err := s.volumesAreZonal(ctx)
-	if err != nil || !bound {
+	zonal, err := s.volumesAreZonal(ctx)
+	if err != nil || !zonal {
 		return "", err
 	}
-	own, err := s.serverZones(ctx)
-	if err != nil || len(own) < 2 {
+	novaZones, err := s.serverZones(ctx)
+	if err != nil || len(novaZones) < 2 {
 		return "", err
 	}
 	return v.AvailabilityZone, nil
@@ -152,9 +155,9 @@ func (s *session) ListDisks(ctx context.Context, slot string) (all []keptDisk, e
 	} else if known, err = s.servers(ctx, ""); err != nil {
 		return nil, err
 	}
-	found, err := s.marked(ctx, want)
+	found, err := s.listVolumes(ctx, want)
 	for _, v := range found {
-		if !kept(&v) {
+		if !isKept(&v) {
 			continue
 		}
 		d, err := s.diskOf(ctx, &v, known)
@@ -175,36 +178,38 @@ func (s *session) GetDisk(ctx context.Context, id string) (keptDisk, error) {
 	}
 	v, err := volumes.Get(ctx, s.volume, id).Extract()
 	if err != nil {
-		return keptDisk{}, fail(err, "looking at volume "+id)
+		return keptDisk{}, classify(err, "looking at volume "+id)
 	}
 	return s.diskOf(ctx, v, nil)
 }
 
-// extendsInUse is the microversion from which Cinder extends an attached volume (API reference, "Extend a volume size").
-const extendsInUse = "3.42"
+// onlineExtendVersion is the microversion from which Cinder extends an attached volume (API reference, "Extend a volume size").
+const onlineExtendVersion = "3.42"
 
-// GrowDisk first waits for any extension under way. Nova tells the machine some time afterwards.
+// GrowDisk extends a volume and waits until Cinder reports the new size. It first waits for any extension in progress. Nova notifies
+// the guest of the new size some time later.
 func (s *session) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
-	asked, doing := false, "growing volume "+d.ID
-	return s.await(ctx, diskTime, func() (string, error) {
+	doing := "growing volume " + d.ID
+	requested := false
+	return s.await(ctx, diskTimeout, func() (string, error) {
 		switch v, err := volumes.Get(ctx, s.volume, d.ID).Extract(); {
 		case err != nil || v.Status == "extending":
-			return doing, fail(err, doing)
+			return doing, classify(err, doing)
 		case strings.HasPrefix(v.Status, "error"):
 			return "", provider.Errorf(provider.Held,
 				"openstack: volume %s has the status %s: ask the cloud's operator to reset it", d.ID, v.Status)
 		case v.Size >= int(gib):
 			return "", nil
-		case asked:
+		case requested:
 			return "", provider.Errorf(provider.Invalid,
 				"openstack: Cinder has left volume %s at %d GiB: see `openstack volume message list`", d.ID, v.Size)
 		}
-		asked = true
+		requested = true
 		cinder := *s.volume
 		if d.Holder != "" {
-			cinder.Microversion = extendsInUse
+			cinder.Microversion = onlineExtendVersion
 		}
-		return doing, fail(volumes.ExtendSize(ctx, &cinder, d.ID, volumes.ExtendSizeOpts{NewSize: int(gib)}).ExtractErr(), doing)
+		return doing, classify(volumes.ExtendSize(ctx, &cinder, d.ID, volumes.ExtendSizeOpts{NewSize: int(gib)}).ExtractErr(), doing)
 	})
 }
 
@@ -215,5 +220,5 @@ func (s *session) DeleteDisk(ctx context.Context, d keptDisk) error {
 	case "in-use", "reserved", "attaching", "detaching":
 		return provider.Errorf(provider.Held, "openstack: volume %s is %s", d.ID, d.Raw)
 	}
-	return fail(volumes.Delete(ctx, s.volume, d.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+d.ID)
+	return classify(volumes.Delete(ctx, s.volume, d.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+d.ID)
 }

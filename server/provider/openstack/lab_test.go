@@ -31,8 +31,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// lab is the control plane that tools/openstack has started, seen by its administrator and by the project's user. It
-// shares no code with the provider but the names that things must have.
+// lab gives tests direct access to the real control plane that tools/openstack starts, as its administrator and as the project's user.
+// It spells out the expected resource names itself, so that it checks the provider independently.
 type lab struct {
 	admin, placement, compute, network, image *gophercloud.ServiceClient
 	project                                   string
@@ -68,35 +68,37 @@ func newLab(t *testing.T) *lab {
 	}
 	l.placement.Microversion = "1.28"
 	identity := service(openstack.NewIdentityV3(admin, endpoint))
-	found := must[[]projects.Project](t)(pages(t.Context(), projects.List(identity, projects.ListOpts{Name: "provisionr"}), projects.ExtractProjects))
+	pager := projects.List(identity, projects.ListOpts{Name: "provisionr"})
+	found := must[[]projects.Project](t)(allPages(t.Context(), pager, projects.ExtractProjects))
 	l.project = found[0].ID
 	return l
 }
 
-// quota lets the project have more servers.
-func (l *lab) quota(t *testing.T, more int) {
+// limitQuota limits the project to the given number of additional servers until the test ends.
+func (l *lab) limitQuota(t *testing.T, more int) {
 	used := must[*limits.Limits](t)(limits.Get(t.Context(), l.compute, limits.GetOpts{}).Extract()).Absolute.TotalInstancesUsed
-	l.instances(t.Context(), t, used+more)
-	t.Cleanup(func() { l.instances(context.WithoutCancel(t.Context()), t, -1) })
+	l.setInstanceQuota(t.Context(), t, used+more)
+	t.Cleanup(func() { l.setInstanceQuota(context.WithoutCancel(t.Context()), t, -1) })
 }
 
-func (l *lab) instances(ctx context.Context, t *testing.T, limit int) {
+func (l *lab) setInstanceQuota(ctx context.Context, t *testing.T, limit int) {
 	if _, err := quotasets.Update(ctx, l.admin, l.project, quotasets.UpdateOpts{Instances: &limit}).Extract(); err != nil {
 		t.Error(err)
 	}
 }
 
-// capacity leaves room for more processors on the one host, by claims in Placement that belong to nothing.
-func (l *lab) capacity() func(t *testing.T, more int) {
+// capacityLimiter returns a function that leaves only the given number of vCPUs free on the single host, by filling the rest with dummy
+// allocations in the Placement service.
+func (l *lab) capacityLimiter() func(t *testing.T, more int) {
 	var mu sync.Mutex
-	var claims []string
+	var allocations []string
 	release := func(ctx context.Context, t *testing.T) {
-		for _, id := range claims {
+		for _, id := range allocations {
 			if _, err := l.placement.Delete(ctx, l.placement.ServiceURL("allocations", id), nil); err != nil {
 				t.Error(err)
 			}
 		}
-		claims = nil
+		allocations = nil
 	}
 	return func(t *testing.T, more int) {
 		mu.Lock()
@@ -123,17 +125,19 @@ func (l *lab) capacity() func(t *testing.T, more int) {
 		}
 		l.get(t, l.placement.ServiceURL("resource_providers", host, "usages"), &used)
 		cpus := stock.Inventories["VCPU"]
-		left := int(float64(cpus.Total-cpus.Reserved)*cpus.Ratio) - used.Usages["VCPU"] - more
-		for left > 0 {
-			some, id := min(left, cpus.MaxUnit), uuid()
+		toFill := int(float64(cpus.Total-cpus.Reserved)*cpus.Ratio) - used.Usages["VCPU"] - more
+		for toFill > 0 {
+			vcpus, id := min(toFill, cpus.MaxUnit), uuid()
 			body := map[string]any{
-				"allocations": map[string]any{host: map[string]any{"resources": map[string]int{"VCPU": some}}},
+				"allocations": map[string]any{host: map[string]any{"resources": map[string]int{"VCPU": vcpus}}},
 				"project_id":  l.project, "user_id": l.project, "consumer_generation": nil,
 			}
-			if _, err := l.placement.Put(t.Context(), l.placement.ServiceURL("allocations", id), body, nil, &gophercloud.RequestOpts{OkCodes: []int{204}}); err != nil {
+			opts := &gophercloud.RequestOpts{OkCodes: []int{204}}
+			if _, err := l.placement.Put(t.Context(), l.placement.ServiceURL("allocations", id), body, nil, opts); err != nil {
 				t.Fatal(err)
 			}
-			claims, left = append(claims, id), left-some
+			allocations = append(allocations, id)
+			toFill -= vcpus
 		}
 		t.Cleanup(func() {
 			mu.Lock()
@@ -158,15 +162,15 @@ func uuid() string {
 
 func machineID() string { return "m-" + uuid()[:8] + "00000000" }
 
-// server makes a server as the provider would have, without a network.
-func (l *lab) server(t *testing.T, cluster, machine string) {
+// createServer creates a server with the provider's metadata and tags, but without a network.
+func (l *lab) createServer(t *testing.T, cluster, machine string) {
 	client := *l.compute
 	client.Microversion = "2.52"
-	all := must[[]images.Image](t)(pages(t.Context(), images.List(l.image, images.ListOpts{Name: "debian-12-generic"}), images.ExtractImages))
-	kinds := must[[]flavors.Flavor](t)(pages(t.Context(), flavors.ListDetail(l.compute, flavors.ListOpts{}), flavors.ExtractFlavors))
-	tiny := slices.IndexFunc(kinds, func(f flavors.Flavor) bool { return f.Name == "m1.tiny" })
+	all := must[[]images.Image](t)(allPages(t.Context(), images.List(l.image, images.ListOpts{Name: "debian-12-generic"}), images.ExtractImages))
+	allFlavors := must[[]flavors.Flavor](t)(allPages(t.Context(), flavors.ListDetail(l.compute, flavors.ListOpts{}), flavors.ExtractFlavors))
+	tiny := slices.IndexFunc(allFlavors, func(f flavors.Flavor) bool { return f.Name == "m1.tiny" })
 	_, err := servers.Create(t.Context(), &client, servers.CreateOpts{
-		Name: "lab-" + machine, ImageRef: all[0].ID, FlavorRef: kinds[tiny].ID, Networks: "none",
+		Name: "lab-" + machine, ImageRef: all[0].ID, FlavorRef: allFlavors[tiny].ID, Networks: "none",
 		Metadata: map[string]string{"provisionr-cluster": cluster, "provisionr-machine": machine, "provisionr-pool": "pt"},
 		Tags:     []string{"provisionr-cluster=" + cluster, "provisionr-machine=" + machine},
 	}, nil).Extract()
@@ -175,8 +179,8 @@ func (l *lab) server(t *testing.T, cluster, machine string) {
 	}
 }
 
-// fill makes servers, a few at a time.
-func (l *lab) fill(t *testing.T, cluster string, n int) (ids []string, empty func()) {
+// createServers creates n servers, four at a time. It returns their machine IDs and a function that deletes the cluster's servers.
+func (l *lab) createServers(t *testing.T, cluster string, n int) (ids []string, deleteAll func()) {
 	for range n {
 		ids = append(ids, machineID())
 	}
@@ -185,7 +189,7 @@ func (l *lab) fill(t *testing.T, cluster string, n int) (ids []string, empty fun
 	for range 4 {
 		wait.Go(func() {
 			for id := range work {
-				l.server(t, cluster, id)
+				l.createServer(t, cluster, id)
 			}
 		})
 	}
@@ -200,7 +204,7 @@ func (l *lab) fill(t *testing.T, cluster string, n int) (ids []string, empty fun
 		ctx := context.WithoutCancel(t.Context())
 		deadline := time.Now().Add(3 * time.Minute)
 		for {
-			all, err := pages(ctx, servers.List(&client, servers.ListOpts{Tags: "provisionr-cluster=" + cluster}), servers.ExtractServers)
+			all, err := allPages(ctx, servers.List(&client, servers.ListOpts{Tags: "provisionr-cluster=" + cluster}), servers.ExtractServers)
 			if err != nil || len(all) == 0 || time.Now().After(deadline) {
 				if err != nil || len(all) > 0 {
 					t.Errorf("%d servers are left: %v", len(all), err)
@@ -218,9 +222,10 @@ func (l *lab) fill(t *testing.T, cluster string, n int) (ids []string, empty fun
 	}
 }
 
-// leftover makes the port of a launch that was interrupted.
-func (l *lab) leftover(t *testing.T, cluster, machine string) {
-	net := must[[]networks.Network](t)(pages(t.Context(), networks.List(l.network, networks.ListOpts{Name: "provisionr-net"}), networks.ExtractNetworks))
+// createLeftoverPort creates the port that an interrupted launch would leave behind.
+func (l *lab) createLeftoverPort(t *testing.T, cluster, machine string) {
+	pager := networks.List(l.network, networks.ListOpts{Name: "provisionr-net"})
+	net := must[[]networks.Network](t)(allPages(t.Context(), pager, networks.ExtractNetworks))
 	_, err := ports.Create(t.Context(), l.network, ports.CreateOpts{
 		NetworkID: net[0].ID, Name: "pv-" + machine, Description: "provisionr-cluster=" + cluster,
 	}).Extract()
@@ -229,26 +234,29 @@ func (l *lab) leftover(t *testing.T, cluster, machine string) {
 	}
 }
 
-// sent is what Nova and Neutron say that they were asked for.
-func (l *lab) sent(t *testing.T, machine string) *provisionrv1.Choice {
+// launchedChoice reads back from Nova and Neutron the image, flavor, zone and network that a machine was launched with.
+func (l *lab) launchedChoice(t *testing.T, machine string) *provisionrv1.Choice {
 	client := *l.compute
-	client.Microversion = "2.26" // the last ones that tell the flavor's id are before 2.47
-	found := must[[]servers.Server](t)(pages(t.Context(), servers.List(&client, servers.ListOpts{Tags: "provisionr-machine=" + machine}), servers.ExtractServers))
+	client.Microversion = "2.26" // From 2.47 on, responses omit the flavor's ID.
+	pager := servers.List(&client, servers.ListOpts{Tags: "provisionr-machine=" + machine})
+	found := must[[]servers.Server](t)(allPages(t.Context(), pager, servers.ExtractServers))
 	if len(found) != 1 {
-		t.Fatalf("machine %s has %d servers", machine, len(found))
+		t.Fatalf("machine %s has %d servers, want 1", machine, len(found))
 	}
 	server := found[0]
 	image, _ := server.Image["id"].(string)
 	flavor, _ := server.Flavor["id"].(string)
-	plugged := must[[]ports.Port](t)(pages(t.Context(), ports.List(l.network, ports.ListOpts{Name: "pv-" + machine}), ports.ExtractPorts))
-	port := plugged[0]
+	machinePorts := must[[]ports.Port](t)(allPages(t.Context(), ports.List(l.network, ports.ListOpts{Name: "pv-" + machine}), ports.ExtractPorts))
+	port := machinePorts[0]
 	return &provisionrv1.Choice{
-		Image: image, Type: flavor, Zone: server.AvailabilityZone, Network: port.NetworkID, Subnet: port.FixedIPs[0].SubnetID, Groups: port.SecurityGroups,
+		Image: image, Type: flavor, Zone: server.AvailabilityZone,
+		Network: port.NetworkID, Subnet: port.FixedIPs[0].SubnetID, Groups: port.SecurityGroups,
 	}
 }
 
+// group returns a pool's security group, the names of all groups by ID, and whether the pool's group exists.
 func (l *lab) group(t *testing.T, cluster, pool string) (groups.SecGroup, map[string]string, bool) {
-	all := must[[]groups.SecGroup](t)(pages(t.Context(), groups.List(l.network, groups.ListOpts{}), groups.ExtractGroups))
+	all := must[[]groups.SecGroup](t)(allPages(t.Context(), groups.List(l.network, groups.ListOpts{}), groups.ExtractGroups))
 	names := map[string]string{}
 	for _, g := range all {
 		names[g.ID] = g.Name
@@ -260,7 +268,7 @@ func (l *lab) group(t *testing.T, cluster, pool string) (groups.SecGroup, map[st
 	return all[i], names, true
 }
 
-// rules reads the inbound rules. One from a pool is two of Neutron's, for each version of IP.
+// rules reads a pool's inbound rules. Neutron stores a rule whose source is a pool once per IP version, so duplicates are dropped.
 func (l *lab) rules(t *testing.T, cluster, pool string) ([]provider.FirewallRule, bool) {
 	group, names, ok := l.group(t, cluster, pool)
 	var found []provider.FirewallRule

@@ -20,20 +20,21 @@ import (
 )
 
 const (
-	// lingerTime is how long a launch that has begun to create resources may continue after its context ends.
-	lingerTime = 30 * time.Second
+	// launchGracePeriod is how long a launch that has begun to create resources may continue after its context ends.
+	launchGracePeriod = 30 * time.Second
 	// busyTimeout is how long to wait for the server that another launch of the machine is about to create.
 	busyTimeout = 30 * time.Second
-	// endedTime is how long after a server's deletion a late launch is still rejected.
-	endedTime = 24 * time.Hour
-	// scheduleTimeout is how long to wait for Nova to schedule a server, which usually takes a second or two. List shows a later outcome.
+	// lateLaunchWindow is how long after a server's deletion a late launch is still rejected.
+	lateLaunchWindow = 24 * time.Hour
+	// scheduleTimeout is how long to wait for Nova to schedule a server, which usually takes a second or two. After that, List shows the outcome.
 	scheduleTimeout = 8 * time.Second
 	// minPoll is the first polling interval. It doubles up to maxPoll.
 	minPoll = 250 * time.Millisecond
 	maxPoll = 2 * time.Second
 )
 
-// Launch claims the machine's port and creates its server.
+// Launch implements provider.Provider. Nova has no idempotency token, so Launch first claims the machine by creating its Neutron port,
+// which acts as a lock, and then creates the server. While another launch has the claim, it retries for up to busyTimeout.
 func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (provider.Instance, error) {
 	r := request.Request
 	if err := request.Check(userDataLimit); err != nil {
@@ -48,9 +49,9 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 	}
 	defer unlock()
 	var i provider.Instance
-	// The last attempt's error says when to try again, which a timeout does not.
+	// Ignore Await's timeout error and return the last try's error, which tells the caller when to retry.
 	_ = driver.Await(ctx, minPoll, maxPoll, busyTimeout, func() (string, error) {
-		if i, err = s.attempt(ctx, request); errors.Is(err, errBusy) {
+		if i, err = s.tryLaunch(ctx, request); errors.Is(err, errBusy) {
 			return "busy", nil
 		}
 		return "", nil
@@ -58,14 +59,14 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 	return i, err
 }
 
-// attempt adopts the machine's server or creates it. The error is errBusy while another launch may create it.
-func (s *session) attempt(ctx context.Context, request provider.LaunchRequest) (provider.Instance, error) {
+// tryLaunch uses the machine's existing server or creates one. It returns errBusy while another launch may be creating the server.
+func (s *session) tryLaunch(ctx context.Context, request provider.LaunchRequest) (provider.Instance, error) {
 	r := request.Request
-	there, err := s.find(ctx, r.GetMachineId())
+	existing, err := s.findResources(ctx, r.GetMachineId())
 	if err != nil {
 		return provider.Instance{}, provider.Uncertain(err)
 	}
-	server, port := there.main()
+	server, port := existing.primary()
 	if server == nil {
 		if err := s.checkNotTerminated(ctx, r); err != nil {
 			return provider.Instance{}, provider.Uncertain(err)
@@ -79,36 +80,36 @@ func (s *session) attempt(ctx context.Context, request provider.LaunchRequest) (
 		return provider.Instance{}, err
 	}
 	if err := ctx.Err(); err != nil {
-		return provider.Instance{}, fail(err, "launching")
+		return provider.Instance{}, classify(err, "launching")
 	}
-	whole, cancel := lingering(ctx, lingerTime)
+	graceCtx, cancel := withGracePeriod(ctx, launchGracePeriod)
 	defer cancel()
 	if server == nil {
-		if server, port, err = s.create(whole, request, there.ports); err != nil {
+		if server, port, err = s.createServer(graceCtx, request, existing.ports); err != nil {
 			return provider.Instance{}, err
 		}
-	} else if err := s.ensureFloatingIP(whole, r, port); err != nil {
+	} else if err := s.ensureFloatingIP(graceCtx, r, port); err != nil {
 		return provider.Instance{}, provider.Uncertain(err)
 	}
-	i, err := s.awaitScheduling(ctx, whole, r.GetMachineId(), server, port)
+	i, err := s.awaitScheduling(ctx, graceCtx, r.GetMachineId(), server, port)
 	if err != nil || len(r.GetKeptDisks()) == 0 {
 		return i, err
 	}
-	if err := s.attachDisks(ctx, whole, r, i.ProviderID); err != nil {
+	if err := s.attachDisks(ctx, graceCtx, r, i.ProviderID); err != nil {
 		return provider.Instance{}, err
 	}
 	return i, nil
 }
 
-// checkNotTerminated rejects a launch whose server was deleted. Nova lists recently deleted servers on request (API reference, "List servers",
-// changes-since). This keeps a deposed leader from recreating a terminated machine.
+// checkNotTerminated rejects a launch whose server was deleted, so that a former leader cannot recreate a terminated machine. With
+// changes-since, Nova also lists recently deleted servers (API reference, "List servers").
 func (s *session) checkNotTerminated(ctx context.Context, r *provisionrv1.LaunchRequest) error {
 	name := serverName(r)
-	all, err := pages(ctx, servers.List(s.compute, servers.ListOpts{
-		Name: "^" + name + "$", ChangesSince: time.Now().Add(-endedTime).UTC().Format(time.RFC3339), Limit: listPage,
+	all, err := allPages(ctx, servers.List(s.compute, servers.ListOpts{
+		Name: "^" + name + "$", ChangesSince: time.Now().Add(-lateLaunchWindow).UTC().Format(time.RFC3339), Limit: listPage,
 	}), servers.ExtractServers)
 	if err != nil {
-		return fail(err, "listing deleted servers")
+		return classify(err, "listing deleted servers")
 	}
 	for _, server := range all {
 		if server.Name == name && stateOf(&server) == provider.Gone {
@@ -118,7 +119,7 @@ func (s *session) checkNotTerminated(ctx context.Context, r *provisionrv1.Launch
 	return nil
 }
 
-// serverName is unique per machine and attempt, so that the deleted server of one attempt does not block the next.
+// serverName returns a name that is unique per machine and attempt, so that the deleted server of one attempt does not block the next.
 func serverName(r *provisionrv1.LaunchRequest) string {
 	name := r.GetSlot() + "-" + r.GetMachineId()
 	if r.GetAttempt() > 1 {
@@ -127,8 +128,8 @@ func serverName(r *provisionrv1.LaunchRequest) string {
 	return strings.TrimPrefix(name, "-")
 }
 
-// lingering returns a context that outlives ctx by d, so that the response to a request already sent can still be read.
-func lingering(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+// withGracePeriod returns a context that outlives ctx by d, so that the response to a request already sent can still be read.
+func withGracePeriod(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		_ = provider.Sleep(longer, d) // ends early when the caller is done
@@ -137,8 +138,8 @@ func lingering(ctx context.Context, d time.Duration) (context.Context, context.C
 	return longer, func() { stop(); cancel() }
 }
 
-// create creates the port and the server. It returns NoCapacity, QuotaExceeded or Invalid only if no resources remain.
-func (s *session) create(ctx context.Context, request provider.LaunchRequest, found []ports.Port) (*servers.Server, *ports.Port, error) {
+// createServer creates the port and the server. It returns NoCapacity, QuotaExceeded or Invalid only if no resources remain.
+func (s *session) createServer(ctx context.Context, request provider.LaunchRequest, found []ports.Port) (*servers.Server, *ports.Port, error) {
 	r := request.Request
 	port, err := s.claim(ctx, r, found)
 	if err != nil {
@@ -154,7 +155,7 @@ func (s *session) create(ctx context.Context, request provider.LaunchRequest, fo
 	body, hints := s.serverBody(request, port.ID)
 	server, err := servers.Create(ctx, s.compute, body, hints).Extract()
 	if err != nil {
-		return nil, nil, s.abortLaunch(ctx, r.GetMachineId(), port, fail(err, "creating a server"))
+		return nil, nil, s.abortLaunch(ctx, r.GetMachineId(), port, classify(err, "creating a server"))
 	}
 	if server.ID == "" {
 		return nil, nil, provider.Errorf(provider.Unknown, "openstack: creating a server: the answer has no id")
@@ -170,15 +171,15 @@ func (s *session) abortLaunch(ctx context.Context, machineID string, port *ports
 	err = provider.InvalidIfMissing(err)
 	switch provider.KindOf(err) {
 	case provider.QuotaExceeded, provider.NoCapacity, provider.Invalid, provider.Unauthorized, provider.RateLimited, provider.Held:
-		if left := s.removePort(ctx, machineID, port); left != nil {
-			return provider.Errorf(provider.Unknown, "%v; its port could not be deleted: %w", err, left)
+		if deleteErr := s.removePort(ctx, machineID, port); deleteErr != nil {
+			return provider.Errorf(provider.Unknown, "%v; its port could not be deleted: %w", err, deleteErr)
 		}
 		return err
 	}
 	switch {
-	case code(err) == http.StatusConflict:
+	case statusCode(err) == http.StatusConflict:
 		return provider.Errorf(provider.Unknown, "openstack: another server may have the port: %w", err)
-	case finished(err):
+	case requestFinished(err):
 		s.releaseClaim(ctx, port)
 	}
 	return err
@@ -194,11 +195,11 @@ func (s *session) serverBody(request provider.LaunchRequest, portID string) (ser
 		// Encode here, because gophercloud skips data that happens to look like base64.
 		UserData: []byte(base64.StdEncoding.EncodeToString(request.UserData)),
 	}
-	if s.tags {
+	if s.supportsTags {
 		opts.Tags = s.machineTags(r)
 	}
-	opts.BlockDevice = devices(r.GetHardware(), disksAtBoot(r), choice, s.volumeTypes)
-	if rootVolume(r.GetHardware(), choice) {
+	opts.BlockDevice = blockDevices(r.GetHardware(), disksAtBoot(r), choice, s.supportsVolumeTypes)
+	if hasRootVolume(r.GetHardware(), choice) {
 		opts.ImageRef = ""
 	}
 	var hints servers.SchedulerHintOptsBuilder
@@ -212,43 +213,45 @@ func (s *session) serverBody(request provider.LaunchRequest, portID string) (ser
 }
 
 // awaitScheduling waits until Nova has scheduled a new server or failed to. A failed server that never ran is deleted.
-func (s *session) awaitScheduling(ctx, whole context.Context, machineID string, server *servers.Server, port *ports.Port) (provider.Instance, error) {
-	// Other errors do not matter: the server exists, and List will show its state.
+func (s *session) awaitScheduling(
+	ctx, graceCtx context.Context, machineID string, server *servers.Server, port *ports.Port,
+) (provider.Instance, error) {
+	// Errors other than a 404 are ignored: the server exists, and List will show its state.
 	err := s.await(ctx, scheduleTimeout, func() (string, error) {
 		fresh, err := servers.Get(ctx, s.compute, server.ID).Extract()
 		if err != nil {
 			return "", err
 		}
-		if server = fresh; scheduling(server) {
+		if server = fresh; isScheduling(server) {
 			return "scheduling", nil
 		}
 		return "", nil
 	})
 	switch {
-	case missing(err):
+	case isNotFound(err):
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s was deleted while it was launched", server.ID)
 	case server.TaskState == "deleting":
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s of the machine was terminated", server.ID)
 	case server.Status == "ERROR" && server.LaunchedAt.IsZero():
-		return provider.Instance{}, s.removeFailed(whole, machineID, server)
+		return provider.Instance{}, s.removeFailed(graceCtx, machineID, server)
 	}
-	return instance(machineID, server, port), nil
+	return instanceOf(machineID, server, port), nil
 }
 
-// scheduling reports whether Nova is still scheduling the server.
-func scheduling(s *servers.Server) bool {
+// isScheduling reports whether Nova is still scheduling the server.
+func isScheduling(s *servers.Server) bool {
 	return s.Status == "BUILD" && (s.TaskState == "" || s.TaskState == "scheduling")
 }
 
 // removeFailed deletes a server that failed to start, with its resources, and returns the reason as an error.
 func (s *session) removeFailed(ctx context.Context, machineID string, server *servers.Server) error {
 	if server.Fault.Message == "" { // lists leave it out in some versions
-		if whole, err := servers.Get(ctx, s.compute, server.ID).Extract(); err == nil {
-			server = whole
+		if detailed, err := servers.Get(ctx, s.compute, server.ID).Extract(); err == nil {
+			server = detailed
 		}
 	}
 	why := cmp.Or(strings.Join(strings.Fields(server.Fault.Message), " "), "no reason given")
-	if err := s.remove(ctx, machineID); err != nil {
+	if err := s.terminateAndWait(ctx, machineID); err != nil {
 		return provider.Errorf(provider.Unknown, "openstack: server %s could not be started (%s) or removed: %w", server.ID, why, err)
 	}
 	if strings.Contains(why, "Quota") {

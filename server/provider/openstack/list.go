@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// List yields the cluster's servers, and as stopped the machines of which only ports, floating IPs or volumes are left.
+// List implements provider.Provider. It yields the cluster's servers. A machine of which only ports, floating IPs or volumes remain is
+// reported as stopped, so that the caller can clean them up.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 	return provider.ListAll(func() ([]provider.Instance, error) {
 		all, err := p.list(ctx)
@@ -25,31 +26,32 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 		return nil, err
 	}
 	// List ports first, so that a concurrent new server appears in the server list.
-	claims, err := s.ports(ctx, "")
+	allPorts, err := s.ports(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	made, err := s.servers(ctx, "")
+	allServers, err := s.servers(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	byServer := make(map[string]*ports.Port, len(claims))
-	for n := range claims {
-		if id := claims[n].DeviceID; id != "" {
-			byServer[id] = &claims[n]
+	portByServer := make(map[string]*ports.Port, len(allPorts))
+	for n := range allPorts {
+		if id := allPorts[n].DeviceID; id != "" {
+			portByServer[id] = &allPorts[n]
 		}
 	}
-	var all, left []provider.Instance
-	listed := make(map[string]bool, len(made))
+	var all, leftovers []provider.Instance
+	listed := make(map[string]bool, len(allServers))
 	add := func(server *servers.Server) {
 		listed[server.ID] = true
-		all = append(all, instance(server.Metadata[keyMachine], server, byServer[server.ID]))
+		all = append(all, instanceOf(server.Metadata[keyMachine], server, portByServer[server.ID]))
 	}
-	for n := range made {
-		add(&made[n])
+	for n := range allServers {
+		add(&allServers[n])
 	}
-	for n := range claims {
-		port := &claims[n]
+	for n := range allPorts {
+		port := &allPorts[n]
+		// The server list omits the servers of an unreachable cell, so look up any unlisted server that a port is attached to.
 		if port.DeviceID != "" && !listed[port.DeviceID] {
 			server, err := s.serverOfPort(ctx, port)
 			if err != nil {
@@ -59,23 +61,24 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 				add(server)
 			}
 		}
+		// Every resource is a candidate leftover. WithLeftovers keeps only the candidates whose machine has no server.
 		machine, _ := p.machineOfPort(port)
-		left = append(left, instance(machine, &servers.Server{ID: "port/" + port.ID}, port))
+		leftovers = append(leftovers, instanceOf(machine, &servers.Server{ID: "port/" + port.ID}, port))
 	}
-	floating, err := s.floating(ctx, "")
+	floating, err := s.floatingIPs(ctx, "")
 	if err != nil {
 		return nil, err
 	}
 	for _, ip := range floating {
 		machine, _ := p.machineOf(ip.Description)
-		left = append(left, provider.Instance{MachineID: machine, ProviderID: "floatingip/" + ip.ID})
+		leftovers = append(leftovers, provider.Instance{MachineID: machine, ProviderID: "floatingip/" + ip.ID})
 	}
-	disks, err := s.volumes(ctx, "")
+	disks, err := s.machineVolumes(ctx, "")
 	if err != nil {
 		return nil, err
 	}
 	for _, volume := range disks {
-		left = append(left, provider.Instance{MachineID: volume.Metadata[keyMachine], ProviderID: "volume/" + volume.ID})
+		leftovers = append(leftovers, provider.Instance{MachineID: volume.Metadata[keyMachine], ProviderID: "volume/" + volume.ID})
 	}
-	return driver.WithLeftovers(all, left), nil
+	return driver.WithLeftovers(all, leftovers), nil
 }

@@ -20,20 +20,20 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// stage is one cluster's provider in the lab, which leaves nothing behind.
-type stage struct {
+// liveCluster is a provider with a random cluster ID that uses the real test control plane (lab).
+type liveCluster struct {
 	*Provider
 	lab *lab
 }
 
-func newStage(t *testing.T, l *lab, cloud string) stage {
+func newLiveCluster(t *testing.T, l *lab, cloud string) liveCluster {
 	t.Helper()
-	return stage{l.provider(t, "x"+uuid()[:8], cloud, http.DefaultTransport), l}
+	return liveCluster{l.provider(t, "x"+uuid()[:8], cloud, http.DefaultTransport), l}
 }
 
-func (s stage) wish(change func(*provisionrv1.Wish)) *provisionrv1.Wish {
+func (s liveCluster) wish(change func(*provisionrv1.Wish)) *provisionrv1.Wish {
 	w := &provisionrv1.Wish{
-		ClusterId: s.cluster, Pool: "pool", Count: 1, Network: proto.CloneOf(network),
+		ClusterId: s.cluster, Pool: "pool", Count: 1, Network: proto.CloneOf(labNetwork),
 		Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 	}
 	if change != nil {
@@ -42,8 +42,8 @@ func (s stage) wish(change func(*provisionrv1.Wish)) *provisionrv1.Wish {
 	return w
 }
 
-// request resolves the wish and asks for a machine at the address.
-func (s stage) request(t *testing.T, w *provisionrv1.Wish, address string) provider.LaunchRequest {
+// request resolves w and returns a launch request for a machine with the given address. The machine is terminated when the test ends.
+func (s liveCluster) request(t *testing.T, w *provisionrv1.Wish, address string) provider.LaunchRequest {
 	t.Helper()
 	offer, err := s.Resolve(t.Context(), w)
 	if err != nil {
@@ -61,11 +61,12 @@ func (s stage) request(t *testing.T, w *provisionrv1.Wish, address string) provi
 	}}
 }
 
-// TestAttachments launches one machine with all that the lab has beside the plain machine of the suite.
-func TestAttachments(t *testing.T) {
+// The conformance suite launches only plain machines. This test adds a floating IP, a server group, a key pair, IPv6 and a zone.
+func TestLaunchWithPlacementOptions(t *testing.T) {
 	l := newLab(t)
-	s := newStage(t, l, "credential")
-	group := must[*servergroups.ServerGroup](t)(servergroups.Create(t.Context(), l.compute, servergroups.CreateOpts{Name: s.cluster, Policies: []string{"anti-affinity"}}).Extract())
+	s := newLiveCluster(t, l, "credential")
+	groupOpts := servergroups.CreateOpts{Name: s.cluster, Policies: []string{"anti-affinity"}}
+	group := must[*servergroups.ServerGroup](t)(servergroups.Create(t.Context(), l.compute, groupOpts).Extract())
 	key := must[*keypairs.KeyPair](t)(keypairs.Create(t.Context(), l.compute, keypairs.CreateOpts{
 		Name: s.cluster, PublicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIBu1z9pXWqzJ0nWyqXvC0d0V0bG1m8l7cGq9m6mJ9mJm a",
 	}).Extract())
@@ -90,43 +91,46 @@ func TestAttachments(t *testing.T) {
 		t.Fatal(err)
 	}
 	if made.Address.String() != "10.55.8.10" || !strings.HasPrefix(made.Address6.String(), "fd00:55:") {
-		t.Errorf("the machine has %s and %s", made.Address, made.Address6)
+		t.Errorf("the machine has %s and %s, want 10.55.8.10 and an address that begins with fd00:55:", made.Address, made.Address6)
 	}
 	client := *l.compute
 	client.Microversion = "2.71"
 	server := must[*servers.Server](t)(servers.Get(t.Context(), &client, made.ProviderID).Extract())
-	if server.KeyName != key.Name || server.ServerGroups == nil || !slices.Equal(*server.ServerGroups, []string{group.ID}) || !server.ConfigDrive {
-		t.Errorf("key %q, groups %v, config drive %t", server.KeyName, server.ServerGroups, server.ConfigDrive)
+	inGroup := server.ServerGroups != nil && slices.Equal(*server.ServerGroups, []string{group.ID})
+	if server.KeyName != key.Name || !inGroup || !server.ConfigDrive {
+		t.Errorf("key %q, groups %v, config drive %t; want %q, %s, true",
+			server.KeyName, server.ServerGroups, server.ConfigDrive, key.Name, group.ID)
 	}
 	session := must[*session](t)(s.open(t.Context()))
-	floating, err := session.floating(t.Context(), made.MachineID)
+	floating, err := session.floatingIPs(t.Context(), made.MachineID)
 	if err != nil || len(floating) != 1 || floating[0].FixedIP != "10.55.8.10" || !strings.HasPrefix(floating[0].FloatingIP, "198.51.100.") {
-		t.Fatalf("floating IPs: %+v, %v", floating, err)
+		t.Fatalf("floating IPs: %+v, %v; want one in 198.51.100.0/24 for 10.55.8.10", floating, err)
 	}
 	if again, err := s.Launch(t.Context(), request); err != nil || again.ProviderID != made.ProviderID {
-		t.Errorf("launched again: %v, %v", again, err)
+		t.Errorf("launched again: %v, %v; want the same server", again, err)
 	}
-	// What the claim stands on: Nova gives a port to one server.
+	// Launches use the port as a lock, which relies on Nova attaching a port to only one server.
 	_, err = servers.Create(t.Context(), l.compute, servers.CreateOpts{
 		Name: "second", ImageRef: request.Request.GetChoice().GetImage(), FlavorRef: request.Request.GetChoice().GetType(),
 		Networks: []servers.Network{{Port: floating[0].PortID}},
 	}, nil).Extract()
-	if code(err) != http.StatusConflict && code(err) != http.StatusBadRequest {
-		t.Errorf("a second server on the port: %v", err)
+	if statusCode(err) != http.StatusConflict && statusCode(err) != http.StatusBadRequest {
+		t.Errorf("a second server on the port: got %v, want status 409 or 400", err)
 	}
 	if err := s.Terminate(t.Context(), made.MachineID, ""); err != nil {
 		t.Fatal(err)
 	}
-	if floating, err = session.floating(t.Context(), ""); err != nil || len(floating) != 0 {
+	if floating, err = session.floatingIPs(t.Context(), ""); err != nil || len(floating) != 0 {
 		t.Errorf("floating IPs are left: %+v, %v", floating, err)
 	}
 }
 
-// TestTakenAddress: an address that somebody else has is refused by name, and nothing is made.
+// If another port has the machine's address, Launch returns an error that names that port, and creates nothing.
 func TestTakenAddress(t *testing.T) {
 	l := newLab(t)
-	s := newStage(t, l, "provisionr")
-	net := must[[]networks.Network](t)(pages(t.Context(), networks.List(l.network, networks.ListOpts{Name: "provisionr-net"}), networks.ExtractNetworks))
+	s := newLiveCluster(t, l, "provisionr")
+	pager := networks.List(l.network, networks.ListOpts{Name: "provisionr-net"})
+	net := must[[]networks.Network](t)(allPages(t.Context(), pager, networks.ExtractNetworks))
 	foreign := must[*ports.Port](t)(ports.Create(t.Context(), l.network, ports.CreateOpts{
 		NetworkID: net[0].ID, Name: "printer", FixedIPs: []ports.IP{{IPAddress: "10.55.8.20"}},
 	}).Extract())
@@ -137,64 +141,65 @@ func TestTakenAddress(t *testing.T) {
 	})
 	_, err := s.Launch(t.Context(), s.request(t, s.wish(nil), "10.55.8.20"))
 	if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "printer") {
-		t.Errorf("%s %v", provider.KindOf(err), err)
+		t.Errorf("got %s %v, want Invalid with the port's name", provider.KindOf(err), err)
 	}
 	for i, err := range s.List(t.Context()) {
-		t.Errorf("%v %v", i, err)
+		t.Errorf("List yielded %v, %v; want nothing", i, err)
 	}
 }
 
-// TestUnmanaged: without an address of ours, Neutron gives one, and the claim is as exclusive.
-func TestUnmanaged(t *testing.T) {
+// If Provisionr assigns no address, Neutron does, and Launch is still idempotent.
+func TestLaunchWithoutAssignedAddress(t *testing.T) {
 	l := newLab(t)
-	s := newStage(t, l, "provisionr")
+	s := newLiveCluster(t, l, "provisionr")
 	request := s.request(t, s.wish(nil), "")
 	made, err := s.Launch(t.Context(), request)
 	if err != nil || !made.Address.IsValid() {
-		t.Fatalf("%+v, %v", made, err)
+		t.Fatalf("got %+v, %v; want an instance with an address", made, err)
 	}
 	if again, err := s.Launch(t.Context(), request); err != nil || again.ProviderID != made.ProviderID {
-		t.Errorf("launched again: %v, %v", again, err)
+		t.Errorf("launched again: %v, %v; want the same server", again, err)
 	}
 }
 
-// TestRefusals are what the cloud can never do.
+// Requirements that the cloud cannot meet are rejected with an error that explains why.
 func TestRefusals(t *testing.T) {
 	l := newLab(t)
-	for says, change := range map[string]func(*provisionrv1.Wish){
+	for wantText, change := range map[string]func(*provisionrv1.Wish){
 		"cinder": func(w *provisionrv1.Wish) {
 			w.Hardware = &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1}}}
 		},
 		"no key pair \"nobody's\"": func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{KeyPair: "nobody's"} },
 		"no server group \"none\"": func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Group: "none"} },
 		"the largest are m1.huge":  func(w *provisionrv1.Wish) { w.Hardware = &provisionrv1.Hardware{Cpus: 1024, MemoryMib: 1 << 20} },
-		"is not within":            nil,
+		"is not within":            nil, // tests EnsureNetwork instead of Resolve
 	} {
-		s := newStage(t, l, "provisionr")
+		s := newLiveCluster(t, l, "provisionr")
 		var err error
 		if change == nil {
-			n := proto.CloneOf(network)
+			n := proto.CloneOf(labNetwork)
 			n.Spec.Cidr = "192.0.2.0/24"
 			_, err = s.EnsureNetwork(t.Context(), n)
 		} else {
 			_, err = s.Resolve(t.Context(), s.wish(change))
 		}
-		if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), says) {
-			t.Errorf("%v, want %q", err, says)
+		if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%v, want %q", err, wantText)
 		}
 	}
-	s := newStage(t, l, "provisionr")
+	s := newLiveCluster(t, l, "provisionr")
 	s.spec.Region = "RegionTwo"
-	if _, err := s.EnsureNetwork(t.Context(), network); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "nearest: RegionOne") {
-		t.Errorf("%v", err)
+	_, err := s.EnsureNetwork(t.Context(), labNetwork)
+	if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "nearest: RegionOne") {
+		t.Errorf("got %v, want Invalid with the nearest region", err)
 	}
-	// The quota of this project is 2 instances and 3 cores, which is one machine of two.
-	small := newStage(t, l, "small")
-	_, err := small.Resolve(t.Context(), small.wish(func(w *provisionrv1.Wish) {
+	// This project's quota is 2 instances and 3 cores, so only one machine with two cores fits.
+	small := newLiveCluster(t, l, "small")
+	_, err = small.Resolve(t.Context(), small.wish(func(w *provisionrv1.Wish) {
 		w.Network.Spec = &provisionrv1.NetworkSpec{Id: "small-net", Cidr: "10.56.0.0/24"}
 		w.Hardware, w.Count = &provisionrv1.Hardware{Types: []string{"m1.small"}}, 2
 	}))
 	if provider.KindOf(err) != provider.QuotaExceeded || !strings.Contains(err.Error(), "cores: 4 more are needed, 0 of 3 are in use") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want QuotaExceeded for cores", err)
 	}
 }

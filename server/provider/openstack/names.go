@@ -24,8 +24,8 @@ const (
 	keyMachine = provider.TagMachine
 	keyPool    = provider.TagPool
 	keySlot    = provider.TagSlot
-	// keyDisk is the number in hardware.disks, from 1, of a volume that is kept or was attached by the provider. A kept volume with 0
-	// will not be attached again.
+	// keyDisk is a volume's position in hardware.disks, counted from 1. It is set on volumes that are kept (outlive their machine) or
+	// that the provider attached itself. A kept volume with the number 0 is never attached again.
 	keyDisk = provider.TagDisk
 )
 
@@ -68,7 +68,11 @@ func (p *Provider) metadata(r *provisionrv1.LaunchRequest) map[string]string {
 	for k, v := range r.GetLabels() {
 		m[invalidKeyChars.ReplaceAllString(k, "_")] = v
 	}
-	m[keyCluster], m[keyMachine], m[keyPool], m[keySlot], m["Name"] = p.cluster, r.GetMachineId(), r.GetPool(), r.GetSlot(), r.GetSlot()
+	m[keyCluster] = p.cluster
+	m[keyMachine] = r.GetMachineId()
+	m[keyPool] = r.GetPool()
+	m[keySlot] = r.GetSlot()
+	m["Name"] = r.GetSlot()
 	return m
 }
 
@@ -91,7 +95,11 @@ func labelTags(labels map[string]string) []string {
 
 // owns reports whether the server belongs to this cluster and, unless machineID is "", to that machine.
 func (p *Provider) owns(s *servers.Server, machineID string) bool {
-	return s.Metadata[keyCluster] == p.cluster && s.Metadata[keyMachine] != "" && (machineID == "" || s.Metadata[keyMachine] == machineID)
+	owner := s.Metadata[keyMachine]
+	if s.Metadata[keyCluster] != p.cluster || owner == "" {
+		return false
+	}
+	return machineID == "" || owner == machineID
 }
 
 // machineOfPort returns the machine that a port of this cluster belongs to.
@@ -102,7 +110,7 @@ func (p *Provider) machineOfPort(port *ports.Port) (machineID string, ok bool) {
 	return strings.CutPrefix(port.Name, portPrefix)
 }
 
-// stateOf follows the compute API guide, "Server concepts".
+// stateOf maps a server's status to a provider.State (compute API guide, "Server concepts").
 func stateOf(s *servers.Server) provider.State {
 	switch s.Status {
 	case "DELETED", "SOFT_DELETED":
@@ -116,12 +124,12 @@ func stateOf(s *servers.Server) provider.State {
 	if s.Status == "BUILD" || s.Status == "REBUILD" {
 		return provider.Starting
 	}
-	// This includes UNKNOWN, the status in an unreachable cell, which must not count as absence.
+	// This includes UNKNOWN, the status of a server in an unreachable cell, which must not be mistaken for a missing server.
 	return provider.Running
 }
 
-// instance converts a server. It prefers the port's addresses, which are known earlier and are more reliable.
-func instance(machineID string, s *servers.Server, port *ports.Port) provider.Instance {
+// instanceOf converts a server. It prefers the port's addresses, which are known earlier and are more reliable.
+func instanceOf(machineID string, s *servers.Server, port *ports.Port) provider.Instance {
 	i := provider.Instance{MachineID: machineID, ProviderID: s.ID, State: stateOf(s)}
 	var all []string
 	if port != nil {
@@ -141,12 +149,13 @@ func instance(machineID string, s *servers.Server, port *ports.Port) provider.In
 			}
 		}
 	}
-	i.Address, i.Address6 = addresses(all)
+	i.Address, i.Address6 = pickAddresses(all)
 	return i
 }
 
-// addresses returns the first IPv4 address and the first IPv6 one, or the IPv6 one alone.
-func addresses(all []string) (first, second netip.Addr) {
+// pickAddresses returns the first IPv4 address and the first IPv6 address. Without an IPv4 address, the IPv6 address is the first
+// result.
+func pickAddresses(all []string) (first, second netip.Addr) {
 	var v4, v6 netip.Addr
 	for _, text := range all {
 		a, err := netip.ParseAddr(text)

@@ -32,85 +32,85 @@ func (p *Provider) EnsureNetwork(ctx context.Context, network *provisionrv1.Netw
 		return nil, provider.Errorf(provider.Invalid, "openstack: network %s belongs to another project, which alone chooses addresses in it: "+
 			"remove managed from Network %s, or use a network of this project", found.name, network.GetMetadata().GetName())
 	}
-	return complete(network.GetSpec(), found)
+	return completeSpec(network.GetSpec(), found)
 }
 
-// attached is a network with the subnets to use, in order.
-type attached struct {
+// resolvedNetwork is a Neutron network with the subnets that machines may use, in order of preference.
+type resolvedNetwork struct {
 	id, name string
 	owner    string // id of its project
 	external bool
 	subnets  []subnets.Subnet
 }
 
-// of returns the first subnet of an IP version.
-func (a attached) of(version int) *subnets.Subnet {
-	i := slices.IndexFunc(a.subnets, func(s subnets.Subnet) bool { return s.IPVersion == version })
+// firstSubnet returns the first subnet of an IP version (4 or 6), or nil.
+func (n resolvedNetwork) firstSubnet(version int) *subnets.Subnet {
+	i := slices.IndexFunc(n.subnets, func(s subnets.Subnet) bool { return s.IPVersion == version })
 	if i < 0 {
 		return nil
 	}
-	return &a.subnets[i]
+	return &n.subnets[i]
 }
 
-// primary is the subnet that the machines' addresses are in.
-func (a attached) primary() *subnets.Subnet {
-	return cmp.Or(a.of(4), a.of(6))
+// primary returns the subnet of the machines' primary addresses. It prefers IPv4.
+func (n resolvedNetwork) primary() *subnets.Subnet {
+	return cmp.Or(n.firstSubnet(4), n.firstSubnet(6))
 }
 
-type anyNetwork struct {
+type neutronNetwork struct {
 	networks.Network
 	external.NetworkExternalExt
 }
 
-func (s *session) networks(ctx context.Context) ([]anyNetwork, error) {
+func (s *session) networks(ctx context.Context) ([]neutronNetwork, error) {
 	page, err := networks.List(s.network, networks.ListOpts{}).AllPages(ctx)
 	if err != nil {
-		return nil, fail(err, "listing networks")
+		return nil, classify(err, "listing networks")
 	}
-	var all []anyNetwork
+	var all []neutronNetwork
 	err = networks.ExtractNetworksInto(page, &all)
-	return all, fail(err, "listing networks")
+	return all, classify(err, "listing networks")
 }
 
 // findNetwork looks up the network and subnets of a specification.
-func (s *session) findNetwork(ctx context.Context, spec *provisionrv1.NetworkSpec) (attached, error) {
+func (s *session) findNetwork(ctx context.Context, spec *provisionrv1.NetworkSpec) (resolvedNetwork, error) {
 	all, err := s.networks(ctx)
 	if err != nil {
-		return attached{}, err
+		return resolvedNetwork{}, err
 	}
 	wanted := spec.GetId()
-	if some, ok, err := withTag("network", wanted, all, func(n anyNetwork) []string { return n.Tags }); err != nil {
-		return attached{}, err
+	if tagged, ok, err := withTag("network", wanted, all, func(n neutronNetwork) []string { return n.Tags }); err != nil {
+		return resolvedNetwork{}, err
 	} else if ok {
-		all, wanted = some, ""
+		all, wanted = tagged, ""
 	}
 	chosen, err := choose("network", wanted, all,
-		func(n anyNetwork) (string, string) { return n.ID, n.Name }, func(n anyNetwork) bool { return !n.External })
+		func(n neutronNetwork) (string, string) { return n.ID, n.Name }, func(n neutronNetwork) bool { return !n.External })
 	if err != nil {
-		return attached{}, err
+		return resolvedNetwork{}, err
 	}
-	there, err := pages(ctx, subnets.List(s.network, subnets.ListOpts{NetworkID: chosen.ID}), subnets.ExtractSubnets)
+	allSubnets, err := allPages(ctx, subnets.List(s.network, subnets.ListOpts{NetworkID: chosen.ID}), subnets.ExtractSubnets)
 	if err != nil {
-		return attached{}, fail(err, "listing subnets")
+		return resolvedNetwork{}, classify(err, "listing subnets")
 	}
-	slices.SortFunc(there, func(a, b subnets.Subnet) int {
+	slices.SortFunc(allSubnets, func(a, b subnets.Subnet) int {
 		return cmp.Or(cmp.Compare(a.IPVersion, b.IPVersion), a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
 	})
-	found := attached{id: chosen.ID, name: chosen.Name, owner: cmp.Or(chosen.ProjectID, chosen.TenantID), external: chosen.External,
-		subnets: there}
+	found := resolvedNetwork{id: chosen.ID, name: chosen.Name, owner: cmp.Or(chosen.ProjectID, chosen.TenantID), external: chosen.External,
+		subnets: allSubnets}
 	if len(spec.GetSubnets()) > 0 {
 		found.subnets = nil
 		for _, want := range spec.GetSubnets() {
-			some, err := chooseAll("subnet of network "+chosen.Name, want, there,
+			matches, err := chooseAll("subnet of network "+chosen.Name, want, allSubnets,
 				func(s subnets.Subnet) (string, string) { return s.ID, s.Name }, func(s subnets.Subnet) []string { return s.Tags })
 			if err != nil {
-				return attached{}, err
+				return resolvedNetwork{}, err
 			}
-			found.subnets = append(found.subnets, some...)
+			found.subnets = append(found.subnets, matches...)
 		}
 	}
 	if len(found.subnets) == 0 {
-		return attached{}, provider.Errorf(provider.Invalid, "openstack: network %s has no subnet", chosen.Name)
+		return resolvedNetwork{}, provider.Errorf(provider.Invalid, "openstack: network %s has no subnet", chosen.Name)
 	}
 	return found, nil
 }
@@ -147,7 +147,7 @@ func withTag[T any](what, want string, all []T, tags func(T) []string) (found []
 func choose[T any](what, want string, all []T, names func(T) (id, name string), candidate func(T) bool) (T, error) {
 	var none T
 	var found []T
-	var others []string
+	var candidateNames []string
 	for _, one := range all {
 		id, name := names(one)
 		switch {
@@ -157,7 +157,7 @@ func choose[T any](what, want string, all []T, names func(T) (id, name string), 
 			found = append(found, one)
 		}
 		if candidate(one) {
-			others = append(others, cmp.Or(name, id))
+			candidateNames = append(candidateNames, cmp.Or(name, id))
 		}
 	}
 	switch {
@@ -166,24 +166,25 @@ func choose[T any](what, want string, all []T, names func(T) (id, name string), 
 	case len(found) > 1 && want != "":
 		return none, provider.Errorf(provider.Invalid, "openstack: found %d matches for %s %q: give its id", len(found), what, want)
 	case len(found) > 1:
-		return none, provider.Errorf(provider.Invalid, "openstack: the project has more than one %s: name one of %s", what, strings.Join(others, ", "))
+		return none, provider.Errorf(provider.Invalid, "openstack: the project has more than one %s: name one of %s",
+			what, strings.Join(candidateNames, ", "))
 	}
-	return none, provider.Errorf(provider.Invalid, "openstack: there is no %s %q%s", what, want, hint(want, others))
+	return none, provider.Errorf(provider.Invalid, "openstack: there is no %s %q%s", what, want, hint(want, candidateNames))
 }
 
-// complete fills in a specification's defaults from the subnet and checks its range.
-func complete(given *provisionrv1.NetworkSpec, found attached) (*provisionrv1.NetworkSpec, error) {
+// completeSpec fills in a specification's defaults from the subnet and checks its range.
+func completeSpec(given *provisionrv1.NetworkSpec, found resolvedNetwork) (*provisionrv1.NetworkSpec, error) {
 	spec := proto.CloneOf(given)
 	subnet := found.primary()
-	whole, err := netip.ParsePrefix(subnet.CIDR)
+	subnetRange, err := netip.ParsePrefix(subnet.CIDR)
 	if err != nil {
 		return nil, provider.Errorf(provider.Unknown, "openstack: subnet %s has the range %q", subnet.ID, subnet.CIDR)
 	}
-	spec.Cidr = cmp.Or(spec.GetCidr(), whole.String())
-	own, err := netip.ParsePrefix(spec.GetCidr())
-	if err != nil || !whole.Contains(own.Addr()) || own.Bits() < whole.Bits() {
+	spec.Cidr = cmp.Or(spec.GetCidr(), subnetRange.String())
+	specRange, err := netip.ParsePrefix(spec.GetCidr())
+	if err != nil || !subnetRange.Contains(specRange.Addr()) || specRange.Bits() < subnetRange.Bits() {
 		return nil, provider.Errorf(provider.Invalid, "openstack: the network's cidr %s is not within that of subnet %s, %s",
-			spec.GetCidr(), cmp.Or(subnet.Name, subnet.ID), whole)
+			spec.GetCidr(), cmp.Or(subnet.Name, subnet.ID), subnetRange)
 	}
 	spec.Id, spec.Subnets = found.id, nil
 	for _, s := range found.subnets {

@@ -17,7 +17,8 @@ import (
 const (
 	// defaultCallsPerSecond is half of what clouds with rate limits (in api-paste or a proxy) commonly allow.
 	defaultCallsPerSecond = 20
-	// userDataLimit in bytes: Nova takes 65535 characters of base64 (API reference, "Create server", user_data).
+	// userDataLimit is the most bytes of user-data: Nova accepts 65535 characters of base64 (API reference, "Create server",
+	// user_data).
 	userDataLimit = 65535 / 4 * 3
 	// listPage is Nova's and Neutron's default maximum page size (max_limit).
 	listPage = 1000
@@ -27,7 +28,7 @@ const (
 	loginLock = "/login"
 )
 
-// Config of a Provider.
+// Config configures a Provider.
 type Config struct {
 	// ClusterID marks this cluster's resources. Required: lower-case letters, digits and hyphens.
 	ClusterID string
@@ -62,10 +63,11 @@ type Provider struct {
 	// poll is the first polling interval.
 	poll time.Duration
 
-	// session is nil until the first login. refusal caches a rejected login until refusedUntil. loginLock guards all three.
+	// session is nil until the first login. loginErr caches the error of a rejected login until retryLoginAt. loginLock guards all
+	// three.
 	session      *session
-	refusal      error
-	refusedUntil time.Time
+	loginErr     error
+	retryLoginAt time.Time
 }
 
 var (
@@ -96,16 +98,17 @@ func New(config Config) (*Provider, error) {
 		getenv: os.Getenv, poll: minPoll, limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
 	}
 	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
-	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Initial: outbound}
-	p.Instances, p.DiskKeeper = driver.NewInstances(p.open), driver.Disks(p.open)
+	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Initial: defaultEgressRules}
+	p.Instances = driver.NewInstances(p.open)
+	p.DiskKeeper = driver.Disks(p.open)
 	return p, nil
 }
 
-// Capabilities are constant.
+// Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{
 		// Nova lists an accepted request at once; the window covers requests delayed by a proxy.
-		SettleWindow: claimWindow + lingerTime, UserDataLimit: userDataLimit, ManagedAddresses: true, ListPage: listPage, Start: true,
+		SettleWindow: claimWindow + launchGracePeriod, UserDataLimit: userDataLimit, ManagedAddresses: true, ListPage: listPage, Start: true,
 	}
 }
 

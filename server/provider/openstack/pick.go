@@ -19,23 +19,24 @@ import (
 // maxFlavors is how many flavors an error lists.
 const maxFlavors = 3
 
-// codenames of Debian's releases, which many clouds name their images after.
+// codenames maps Debian's releases to their code names, which many clouds use in image names.
 var codenames = map[string]string{"11": "bullseye", "12": "bookworm", "13": "trixie"}
 
 // architectures maps GOARCH values to Glance's (property "architecture" or "hw_architecture").
 var architectures = map[string]string{"amd64": "x86_64", "arm64": "aarch64"}
 
-// pickImage returns the newest image that matches the wish, or nil.
+// pickImage returns the newest active image that matches a pool's requirements (wish), or nil.
 func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 	want := wish.GetImage()
-	// Some servers ignore the filter.
+	// Some Glance servers ignore the status filter of the list request.
 	all = slices.DeleteFunc(slices.Clone(all), func(i images.Image) bool { return i.Status != images.ImageStatusActive })
 	name := provider.Glob(want.GetName())
 	fits := func(i images.Image) bool {
 		if want.GetName() != "" {
-			return name.MatchString(i.Name) && (want.GetOwner() == "" || i.Owner == want.GetOwner()) && matchesArchitecture(i, wish)
+			ownerMatches := want.GetOwner() == "" || i.Owner == want.GetOwner()
+			return name.MatchString(i.Name) && ownerMatches && matchesArchitecture(i, wish)
 		}
-		// An image that names no architecture is taken for amd64.
+		// An image that does not state its architecture is assumed to be amd64.
 		known := hasArchitecture(i) || provider.Architecture(wish.GetHardware()) == "amd64"
 		return matchesOS(i, wish.GetOs()) && matchesArchitecture(i, wish) && known
 	}
@@ -53,13 +54,14 @@ func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 // nameWord matches a word of an image's name. Dots separate words, except within a version number.
 var nameWord = regexp.MustCompile(`[a-z]*[0-9]+(\.[0-9]+)+|[^ _.()/-]+`)
 
-// relatives matches the names of RHEL and its relatives, each followed by the major version, in os_distro or an image's name. Glance's
-// "Useful image properties" has only rhel and rocky.
-var relatives = regexp.MustCompile(`(?:^|[^a-z])(rocky|alma|rhel|red ?hat|amzn|amazon|al2023)[^0-9]*([0-9]*)`)
+// rhelFamily matches the name of RHEL or a related distribution, followed by the major version, in os_distro or an image's name.
+// Glance's "Useful image properties" defines os_distro values only for rhel and rocky.
+var rhelFamily = regexp.MustCompile(`(?:^|[^a-z])(rocky|alma|rhel|red ?hat|amzn|amazon|al2023)[^0-9]*([0-9]*)`)
 
-// relative returns the distribution and major release that a text names, if it is one of relatives.
-func relative(text string) (distribution, release string) {
-	m := relatives.FindStringSubmatch(strings.ReplaceAll(strings.ToLower(text), "x86_64", ""))
+// parseRHELFamily returns the distribution and major release in text, or empty strings if it does not match rhelFamily. For example,
+// "AlmaLinux-9.4" yields "almalinux" and "9".
+func parseRHELFamily(text string) (distribution, release string) {
+	m := rhelFamily.FindStringSubmatch(strings.ReplaceAll(strings.ToLower(text), "x86_64", ""))
 	switch {
 	case m == nil:
 		return "", ""
@@ -74,33 +76,38 @@ func relative(text string) (distribution, release string) {
 // image properties", else by its name: "Debian 12", "debian-12-generic", "debian_bookworm", "Rocky-9-GenericCloud".
 func matchesOS(i images.Image, os *provisionrv1.OperatingSystem) bool {
 	// A version also matches its point releases: 12 matches 12.11.
-	is := func(word, want string) bool { return want != "" && (word == want || strings.HasPrefix(word, want+".")) }
+	matches := func(word, want string) bool { return want != "" && (word == want || strings.HasPrefix(word, want+".")) }
 	distro, _ := i.Properties["os_distro"].(string)
-	named, release := relative(i.Name)
+	distroInName, releaseInName := parseRHELFamily(i.Name)
 	if distro = strings.ToLower(distro); distro != "" && i.Properties["os_version"] != nil {
-		known, _ := relative(distro)
+		known, _ := parseRHELFamily(distro)
 		if distro == "centos" || distro == "rhel" {
-			known = cmp.Or(named, known) // operators give these values to the systems that Glance lacks
+			known = cmp.Or(distroInName, known) // Operators also use these two for distributions that Glance has no value for.
 		}
 		version := fmt.Sprint(i.Properties["os_version"])
-		return cmp.Or(known, distro) == os.GetDistribution() && (is(version, os.GetRelease()) || is(version, codenames[os.GetRelease()]))
+		versionMatches := matches(version, os.GetRelease()) || matches(version, codenames[os.GetRelease()])
+		return cmp.Or(known, distro) == os.GetDistribution() && versionMatches
 	}
-	if wanted, _ := relative(os.GetDistribution()); wanted != "" {
-		return named == wanted && release == os.GetRelease()
+	if wanted, _ := parseRHELFamily(os.GetDistribution()); wanted != "" {
+		return distroInName == wanted && releaseInName == os.GetRelease()
 	}
 	words := nameWord.FindAllString(strings.ToLower(i.Name), -1)
 	has := func(want string) bool {
-		return slices.ContainsFunc(words, func(word string) bool { return is(word, want) })
+		return slices.ContainsFunc(words, func(word string) bool { return matches(word, want) })
 	}
 	// debian12 is one word in some clouds.
-	return has(os.GetDistribution()+os.GetRelease()) || has(os.GetDistribution()) && (has(os.GetRelease()) || has(codenames[os.GetRelease()]))
+	if has(os.GetDistribution() + os.GetRelease()) {
+		return true
+	}
+	hasRelease := has(os.GetRelease()) || has(codenames[os.GetRelease()])
+	return has(os.GetDistribution()) && hasRelease
 }
 
 // matchesArchitecture reports whether the image's architecture is the requested one or unspecified.
 func matchesArchitecture(i images.Image, wish *provisionrv1.Wish) bool {
 	want := architectures[provider.Architecture(wish.GetHardware())]
 	for _, key := range []string{"architecture", "hw_architecture"} {
-		if is, _ := i.Properties[key].(string); is != "" && is != want {
+		if stated, _ := i.Properties[key].(string); stated != "" && stated != want {
 			return false
 		}
 	}
@@ -117,8 +124,9 @@ func needsVolume(h *provisionrv1.Hardware, f flavors.Flavor) bool {
 	return h.GetRootDisk().GetType() != "" || h.GetRootDisk().GetKeep() || f.Disk == 0
 }
 
-// imageGiB returns the size of the smallest disk that holds an image. Operators often leave min_disk at 0. Nova then accepts a server
-// whose disk is too small, and fails to build it (nova/virt/libvirt/imagebackend.py, verify_base_size).
+// imageGiB returns the size of the smallest disk that an image fits on. It does not rely on min_disk alone, because operators often
+// leave that at 0. Nova then accepts a server whose disk is too small, and fails to build it (nova/virt/libvirt/imagebackend.py,
+// verify_base_size).
 func imageGiB(image *images.Image) int {
 	const gib = 1 << 30
 	return max(image.MinDiskGigabytes, int((cmp.Or(image.VirtualSize, image.SizeBytes)+gib-1)/gib))
@@ -139,8 +147,8 @@ func unfitFlavor(f flavors.Flavor, h *provisionrv1.Hardware, image *images.Image
 	return ""
 }
 
-// pickFlavors returns the flavors that are named, in order, or the best few that are large enough: the fewest processors,
-// then the least memory and disk; those with a disk of their own before those that need a volume.
+// pickFlavors returns the flavors that hardware.types names, in order. If it names none, it returns the smallest few that are large
+// enough, ranked by CPUs, then memory, then disk size. A flavor without a disk ranks after otherwise equal flavors.
 func pickFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.Image) ([]driver.Type, error) {
 	var catalogue []driver.Type
 	for _, f := range all {
@@ -149,18 +157,19 @@ func pickFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.I
 		}}
 		t.Rank = []float64{float64(f.VCPUs), float64(f.RAM), driver.LastIf(f.Disk == 0), float64(f.Disk)}
 		if needsVolume(h, f) {
-			t.Extra = map[string]string{extraRootGib: strconv.Itoa(max(int(cmp.Or(h.GetDiskGib(), defaultRoot)), imageGiB(image)))}
+			gib := max(int(cmp.Or(h.GetDiskGib(), defaultRootGiB)), imageGiB(image))
+			t.Extra = map[string]string{extraRootGib: strconv.Itoa(gib)}
 		}
 		catalogue = append(catalogue, t)
 	}
 	picked, err := driver.PickTypes(catalogue, h)
 	if err != nil && len(h.GetTypes()) == 0 {
-		return nil, provider.Errorf(provider.Invalid, "%w; the largest are %s", err, largest(all))
+		return nil, provider.Errorf(provider.Invalid, "%w; the largest are %s", err, formatLargest(all))
 	}
 	return picked, err
 }
 
-func largest(all []flavors.Flavor) string {
+func formatLargest(all []flavors.Flavor) string {
 	sorted := slices.SortedFunc(slices.Values(all), func(a, b flavors.Flavor) int {
 		return cmp.Or(cmp.Compare(b.VCPUs, a.VCPUs), cmp.Compare(b.RAM, a.RAM), cmp.Compare(a.Name, b.Name))
 	})
@@ -171,10 +180,10 @@ func largest(all []flavors.Flavor) string {
 	return strings.Join(names, ", ")
 }
 
-// rootGib is the size of a root volume.
+// rootGib returns the size of the root volume in GiB.
 func rootGib(h *provisionrv1.Hardware, choice *provisionrv1.Choice) uint32 {
 	if n, err := strconv.ParseUint(choice.GetExtra()[extraRootGib], 10, 32); err == nil {
 		return uint32(n)
 	}
-	return cmp.Or(h.GetDiskGib(), defaultRoot)
+	return cmp.Or(h.GetDiskGib(), defaultRootGiB)
 }

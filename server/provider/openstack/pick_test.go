@@ -15,8 +15,12 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-func image(id, name string, day int, properties ...string) images.Image {
-	i := images.Image{ID: id, Name: name, Status: images.ImageStatusActive, CreatedAt: time.Date(2026, 1, day, 0, 0, 0, 0, time.UTC), Properties: map[string]any{}}
+// testImage returns an active image that was created on the given day of a month. properties alternates keys and values.
+func testImage(id, name string, day int, properties ...string) images.Image {
+	i := images.Image{
+		ID: id, Name: name, Status: images.ImageStatusActive,
+		CreatedAt: time.Date(2026, 1, day, 0, 0, 0, 0, time.UTC), Properties: map[string]any{},
+	}
 	for n := 0; n < len(properties); n += 2 {
 		i.Properties[properties[n]] = properties[n+1]
 	}
@@ -24,11 +28,12 @@ func image(id, name string, day int, properties ...string) images.Image {
 }
 
 func TestPickImage(t *testing.T) {
-	old := image("queued", "Debian 12", 30)
-	old.Status = images.ImageStatusQueued
+	queued := testImage("queued", "Debian 12", 30)
+	queued.Status = images.ImageStatusQueued
 	all := []images.Image{
-		image("a", "Debian 12 (bookworm)", 1), image("b", "debian-12-generic-20260101", 2), image("c", "ubuntu-24.04", 9), old,
-		image("arm", "debian-12-arm", 8, "architecture", "aarch64"), image("d11", "debian-11", 7), image("trap", "debian-13-on-12", 6, "os_distro", "debian", "os_version", "13"),
+		testImage("a", "Debian 12 (bookworm)", 1), testImage("b", "debian-12-generic-20260101", 2), testImage("c", "ubuntu-24.04", 9), queued,
+		testImage("arm", "debian-12-arm", 8, "architecture", "aarch64"), testImage("d11", "debian-11", 7),
+		testImage("trap", "debian-13-on-12", 6, "os_distro", "debian", "os_version", "13"), // The properties override the name.
 	}
 	all[0].Owner = "alice"
 	os := &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
@@ -40,8 +45,8 @@ func TestPickImage(t *testing.T) {
 		"another architecture":       {&provisionrv1.Wish{Os: os, Hardware: &provisionrv1.Hardware{Architecture: "arm64"}}, "arm"},
 		"by id":                      {&provisionrv1.Wish{Os: os, Image: &provisionrv1.Image{Id: "c"}}, "c"},
 		"by name":                    {&provisionrv1.Wish{Os: os, Image: &provisionrv1.Image{Name: "ubuntu-24.04"}}, "c"},
-		"the dot is no wildcard":     {&provisionrv1.Wish{Os: os, Image: &provisionrv1.Image{Name: "ubuntu.24.04"}}, ""},
-		"by name and owner":          {&provisionrv1.Wish{Os: os, Image: &provisionrv1.Image{Name: "[Dd]*12*", Owner: "alice"}}, ""},
+		"a dot is literal":           {&provisionrv1.Wish{Os: os, Image: &provisionrv1.Image{Name: "ubuntu.24.04"}}, ""},
+		"brackets are literal":       {&provisionrv1.Wish{Os: os, Image: &provisionrv1.Image{Name: "[Dd]*12*", Owner: "alice"}}, ""},
 		"by pattern and owner":       {&provisionrv1.Wish{Os: os, Image: &provisionrv1.Image{Name: "*ebian*12*", Owner: "alice"}}, "a"},
 		"by pattern, the newest":     {&provisionrv1.Wish{Os: os, Image: &provisionrv1.Image{Name: "debian-1*"}}, "d11"},
 		"a system that is not there": {&provisionrv1.Wish{Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "9"}}, ""},
@@ -54,17 +59,28 @@ func TestPickImage(t *testing.T) {
 			t.Errorf("%s: %q, want %q", name, got, test.want)
 		}
 	}
-	for name, want := range map[string]bool{"debian12": true, "Debian_Bookworm": true, "debian-120": false, "Debian 1.2": false, "notdebian 12": false} {
-		if got := matchesOS(image("x", name, 1), os); got != want {
-			t.Errorf("%q: %t", name, got)
+	for name, want := range map[string]bool{
+		"debian12": true, "Debian_Bookworm": true, "debian-120": false, "Debian 1.2": false, "notdebian 12": false,
+	} {
+		if got := matchesOS(testImage("x", name, 1), os); got != want {
+			t.Errorf("matchesOS(%q) = %t, want %t", name, got, want)
 		}
 	}
+}
+
+// isExpectedError reports whether err is an Invalid error that contains wantText, or nil if wantText is empty.
+func isExpectedError(err error, wantText string) bool {
+	if wantText == "" {
+		return err == nil
+	}
+	return provider.KindOf(err) == provider.Invalid && strings.Contains(err.Error(), wantText)
 }
 
 func TestPickFlavors(t *testing.T) {
 	all := []flavors.Flavor{
 		{ID: "5", Name: "huge", VCPUs: 64, RAM: 65536, Disk: 100}, {ID: "1", Name: "tiny", VCPUs: 1, RAM: 512, Disk: 1},
-		{ID: "2", Name: "small", VCPUs: 2, RAM: 2048, Disk: 20}, {ID: "3", Name: "small.volume", VCPUs: 2, RAM: 2048}, {ID: "4", Name: "big", VCPUs: 4, RAM: 8192, Disk: 40},
+		{ID: "2", Name: "small", VCPUs: 2, RAM: 2048, Disk: 20}, {ID: "3", Name: "small.volume", VCPUs: 2, RAM: 2048},
+		{ID: "4", Name: "big", VCPUs: 4, RAM: 8192, Disk: 40},
 	}
 	img := &images.Image{Name: "i", MinDiskGigabytes: 2}
 	names := func(h *provisionrv1.Hardware) (string, error) {
@@ -76,8 +92,8 @@ func TestPickFlavors(t *testing.T) {
 		return strings.Join(names, " "), err
 	}
 	for _, test := range []struct {
-		h           *provisionrv1.Hardware
-		want, error string
+		h             *provisionrv1.Hardware
+		want, wantErr string
 	}{
 		{nil, "small small.volume big", ""},
 		{&provisionrv1.Hardware{Cpus: 3}, "big huge", ""},
@@ -89,31 +105,31 @@ func TestPickFlavors(t *testing.T) {
 		{&provisionrv1.Hardware{Cpus: 100}, "", "the largest are huge (64"},
 	} {
 		got, err := names(test.h)
-		if got != test.want || (err == nil) != (test.error == "") || err != nil && (provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), test.error)) {
-			t.Errorf("%v: %q %v, want %q %q", test.h, got, err, test.want, test.error)
+		if got != test.want || !isExpectedError(err, test.wantErr) {
+			t.Errorf("%v: %q %v, want %q %q", test.h, got, err, test.want, test.wantErr)
 		}
 	}
 }
 
-func TestAllowed(t *testing.T) {
+func TestFilterByQuota(t *testing.T) {
 	l := limits.Absolute{MaxTotalInstances: 10, TotalInstancesUsed: 4, MaxTotalCores: 20, TotalCoresUsed: 8, MaxTotalRAMSize: -1}
 	small := &provisionrv1.Choice{TypeName: "small", Cpus: 2, MemoryMib: 1}
 	big := &provisionrv1.Choice{TypeName: "big", Cpus: 4, MemoryMib: 1 << 30}
-	fit, why, warnings := allowed(l, 5, []*provisionrv1.Choice{big, small})
+	fit, why, warnings := filterByQuota(l, 5, []*provisionrv1.Choice{big, small})
 	if len(fit) != 1 || fit[0].TypeName != "small" || why != "cores: 20 more are needed, 8 of 20 are in use (type big)" || len(warnings) != 0 {
-		t.Errorf("%v %q %q", fit, why, warnings)
+		t.Errorf("5 machines: got %v, %q, %q; want only small, a shortage of cores for big, and no warning", fit, why, warnings)
 	}
-	if fit, _, warnings := allowed(l, 6, []*provisionrv1.Choice{small}); len(fit) != 1 || len(warnings) != 2 {
-		t.Errorf("%v %q", fit, warnings)
+	if fit, _, warnings := filterByQuota(l, 6, []*provisionrv1.Choice{small}); len(fit) != 1 || len(warnings) != 2 {
+		t.Errorf("6 machines: got %v, %q; want small, with warnings about instances and cores", fit, warnings)
 	}
-	if fit, why, _ := allowed(l, 7, []*provisionrv1.Choice{small}); len(fit) != 0 ||
+	if fit, why, _ := filterByQuota(l, 7, []*provisionrv1.Choice{small}); len(fit) != 0 ||
 		!strings.HasPrefix(why, "instances: 7 more are needed, 4 of 10 are in use; cores") {
-		t.Errorf("%v %q", fit, why)
+		t.Errorf("7 machines: got %v, %q; want no choice, for lack of instances and cores", fit, why)
 	}
 }
 
 func TestUnsupported(t *testing.T) {
-	for name, wish := range map[string]*provisionrv1.Wish{
+	for wantText, wish := range map[string]*provisionrv1.Wish{
 		"spot":              {Spot: &provisionrv1.Spot{}},
 		"image.parameter":   {Image: &provisionrv1.Image{Parameter: "/x"}},
 		"identity":          {Placement: &provisionrv1.Placement{Identity: "role"}},
@@ -122,25 +138,25 @@ func TestUnsupported(t *testing.T) {
 		"without size_gib":  {Hardware: &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{}}}},
 		"iops, throughput_": {Hardware: &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1, Encrypted: true}}}},
 	} {
-		if err := unsupported(wish); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+		if err := checkSupported(wish); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("got %v, want Invalid with %q", err, wantText)
 		}
 	}
-	if err := unsupported(&provisionrv1.Wish{Spot: &provisionrv1.Spot{Fallback: true}}); err != nil {
+	if err := checkSupported(&provisionrv1.Wish{Spot: &provisionrv1.Spot{Fallback: true}}); err != nil {
 		t.Error(err)
 	}
-	needs := &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Keep: true}}
-	if err := new(session).checkBlockStorage(needs, &provisionrv1.Choice{}); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "cinder") {
-		t.Errorf("volumes without cinder: %v", err)
+	keptRoot := &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Keep: true}}
+	if err := new(session).checkBlockStorage(keptRoot, &provisionrv1.Choice{}); !isExpectedError(err, "cinder") {
+		t.Errorf("got %v, want Invalid because the cloud has no cinder", err)
 	}
 }
 
-func TestComplete(t *testing.T) {
-	found := attached{id: "net", subnets: []subnets.Subnet{
+func TestCompleteSpec(t *testing.T) {
+	found := resolvedNetwork{id: "net", subnets: []subnets.Subnet{
 		{ID: "s4", IPVersion: 4, CIDR: "10.0.0.0/16", GatewayIP: "10.0.0.1", DNSNameservers: []string{"192.0.2.53"}},
 		{ID: "s6", IPVersion: 6, CIDR: "fd00::/64"},
 	}}
-	spec, err := complete(&provisionrv1.NetworkSpec{Id: "by-name", Managed: true}, found)
+	spec, err := completeSpec(&provisionrv1.NetworkSpec{Id: "by-name", Managed: true}, found)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,8 +165,8 @@ func TestComplete(t *testing.T) {
 		t.Error(diff)
 	}
 	for cidr, ok := range map[string]bool{"10.0.128.0/17": true, "10.0.0.0/16": true, "10.0.0.0/8": false, "192.168.0.0/24": false} {
-		if _, err := complete(&provisionrv1.NetworkSpec{Cidr: cidr}, found); (err == nil) != ok {
-			t.Errorf("%s: %v", cidr, err)
+		if _, err := completeSpec(&provisionrv1.NetworkSpec{Cidr: cidr}, found); (err == nil) != ok {
+			t.Errorf("cidr %s: got %v, want valid = %t", cidr, err, ok)
 		}
 	}
 }
@@ -159,10 +175,10 @@ func TestChoose(t *testing.T) {
 	type thing struct{ id, name string }
 	all := []thing{{"1", "a"}, {"2", "twin"}, {"3", "twin"}}
 	names := func(x thing) (string, string) { return x.id, x.name }
-	for want, says := range map[string]string{"1": "", "a": "", "twin": "give its id", "": "more than one", "twim": "nearest: twin"} {
-		_, err := choose("thing", want, all, names, func(thing) bool { return true })
-		if (err == nil) != (says == "") || err != nil && (provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), says)) {
-			t.Errorf("%q: %v, want %q", want, err, says)
+	for query, wantErr := range map[string]string{"1": "", "a": "", "twin": "give its id", "": "more than one", "twim": "nearest: twin"} {
+		_, err := choose("thing", query, all, names, func(thing) bool { return true })
+		if !isExpectedError(err, wantErr) {
+			t.Errorf("%q: %v, want %q", query, err, wantErr)
 		}
 	}
 }
@@ -180,8 +196,8 @@ func TestImageNameWithDottedVersion(t *testing.T) {
 		{"ubuntu-24.10", "ubuntu", "24.04", false},
 	} {
 		system := &provisionrv1.OperatingSystem{Distribution: test.distribution, Release: test.release}
-		if got := matchesOS(image("x", test.name, 1), system); got != test.want {
-			t.Errorf("%q is %s %s: %t", test.name, test.distribution, test.release, got)
+		if got := matchesOS(testImage("x", test.name, 1), system); got != test.want {
+			t.Errorf("matchesOS(%q, %s %s) = %t, want %t", test.name, test.distribution, test.release, got, test.want)
 		}
 	}
 }
@@ -191,18 +207,18 @@ func TestImagesOfRHELAndItsRelatives(t *testing.T) {
 		image images.Image
 		want  string
 	}{
-		{image("", "Rocky-9-GenericCloud-Base-9.4-20240609.0.x86_64", 1), "rocky 9"},
-		{image("", "rockylinux8", 1), "rocky 8"},
-		{image("", "Alma Linux 10", 1), "almalinux 10"},
-		{image("", "rhel-8-10-x86_64-kvm", 1), "rhel 8"},
-		{image("", "Red Hat Enterprise Linux x86_64 9.4", 1), "rhel 9"},
-		{image("", "al2023-kvm-2023.6", 1), "amzn 2023"},
-		{image("", "base", 1, "os_distro", "rocky", "os_version", "9.4"), "rocky 9"},
-		{image("", "base", 1, "os_distro", "AlmaLinux", "os_version", "8.10"), "almalinux 8"},
-		{image("", "AlmaLinux 9", 1, "os_distro", "centos", "os_version", "9"), "almalinux 9"},
-		{image("", "Rocky 9", 1, "os_distro", "rhel", "os_version", "9"), "rocky 9"},
-		{image("", "CentOS Stream 9", 1, "os_distro", "centos", "os_version", "9"), ""},
-		{image("", "palma-9", 1), ""},
+		{testImage("", "Rocky-9-GenericCloud-Base-9.4-20240609.0.x86_64", 1), "rocky 9"},
+		{testImage("", "rockylinux8", 1), "rocky 8"},
+		{testImage("", "Alma Linux 10", 1), "almalinux 10"},
+		{testImage("", "rhel-8-10-x86_64-kvm", 1), "rhel 8"},
+		{testImage("", "Red Hat Enterprise Linux x86_64 9.4", 1), "rhel 9"},
+		{testImage("", "al2023-kvm-2023.6", 1), "amzn 2023"},
+		{testImage("", "base", 1, "os_distro", "rocky", "os_version", "9.4"), "rocky 9"},
+		{testImage("", "base", 1, "os_distro", "AlmaLinux", "os_version", "8.10"), "almalinux 8"},
+		{testImage("", "AlmaLinux 9", 1, "os_distro", "centos", "os_version", "9"), "almalinux 9"},
+		{testImage("", "Rocky 9", 1, "os_distro", "rhel", "os_version", "9"), "rocky 9"},
+		{testImage("", "CentOS Stream 9", 1, "os_distro", "centos", "os_version", "9"), ""},
+		{testImage("", "palma-9", 1), ""},
 	} {
 		var got []string
 		for _, distribution := range []string{"rocky", "almalinux", "rhel", "amzn"} {
@@ -218,7 +234,7 @@ func TestImagesOfRHELAndItsRelatives(t *testing.T) {
 	}
 }
 
-func TestRootDiskHoldsAnImageWithoutMinDisk(t *testing.T) {
+func TestRootDiskFitsAnImageWithoutMinDisk(t *testing.T) {
 	all := []flavors.Flavor{{ID: "1", Name: "short", Disk: 12}, {ID: "2", Name: "enough", Disk: 13}, {ID: "3", Name: "diskless"}}
 	for _, image := range []images.Image{{VirtualSize: 13 << 30, SizeBytes: 400 << 20}, {SizeBytes: 12<<30 + 1}} {
 		got, err := pickFlavors(all, nil, &image)

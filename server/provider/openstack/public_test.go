@@ -12,7 +12,7 @@ func TestAFloatingIPIsThePublicAddress(t *testing.T) {
 		map[string]any{"addr": "192.0.2.7", "OS-EXT-IPS:type": "floating"}, map[string]any{"addr": "10.0.0.7", "OS-EXT-IPS:type": "fixed"},
 	}}}
 	for _, port := range []*ports.Port{nil, {FixedIPs: []ports.IP{{IPAddress: "10.0.0.7"}}}} {
-		if i := instance("m-1", server, port); i.Address.String() != "10.0.0.7" || i.Public.String() != "192.0.2.7" {
+		if i := instanceOf("m-1", server, port); i.Address.String() != "10.0.0.7" || i.Public.String() != "192.0.2.7" {
 			t.Errorf("got %s and %s, want 10.0.0.7 and 192.0.2.7", i.Address, i.Public)
 		}
 	}

@@ -12,22 +12,25 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// withinQuota returns the choices for which the project's instance, core and memory quotas allow the pool's missing machines.
+// withinQuota returns the choices (combinations of flavor and zone) for which the project's instance, core and memory quotas have room
+// for the pool's missing machines. It also returns warnings about quotas that are nearly used up.
 func (s *session) withinQuota(
 	ctx context.Context, wish *provisionrv1.Wish, choices []*provisionrv1.Choice,
 ) ([]*provisionrv1.Choice, []string, error) {
 	if wish.GetCount() == 0 {
 		return choices, nil, nil
 	}
-	answer, err := limits.Get(ctx, s.compute, limits.GetOpts{}).Extract()
-	switch kind := provider.KindOf(fail(err, "")); {
+	projectLimits, err := limits.Get(ctx, s.compute, limits.GetOpts{}).Extract()
+	switch kind := provider.KindOf(classify(err, "")); {
 	case kind == provider.NotFound || kind == provider.Unauthorized:
 		return choices, nil, nil // this user cannot read the limits; Nova checks them at launch
 	case err != nil:
-		return nil, nil, fail(err, "asking for the project's limits")
+		return nil, nil, classify(err, "asking for the project's limits")
 	}
 	count := int(wish.GetCount())
-	fit, _, _ := allowed(answer.Absolute, count, choices)
+	fit, _, _ := filterByQuota(projectLimits.Absolute, count, choices)
+	// The pool's existing machines are already included in the usage. Count them only if the whole pool does not fit, to save a
+	// request.
 	if len(fit) < len(choices) {
 		all, err := s.servers(ctx, "")
 		if err != nil {
@@ -35,16 +38,16 @@ func (s *session) withinQuota(
 		}
 		count = int(driver.Missing(wish, all, func(server servers.Server) string { return server.Metadata[keyPool] }))
 	}
-	fit, why, warnings := allowed(answer.Absolute, count, choices)
+	fit, why, warnings := filterByQuota(projectLimits.Absolute, count, choices)
 	if len(fit) == 0 {
 		return nil, nil, provider.Errorf(provider.QuotaExceeded, "openstack: the project's quota does not allow %d machines: %s", count, why)
 	}
 	return fit, warnings, nil
 }
 
-// allowed returns the choices that the limits allow for count more machines, and the reason for the first rejected one. It warns if the
-// best leaves less than a tenth of a quota.
-func allowed(l limits.Absolute, count int, all []*provisionrv1.Choice) (fit []*provisionrv1.Choice, why string, warnings []string) {
+// filterByQuota returns the choices that the limits allow for count more machines, and the reason for the first rejection. It warns if
+// the first allowed choice would leave less than a tenth of a quota.
+func filterByQuota(l limits.Absolute, count int, all []*provisionrv1.Choice) (fit []*provisionrv1.Choice, why string, warnings []string) {
 	quotas := func(c *provisionrv1.Choice) []driver.Quota {
 		return []driver.Quota{
 			{Name: "instances", Used: int64(l.TotalInstancesUsed), Limit: int64(l.MaxTotalInstances), Each: 1},

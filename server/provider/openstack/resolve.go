@@ -17,18 +17,19 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// Keys in Choice.extra, and defaults.
+// The keys of Choice.extra, in which Resolve passes OpenStack-specific values to Launch, and a default.
 const (
-	extraSubnet6 = "subnet6"         // id of the IPv6 subnet
-	extraPublic  = "public-network"  // id of the network of floating IPs
-	extraGroup   = "server-group"    // id of the server group
-	extraRootGib = "root-volume-gib" // size of a root volume
-	defaultRoot  = uint32(10)        // default size of a root volume in GiB
+	extraSubnet6   = "subnet6"         // id of the IPv6 subnet
+	extraPublic    = "public-network"  // id of the network of floating IPs
+	extraGroup     = "server-group"    // id of the server group
+	extraRootGib   = "root-volume-gib" // size of a root volume
+	defaultRootGiB = uint32(10)        // default size of a root volume in GiB
 )
 
-// Resolve finds image, flavors, zones and network, and checks them against each other and the project's quota.
+// Resolve implements provider.Provider. It turns a pool's requirements (wish) into an offer: the combinations of image, flavor, zone
+// and network that meet them and fit the project's quota.
 func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
-	if err := unsupported(wish); err != nil {
+	if err := checkSupported(wish); err != nil {
 		return nil, err
 	}
 	s, err := p.open(ctx)
@@ -45,7 +46,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	}
 	types, err := s.resolveFlavors(ctx, wish, image)
 	if err == nil && wish.GetBakes() {
-		types, err = capturable(types)
+		types, err = flavorsForBaking(types)
 	}
 	if err != nil {
 		return nil, err
@@ -66,8 +67,9 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if err != nil {
 		return nil, err
 	}
-	offer.Choices, offer.Warnings = choices, append(offer.Warnings, warnings...)
-	for _, f := range s.egress(ctx, wish) {
+	offer.Choices = choices
+	offer.Warnings = append(offer.Warnings, warnings...)
+	for _, f := range s.checkEgress(ctx, wish) {
 		if f.GetOutcome() == provisionrv1.ProviderFinding_OUTCOME_MISSING {
 			offer.Warnings = append(offer.Warnings, f.GetDetail()+": "+f.GetRemedy())
 		}
@@ -84,8 +86,8 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	return offer, nil
 }
 
-// unsupported rejects settings that OpenStack does not support.
-func unsupported(wish *provisionrv1.Wish) error {
+// checkSupported rejects settings that OpenStack does not support.
+func checkSupported(wish *provisionrv1.Wish) error {
 	image, placement := wish.GetImage(), wish.GetPlacement()
 	var what string
 	switch {
@@ -116,7 +118,7 @@ func unsupported(wish *provisionrv1.Wish) error {
 
 // checkBlockStorage checks that the cloud has block storage if the choice needs volumes.
 func (s *session) checkBlockStorage(h *provisionrv1.Hardware, choice *provisionrv1.Choice) error {
-	if s.volume == nil && (rootVolume(h, choice) || len(h.GetDisks()) > 0) {
+	if s.volume == nil && (hasRootVolume(h, choice) || len(h.GetDisks()) > 0) {
 		return provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder): "+
 			"hardware.disks, hardware.root_disk.type and keep, and flavor %s, need volumes", choice.GetTypeName())
 	}
@@ -128,11 +130,11 @@ func (s *session) resolveZones(ctx context.Context, want []string) ([]string, er
 	if len(want) == 0 {
 		return []string{""}, nil
 	}
-	there, err := s.serverZones(ctx, want...)
+	available, err := s.serverZones(ctx, want...)
 	if err != nil {
 		return nil, err
 	}
-	return driver.Zones(want, there)
+	return driver.Zones(want, available)
 }
 
 // serverZones returns the zones that servers can be in. It reloads them if a wanted zone is not in the cache.
@@ -141,7 +143,7 @@ func (s *session) serverZones(ctx context.Context, want ...string) ([]string, er
 	return provider.CachedIf(ctx, &s.cache, "zones", cacheTTL, usable, func() ([]string, error) {
 		page, err := availabilityzones.List(s.compute).AllPages(ctx)
 		if err != nil {
-			return nil, fail(err, "listing availability zones")
+			return nil, classify(err, "listing availability zones")
 		}
 		all, err := availabilityzones.ExtractAvailabilityZones(page)
 		var names []string
@@ -150,7 +152,7 @@ func (s *session) serverZones(ctx context.Context, want ...string) ([]string, er
 				names = append(names, zone.ZoneName)
 			}
 		}
-		return names, fail(err, "listing availability zones")
+		return names, classify(err, "listing availability zones")
 	})
 }
 
@@ -163,12 +165,12 @@ func (s *session) resolvePlacement(ctx context.Context, wish *provisionrv1.Wish)
 	base := &provisionrv1.Choice{Network: net.id, Subnet: net.primary().ID, Extra: map[string]string{}}
 	placement := wish.GetPlacement()
 	if placement.GetIpv6() {
-		six := net.of(6)
-		if six == nil {
+		subnet6 := net.firstSubnet(6)
+		if subnet6 == nil {
 			return nil, provider.Errorf(provider.Invalid, "openstack: network %s has no IPv6 subnet", net.name)
 		}
-		if six.ID != base.Subnet {
-			base.Extra[extraSubnet6] = six.ID
+		if subnet6.ID != base.Subnet {
+			base.Extra[extraSubnet6] = subnet6.ID
 		}
 	}
 	if placement.GetPublicAddress() {
@@ -176,18 +178,18 @@ func (s *session) resolvePlacement(ctx context.Context, wish *provisionrv1.Wish)
 		if err != nil {
 			return nil, err
 		}
-		outside := slices.DeleteFunc(all, func(n anyNetwork) bool { return !n.External })
-		public, err := choose("external network", placement.GetPublicNetwork(), outside,
-			func(n anyNetwork) (string, string) { return n.ID, n.Name }, func(anyNetwork) bool { return true })
+		externalNetworks := slices.DeleteFunc(all, func(n neutronNetwork) bool { return !n.External })
+		public, err := choose("external network", placement.GetPublicNetwork(), externalNetworks,
+			func(n neutronNetwork) (string, string) { return n.ID, n.Name }, func(neutronNetwork) bool { return true })
 		if err != nil {
 			return nil, err
 		}
 		base.Extra[extraPublic] = public.ID
 	}
 	if name := placement.GetGroup(); name != "" {
-		all, err := pages(ctx, servergroups.List(s.compute, servergroups.ListOpts{Limit: listPage}), servergroups.ExtractServerGroups)
+		all, err := allPages(ctx, servergroups.List(s.compute, servergroups.ListOpts{Limit: listPage}), servergroups.ExtractServerGroups)
 		if err != nil {
-			return nil, fail(err, "listing server groups")
+			return nil, classify(err, "listing server groups")
 		}
 		group, err := choose("server group", name, all,
 			func(g servergroups.ServerGroup) (string, string) { return g.ID, g.Name }, func(servergroups.ServerGroup) bool { return true })
@@ -196,7 +198,7 @@ func (s *session) resolvePlacement(ctx context.Context, wish *provisionrv1.Wish)
 		}
 		base.Extra[extraGroup] = group.ID
 	}
-	if err := s.checkKey(ctx, placement.GetKeyPair()); err != nil {
+	if err := s.checkKeyPair(ctx, placement.GetKeyPair()); err != nil {
 		return nil, err
 	}
 	groups, err := s.groups(ctx)
@@ -206,25 +208,25 @@ func (s *session) resolvePlacement(ctx context.Context, wish *provisionrv1.Wish)
 	if own := groups[wish.GetPool()]; len(own) > 0 {
 		base.Groups = []string{own[0].ID}
 	}
-	further, err := s.extraGroups(ctx, placement.GetFirewallGroups())
+	extraIDs, err := s.extraGroups(ctx, placement.GetFirewallGroups())
 	if err != nil {
 		return nil, err
 	}
-	base.Groups = append(base.Groups, further...)
+	base.Groups = append(base.Groups, extraIDs...)
 	return base, s.checkAddresses(ctx, placement.GetPublicAddresses())
 }
 
-func (s *session) checkKey(ctx context.Context, name string) error {
+func (s *session) checkKeyPair(ctx context.Context, name string) error {
 	if name == "" {
 		return nil
 	}
 	_, err := keypairs.Get(ctx, s.compute, name, nil).Extract()
-	if !missing(err) {
-		return fail(err, "looking at key pair "+name)
+	if !isNotFound(err) {
+		return classify(err, "looking at key pair "+name)
 	}
-	all, err := pages(ctx, keypairs.List(s.compute, nil), keypairs.ExtractKeyPairs)
+	all, err := allPages(ctx, keypairs.List(s.compute, nil), keypairs.ExtractKeyPairs)
 	if err != nil {
-		return fail(err, "listing key pairs")
+		return classify(err, "listing key pairs")
 	}
 	var names []string
 	for _, key := range all {
@@ -248,8 +250,8 @@ func (s *session) resolveImage(ctx context.Context, wish *provisionrv1.Wish) (*i
 		hidden, err := images.Get(ctx, s.image, url.PathEscape(id)).Extract()
 		if err == nil {
 			found = pickImage([]images.Image{*hidden}, wish)
-		} else if !missing(err) {
-			return nil, fail(err, "looking at image "+id)
+		} else if !isNotFound(err) {
+			return nil, classify(err, "looking at image "+id)
 		}
 	}
 	if found == nil && wish.GetImage().GetName() != "" {
@@ -272,19 +274,22 @@ func (s *session) resolveImage(ctx context.Context, wish *provisionrv1.Wish) (*i
 	case want.GetId() != "":
 		return nil, provider.Errorf(provider.Invalid, "openstack: there is no image %q%s", want.GetId(), hint(want.GetId(), names))
 	case want.GetName() != "" && want.GetOwner() != "":
-		return nil, provider.Errorf(provider.Invalid, "openstack: project %s has no image %q%s", want.GetOwner(), want.GetName(), hint(want.GetName(), names))
+		return nil, provider.Errorf(provider.Invalid, "openstack: project %s has no image %q%s",
+			want.GetOwner(), want.GetName(), hint(want.GetName(), names))
 	case want.GetName() != "":
-		return nil, provider.Errorf(provider.Invalid, "openstack: there is no image %q%s", want.GetName(), hint(strings.ReplaceAll(want.GetName(), "*", ""), names))
+		return nil, provider.Errorf(provider.Invalid, "openstack: there is no image %q%s",
+			want.GetName(), hint(strings.ReplaceAll(want.GetName(), "*", ""), names))
 	}
-	return nil, provider.Errorf(provider.Invalid, "openstack: no image of %s is found by its name or its os_distro and os_version: name one with image.name%s",
+	return nil, provider.Errorf(provider.Invalid,
+		"openstack: no image of %s is found by its name or its os_distro and os_version: name one with image.name%s",
 		system, hint(system, names))
 }
 
-// listImages returns the active images of a visibility, or for "" those of the default list.
+// listImages returns the active images with the given visibility. If visibility is "", it uses Glance's default list.
 func (s *session) listImages(ctx context.Context, visibility images.ImageVisibility) ([]images.Image, error) {
 	opts := images.ListOpts{Status: images.ImageStatusActive, Visibility: visibility, Limit: listPage}
-	all, err := pages(ctx, images.List(s.image, opts), images.ExtractImages)
-	return all, fail(err, "listing images")
+	all, err := allPages(ctx, images.List(s.image, opts), images.ExtractImages)
+	return all, classify(err, "listing images")
 }
 
 // communityImage looks for a named image among those that the default list omits (Image API, "Sharing"). Any project can publish one
@@ -292,7 +297,7 @@ func (s *session) listImages(ctx context.Context, visibility images.ImageVisibil
 func (s *session) communityImage(ctx context.Context, wish *provisionrv1.Wish) (*images.Image, error) {
 	all, err := s.listImages(ctx, images.ImageVisibilityCommunity)
 	if provider.KindOf(err) == provider.Invalid {
-		return nil, nil // Glance before 2017
+		return nil, nil // Glance before 2017 has no community images.
 	}
 	found := pickImage(all, wish)
 	if found != nil && wish.GetImage().GetOwner() == "" {
@@ -308,8 +313,9 @@ func (s *session) resolveFlavors(ctx context.Context, wish *provisionrv1.Wish, i
 	h := wish.GetHardware()
 	usable := func(all []flavors.Flavor) bool { _, err := pickFlavors(all, h, image); return err == nil }
 	all, err := provider.CachedIf(ctx, &s.cache, "flavors", cacheTTL, usable, func() ([]flavors.Flavor, error) {
-		all, err := pages(ctx, flavors.ListDetail(s.compute, flavors.ListOpts{Limit: listPage, AccessType: flavors.AllAccess}), flavors.ExtractFlavors)
-		return all, fail(err, "listing flavors")
+		opts := flavors.ListOpts{Limit: listPage, AccessType: flavors.AllAccess}
+		all, err := allPages(ctx, flavors.ListDetail(s.compute, opts), flavors.ExtractFlavors)
+		return all, classify(err, "listing flavors")
 	})
 	if err != nil {
 		return nil, err

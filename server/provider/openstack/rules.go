@@ -13,30 +13,31 @@ import (
 
 // rule is a normalized security group rule. Two rules are equal if and only if Neutron treats them as duplicates.
 type rule struct {
-	direction, ether, protocol string
-	first, last                int
-	// prefix is empty for any address, group is the id of a group.
+	direction, etherType, protocol string
+	first, last                    int
+	// The remote end is an address prefix or the ID of a group. If both are empty, it is any address.
 	prefix, group string
 }
 
-// outbound are Neutron's default rules for a new group, which allow all outbound traffic.
-var outbound = []rule{{direction: "egress", ether: "IPv4"}, {direction: "egress", ether: "IPv6"}}
+// defaultEgressRules are Neutron's default rules for a new group, which allow all outbound traffic.
+var defaultEgressRules = []rule{{direction: "egress", etherType: "IPv4"}, {direction: "egress", etherType: "IPv6"}}
 
-// wanted returns the rules of a pool's group. ids maps a pool to the id of its group.
-func wanted(all []provider.FirewallRule, ids func(pool string) string) []rule {
-	want := slices.Clone(outbound)
+// neutronRules converts a pool's firewall rules to the rules of its security group, including the default egress rules. ids maps a pool
+// to the ID of its group.
+func neutronRules(all []provider.FirewallRule, ids func(pool string) string) []rule {
+	want := slices.Clone(defaultEgressRules)
 	for _, f := range all {
 		r := rule{direction: "ingress", protocol: f.Protocol, first: int(f.First), last: int(f.Last)}
-		ethers := []string{"IPv4", "IPv6"}
+		etherTypes := []string{"IPv4", "IPv6"}
 		switch f.Protocol {
 		case "all":
 			r.protocol = ""
 		case "icmp":
-			ethers = ethers[:1]
+			etherTypes = etherTypes[:1]
 		case "icmp6":
-			r.protocol, ethers = "ipv6-icmp", ethers[1:]
+			r.protocol, etherTypes = "ipv6-icmp", etherTypes[1:]
 		case "41", "43", "44", "59", "60":
-			ethers = ethers[1:] // Neutron refuses IPv6's own protocols for IPv4.
+			etherTypes = etherTypes[1:] // Neutron refuses IPv6's own protocols for IPv4.
 		}
 		if f.Pool != "" {
 			r.group = ids(f.Pool)
@@ -47,19 +48,19 @@ func wanted(all []provider.FirewallRule, ids func(pool string) string) []rule {
 			if prefix.Addr().Is6() {
 				family = "IPv6"
 			}
-			if !slices.Contains(ethers, family) {
+			if !slices.Contains(etherTypes, family) {
 				continue
 			}
-			ethers = []string{family}
+			etherTypes = []string{family}
 			if prefix.Bits() > 0 {
 				r.prefix = prefix.String()
 			}
 		}
-		for _, ether := range ethers {
-			one := normal(r)
-			one.ether = ether
-			if !slices.Contains(want, one) {
-				want = append(want, one)
+		for _, ether := range etherTypes {
+			normalized := normalizePorts(r)
+			normalized.etherType = ether
+			if !slices.Contains(want, normalized) {
+				want = append(want, normalized)
 			}
 		}
 	}
@@ -68,31 +69,32 @@ func wanted(all []provider.FirewallRule, ids func(pool string) string) []rule {
 
 // ruleOf normalizes a Neutron rule.
 func ruleOf(r rules.SecGroupRule) rule {
-	one := rule{
-		direction: r.Direction, ether: r.EtherType, protocol: provider.Protocol(r.Protocol), first: r.PortRangeMin, last: r.PortRangeMax,
+	normalized := rule{
+		direction: r.Direction, etherType: r.EtherType, protocol: provider.Protocol(r.Protocol), first: r.PortRangeMin, last: r.PortRangeMax,
 		group: cmp.Or(r.RemoteGroupID, r.RemoteAddressGroupID),
 	}
-	switch one.protocol {
+	switch normalized.protocol {
 	case "all", "0":
-		one.protocol = ""
+		normalized.protocol = ""
 	case "icmp6":
-		one.protocol = "ipv6-icmp"
+		normalized.protocol = "ipv6-icmp"
 	case "icmp":
-		if one.ether == "IPv6" {
-			one.protocol = "ipv6-icmp"
+		if normalized.etherType == "IPv6" {
+			normalized.protocol = "ipv6-icmp"
 		}
 	}
 	if prefix, err := netip.ParsePrefix(r.RemoteIPPrefix); err == nil && prefix.Bits() > 0 {
-		one.prefix = prefix.Masked().String()
+		normalized.prefix = prefix.Masked().String()
 	} else if err != nil {
-		one.prefix = r.RemoteIPPrefix
+		normalized.prefix = r.RemoteIPPrefix
 	}
-	return normal(one)
+	return normalizePorts(normalized)
 }
 
-// normal replaces the full port range by no ports, which is equivalent.
-func normal(r rule) rule {
-	if (r.protocol == "tcp" || r.protocol == "udp") && r.first == 1 && r.last == 65535 {
+// normalizePorts replaces the full port range by no ports, which is equivalent.
+func normalizePorts(r rule) rule {
+	hasPorts := r.protocol == "tcp" || r.protocol == "udp"
+	if hasPorts && r.first == 1 && r.last == 65535 {
 		r.first, r.last = 0, 0
 	}
 	return r
@@ -101,27 +103,27 @@ func normal(r rule) rule {
 func (r rule) Source() string { return r.group }
 
 func (r rule) Overlaps(o rule) bool {
-	return r.direction == o.direction && r.ether == o.ether && r.firewall(nil).Overlaps(o.firewall(nil))
+	return r.direction == o.direction && r.etherType == o.etherType && r.toFirewallRule(nil).Overlaps(o.toFirewallRule(nil))
 }
 
-// body is the request that makes the rule in a group.
-func (r rule) body(groupID string) rules.CreateOpts {
+// createOpts returns the request that creates the rule in a group.
+func (r rule) createOpts(groupID string) rules.CreateOpts {
 	return rules.CreateOpts{
-		SecGroupID: groupID, Direction: rules.RuleDirection(r.direction), EtherType: rules.RuleEtherType(r.ether), Protocol: rules.RuleProtocol(r.protocol),
-		PortRangeMin: r.first, PortRangeMax: r.last, RemoteIPPrefix: r.prefix, RemoteGroupID: r.group,
-		Description: "made by provisionr",
+		SecGroupID: groupID, Direction: rules.RuleDirection(r.direction), EtherType: rules.RuleEtherType(r.etherType),
+		Protocol: rules.RuleProtocol(r.protocol), PortRangeMin: r.first, PortRangeMax: r.last,
+		RemoteIPPrefix: r.prefix, RemoteGroupID: r.group, Description: "made by provisionr",
 	}
 }
 
 func (r rule) Text(pools map[string]string) string {
 	if r.direction == "egress" {
-		return "allow outbound " + r.ether + strings.TrimRight(" "+r.protocol+" "+r.prefix+r.group, " ")
+		return "allow outbound " + r.etherType + strings.TrimRight(" "+r.protocol+" "+r.prefix+r.group, " ")
 	}
-	return r.firewall(pools).String()
+	return r.toFirewallRule(pools).String()
 }
 
-// firewall is the inbound rule in provider's form.
-func (r rule) firewall(pools map[string]string) provider.FirewallRule {
+// toFirewallRule converts an inbound rule to a provider.FirewallRule. pools maps group IDs to pool names.
+func (r rule) toFirewallRule(pools map[string]string) provider.FirewallRule {
 	f := provider.FirewallRule{Protocol: r.protocol, First: uint16(r.first), Last: uint16(r.last)}
 	switch r.protocol {
 	case "":
@@ -134,7 +136,7 @@ func (r rule) firewall(pools map[string]string) provider.FirewallRule {
 		f.Pool = cmp.Or(pools[r.group], r.group)
 	case r.prefix != "":
 		f.From, _ = netip.ParsePrefix(r.prefix) // a malformed prefix is shown as invalid
-	case r.ether == "IPv6":
+	case r.etherType == "IPv6":
 		f.From = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	default:
 		f.From = netip.PrefixFrom(netip.IPv4Unspecified(), 0)

@@ -12,32 +12,33 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-func from(protocol string, first, last uint16, prefix string) provider.FirewallRule {
+func allowFrom(protocol string, first, last uint16, prefix string) provider.FirewallRule {
 	return provider.FirewallRule{Protocol: protocol, First: first, Last: last, From: netip.MustParsePrefix(prefix)}
 }
 
-func TestWanted(t *testing.T) {
+func TestNeutronRules(t *testing.T) {
 	ids := func(pool string) string { return "id-of-" + pool }
 	for _, test := range []struct {
 		name string
 		rule provider.FirewallRule
-		want []rule
+		want []rule // direction, ether type, protocol, first port, last port, prefix, group
 	}{
-		{"any IPv4", from("tcp", 22, 22, "0.0.0.0/0"), []rule{{"ingress", "IPv4", "tcp", 22, 22, "", ""}}},
-		{"host bits", from("udp", 1, 9, "10.1.2.3/8"), []rule{{"ingress", "IPv4", "udp", 1, 9, "10.0.0.0/8", ""}}},
-		{"IPv6", from("tcp", 22, 22, "2001:db8::/32"), []rule{{"ingress", "IPv6", "tcp", 22, 22, "2001:db8::/32", ""}}},
-		{"all", from("all", 0, 0, "10.0.0.0/8"), []rule{{"ingress", "IPv4", "", 0, 0, "10.0.0.0/8", ""}}},
-		{"icmp", from("icmp", 0, 0, "10.0.0.0/8"), []rule{{"ingress", "IPv4", "icmp", 0, 0, "10.0.0.0/8", ""}}},
-		{"icmp of the other family", from("icmp6", 0, 0, "10.0.0.0/8"), nil},
-		{"icmp6", from("icmp6", 0, 0, "::/0"), []rule{{"ingress", "IPv6", "ipv6-icmp", 0, 0, "", ""}}},
+		{"any IPv4", allowFrom("tcp", 22, 22, "0.0.0.0/0"), []rule{{"ingress", "IPv4", "tcp", 22, 22, "", ""}}},
+		{"host bits", allowFrom("udp", 1, 9, "10.1.2.3/8"), []rule{{"ingress", "IPv4", "udp", 1, 9, "10.0.0.0/8", ""}}},
+		{"IPv6", allowFrom("tcp", 22, 22, "2001:db8::/32"), []rule{{"ingress", "IPv6", "tcp", 22, 22, "2001:db8::/32", ""}}},
+		{"all", allowFrom("all", 0, 0, "10.0.0.0/8"), []rule{{"ingress", "IPv4", "", 0, 0, "10.0.0.0/8", ""}}},
+		{"icmp", allowFrom("icmp", 0, 0, "10.0.0.0/8"), []rule{{"ingress", "IPv4", "icmp", 0, 0, "10.0.0.0/8", ""}}},
+		{"icmp of the other family", allowFrom("icmp6", 0, 0, "10.0.0.0/8"), nil},
+		{"icmp6", allowFrom("icmp6", 0, 0, "::/0"), []rule{{"ingress", "IPv6", "ipv6-icmp", 0, 0, "", ""}}},
 		{"a pool, by both families", provider.FirewallRule{Protocol: "tcp", First: 1, Last: 2, Pool: "p"}, []rule{
 			{"ingress", "IPv4", "tcp", 1, 2, "", "id-of-p"}, {"ingress", "IPv6", "tcp", 1, 2, "", "id-of-p"},
 		}},
 		{"icmp from a pool", provider.FirewallRule{Protocol: "icmp", Pool: "p"}, []rule{{"ingress", "IPv4", "icmp", 0, 0, "", "id-of-p"}}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got := wanted([]provider.FirewallRule{test.rule, test.rule}, ids)
-			want := append(append([]rule(nil), outbound...), test.want...)
+			// The rule is given twice, to check that duplicates are dropped.
+			got := neutronRules([]provider.FirewallRule{test.rule, test.rule}, ids)
+			want := append(append([]rule(nil), defaultEgressRules...), test.want...)
 			if diff := cmp.Diff(want, got, cmp.AllowUnexported(rule{})); diff != "" {
 				t.Error(diff)
 			}
@@ -45,8 +46,9 @@ func TestWanted(t *testing.T) {
 	}
 }
 
+// Rules that Neutron only spells differently are equal to the wanted rules. Unwanted and duplicate rules are extra.
 func TestDifference(t *testing.T) {
-	there := []rules.SecGroupRule{
+	existing := []rules.SecGroupRule{
 		{ID: "out4", Direction: "egress", EtherType: "IPv4"},
 		{ID: "out6", Direction: "egress", EtherType: "IPv6"},
 		{ID: "ssh", Direction: "ingress", EtherType: "IPv4", Protocol: "tcp", PortRangeMin: 22, PortRangeMax: 22, RemoteIPPrefix: "0.0.0.0/0"},
@@ -55,9 +57,11 @@ func TestDifference(t *testing.T) {
 		{ID: "twice", Direction: "ingress", EtherType: "IPv4", Protocol: "6", PortRangeMin: 22, PortRangeMax: 22},
 		{ID: "group", Direction: "ingress", EtherType: "IPv4", RemoteGroupID: "g2"},
 	}
-	want := wanted([]provider.FirewallRule{from("tcp", 22, 22, "0.0.0.0/0"), from("icmp6", 0, 0, "::/0"), from("udp", 53, 53, "10.0.0.0/8")}, nil)
+	want := neutronRules([]provider.FirewallRule{
+		allowFrom("tcp", 22, 22, "0.0.0.0/0"), allowFrom("icmp6", 0, 0, "::/0"), allowFrom("udp", 53, 53, "10.0.0.0/8"),
+	}, nil)
 	var present []groupRule
-	for _, r := range there {
+	for _, r := range existing {
 		present = append(present, groupRule{Rule: ruleOf(r), Handle: r.ID})
 	}
 	missing, extra := driver.Difference(present, driver.GroupRules(want, ""), func(r groupRule) rule { return r.Rule })
@@ -74,7 +78,7 @@ func TestDifference(t *testing.T) {
 	}
 }
 
-func TestText(t *testing.T) {
+func TestRuleText(t *testing.T) {
 	pools := map[string]string{"g": "web"}
 	for want, r := range map[string]rule{
 		"allow tcp 22 from 0.0.0.0/0":       {"ingress", "IPv4", "tcp", 22, 22, "", ""},
@@ -90,13 +94,13 @@ func TestText(t *testing.T) {
 	}
 }
 
-// TestPackets sends packets through the rules that Neutron is asked for.
+// TestPackets checks that the rules sent to Neutron admit the same packets as the pool's firewall.
 func TestPackets(t *testing.T) {
 	same := func(pool string) string { return pool }
 	providertest.Packets(t, "web", func(all []provider.FirewallRule) (rules []provider.FirewallRule) {
-		for _, r := range wanted(all, same) {
+		for _, r := range neutronRules(all, same) {
 			if r.direction == "ingress" {
-				rules = append(rules, r.firewall(nil))
+				rules = append(rules, r.toFirewallRule(nil))
 			}
 		}
 		return rules

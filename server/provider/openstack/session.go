@@ -28,8 +28,8 @@ const (
 // callTimeout bounds one call. Proxies in front of Nova commonly give up after 60 s.
 const callTimeout = 60 * time.Second
 
-// refusalTime is how long refused credentials are not tried again: Keystone may lock an account after some failures.
-const refusalTime = 10 * time.Second
+// loginBackoff is how long to wait before retrying rejected credentials, because Keystone may lock an account after several failures.
+const loginBackoff = 10 * time.Second
 
 // session is a login with the endpoints of the services. It lives as long as the provider; gophercloud renews its token.
 // Every method that calls a service belongs to it. It implements driver.InstanceAPI and driver.DiskAPI.
@@ -40,9 +40,9 @@ type session struct {
 	volume *gophercloud.ServiceClient
 	// endpoint finds further services in the catalogue.
 	endpoint gophercloud.EndpointOpts
-	// tags says that servers can have tags and be listed by them.
-	tags        bool
-	volumeTypes bool
+	// supportsTags reports whether servers can be created with tags and listed by them.
+	supportsTags        bool
+	supportsVolumeTypes bool
 	// project is the id of the login's project, or "" if Keystone omits it. admin is true if the login has the admin role.
 	project string
 	admin   bool
@@ -58,13 +58,13 @@ func (p *Provider) open(ctx context.Context) (*session, error) {
 	switch {
 	case p.session != nil:
 		return p.session, nil
-	case p.refusal != nil && time.Now().Before(p.refusedUntil):
-		return nil, p.refusal
+	case p.loginErr != nil && time.Now().Before(p.retryLoginAt):
+		return nil, p.loginErr
 	}
 	s, err := p.login(ctx)
-	p.session, p.refusal = s, nil
+	p.session, p.loginErr = s, nil
 	if provider.KindOf(err) == provider.Unauthorized {
-		p.refusal, p.refusedUntil = err, time.Now().Add(refusalTime)
+		p.loginErr, p.retryLoginAt = err, time.Now().Add(loginBackoff)
 	}
 	return s, err
 }
@@ -95,31 +95,31 @@ func (p *Provider) login(ctx context.Context) (*session, error) {
 	client.UserAgent.Prepend("provisionr")
 	if err := openstack.Authenticate(ctx, client, a.auth); err != nil {
 		// A 403 of Keystone is a locked account or an expired password.
-		if code(err) == http.StatusUnauthorized || code(err) == http.StatusForbidden {
-			return nil, a.refused("keystone refuses them")
+		if statusCode(err) == http.StatusUnauthorized || statusCode(err) == http.StatusForbidden {
+			return nil, a.unusableError("keystone refuses them")
 		}
-		if code(err) == http.StatusNotFound {
+		if statusCode(err) == http.StatusNotFound {
 			return nil, provider.Errorf(provider.Invalid, "openstack: no keystone answers at %s", a.auth.IdentityEndpoint)
 		}
-		return nil, fail(err, "logging in at "+a.auth.IdentityEndpoint)
+		return nil, classify(err, "logging in at "+a.auth.IdentityEndpoint)
 	}
 	s := &session{Provider: p, endpoint: a.endpoint}
 	for _, service := range []struct {
-		name string
-		to   **gophercloud.ServiceClient
-		make func(*gophercloud.ProviderClient, gophercloud.EndpointOpts) (*gophercloud.ServiceClient, error)
+		name      string
+		client    **gophercloud.ServiceClient
+		newClient func(*gophercloud.ProviderClient, gophercloud.EndpointOpts) (*gophercloud.ServiceClient, error)
 	}{
 		{"compute", &s.compute, openstack.NewComputeV2},
 		{"network", &s.network, openstack.NewNetworkV2},
 		{"image", &s.image, openstack.NewImageV2},
 	} {
-		if *service.to, err = service.make(client, a.endpoint); err != nil {
-			return nil, noEndpoint(client, service.name, a.endpoint, err)
+		if *service.client, err = service.newClient(client, a.endpoint); err != nil {
+			return nil, endpointError(client, service.name, a.endpoint, err)
 		}
 	}
 	if s.volume, err = openstack.NewBlockStorageV3(client, a.endpoint); err != nil {
-		if !absent(err) {
-			return nil, fail(err, "finding the block storage API")
+		if !notInCatalogue(err) {
+			return nil, classify(err, "finding the block storage API")
 		}
 		s.volume = nil
 	}
@@ -130,30 +130,30 @@ func (p *Provider) login(ctx context.Context) (*session, error) {
 		roles, err := result.ExtractRoles()
 		s.admin = err == nil && slices.ContainsFunc(roles, func(r tokens.Role) bool { return r.Name == "admin" })
 	}
-	if err := s.negotiate(ctx); err != nil {
+	if err := s.negotiateMicroversion(ctx); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-func (p *Provider) httpClient(a access) http.Client {
+func (p *Provider) httpClient(a loginOptions) http.Client {
 	base := http.RoundTripper(nil)
 	if p.http != nil {
 		base = p.http.Transport
 	}
 	if base == nil {
 		base = http.DefaultTransport
-		if own, ok := base.(*http.Transport); ok {
-			own = own.Clone()
-			own.TLSClientConfig = a.tls
-			base = own
+		if transport, ok := base.(*http.Transport); ok {
+			transport = transport.Clone()
+			transport.TLSClientConfig = a.tls
+			base = transport
 		}
 	}
 	return http.Client{Transport: provider.Limited{Base: base, Limiter: p.limiter}, Timeout: callTimeout}
 }
 
-// negotiate chooses the compute API's microversion.
-func (s *session) negotiate(ctx context.Context) error {
+// negotiateMicroversion chooses the compute API's microversion.
+func (s *session) negotiateMicroversion(ctx context.Context) error {
 	// gophercloud reports a failed request as an API without microversions. Only this hook sees the cause.
 	var cause error
 	s.compute.RetryFunc = func(_ context.Context, _, _ string, _ *gophercloud.RequestOpts, err error, _ uint) error {
@@ -163,9 +163,9 @@ func (s *session) negotiate(ctx context.Context) error {
 	supported, err := utils.GetSupportedMicroversions(ctx, s.compute)
 	s.compute.RetryFunc = nil
 	if err != nil {
-		failure := fail(cause, "asking for the versions of the compute API")
+		failure := classify(cause, "asking for the versions of the compute API")
 		_, unanswered := errors.AsType[net.Error](cause)
-		if unanswered || code(cause) >= http.StatusInternalServerError || provider.KindOf(failure) == provider.RateLimited {
+		if unanswered || statusCode(cause) >= http.StatusInternalServerError || provider.KindOf(failure) == provider.RateLimited {
 			return failure
 		}
 		return nil // an API without microversions
@@ -175,21 +175,22 @@ func (s *session) negotiate(ctx context.Context) error {
 		return nil
 	}
 	s.compute.Microversion = "2." + strconv.Itoa(minor)
-	s.tags, s.volumeTypes = minor >= tagsMinor, minor >= wantedMinor
+	s.supportsTags = minor >= tagsMinor
+	s.supportsVolumeTypes = minor >= wantedMinor
 	return nil
 }
 
-func absent(err error) bool {
+func notInCatalogue(err error) bool {
 	var endpoint *gophercloud.ErrEndpointNotFound
 	var service *gophercloud.ErrServiceNotFound
 	return errors.As(err, &endpoint) || errors.As(err, &service) ||
 		errors.As(err, new(gophercloud.ErrEndpointNotFound)) || errors.As(err, new(gophercloud.ErrServiceNotFound))
 }
 
-// noEndpoint names the regions that the catalogue has for the service.
-func noEndpoint(client *gophercloud.ProviderClient, service string, o gophercloud.EndpointOpts, err error) error {
-	if !absent(err) {
-		return fail(err, "finding the "+service+" API")
+// endpointError explains why a service's endpoint was not found. If the catalogue lacks it, the error suggests the regions that exist.
+func endpointError(client *gophercloud.ProviderClient, service string, o gophercloud.EndpointOpts, err error) error {
+	if !notInCatalogue(err) {
+		return classify(err, "finding the "+service+" API")
 	}
 	var regions []string
 	if result, ok := client.GetAuthResult().(tokens.CreateResult); ok {

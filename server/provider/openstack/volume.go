@@ -14,16 +14,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// rootVolume reports whether the root disk is a volume: it has a type, is kept, or Resolve found that the flavor has no disk.
-func rootVolume(h *provisionrv1.Hardware, choice *provisionrv1.Choice) bool {
+// hasRootVolume reports whether the root disk is a volume: it has a type, is kept, or Resolve found that the flavor has no disk.
+func hasRootVolume(h *provisionrv1.Hardware, choice *provisionrv1.Choice) bool {
 	root := h.GetRootDisk()
 	return root.GetType() != "" || root.GetKeep() || choice.GetExtra()[extraRootGib] != ""
 }
 
-// devices returns the block_device_mapping_v2 for the root disk and the given number of data disks. It returns nil if the server
+// blockDevices returns the block_device_mapping_v2 for the root disk and the given number of data disks. It returns nil if the server
 // needs only the flavor's disk.
-func devices(h *provisionrv1.Hardware, disks int, choice *provisionrv1.Choice, types bool) []servers.BlockDevice {
-	volume := rootVolume(h, choice)
+func blockDevices(h *provisionrv1.Hardware, disks int, choice *provisionrv1.Choice, supportsTypes bool) []servers.BlockDevice {
+	volume := hasRootVolume(h, choice)
 	if !volume && disks == 0 {
 		return nil
 	}
@@ -34,7 +34,7 @@ func devices(h *provisionrv1.Hardware, disks int, choice *provisionrv1.Choice, t
 		root.DestinationType = servers.DestinationVolume
 		root.VolumeSize = int(rootGib(h, choice))
 		root.DeleteOnTermination = !h.GetRootDisk().GetKeep()
-		if types {
+		if supportsTypes {
 			root.VolumeType = h.GetRootDisk().GetType()
 		}
 	}
@@ -44,7 +44,7 @@ func devices(h *provisionrv1.Hardware, disks int, choice *provisionrv1.Choice, t
 			SourceType: servers.SourceBlank, DestinationType: servers.DestinationVolume, BootIndex: -1,
 			VolumeSize: int(disk.GetSizeGib()), DeleteOnTermination: !disk.GetKeep(),
 		}
-		if types {
+		if supportsTypes {
 			device.VolumeType = disk.GetType()
 		}
 		all = append(all, device)
@@ -52,52 +52,58 @@ func devices(h *provisionrv1.Hardware, disks int, choice *provisionrv1.Choice, t
 	return all
 }
 
-// volumes lists the volumes marked for deletion with their machine, either at creation or by markVolumes.
-func (s *session) volumes(ctx context.Context, machineID string) ([]volumes.Volume, error) {
+// machineVolumes lists the volumes marked for deletion with their machine, either at creation or by markVolumes.
+func (s *session) machineVolumes(ctx context.Context, machineID string) ([]volumes.Volume, error) {
 	want := map[string]string{}
 	if machineID != "" {
 		want[keyMachine] = machineID
 	}
-	all, err := s.marked(ctx, want)
+	all, err := s.listVolumes(ctx, want)
 	return slices.DeleteFunc(all, func(v volumes.Volume) bool { return v.Metadata[keyMachine] == "" }), err
 }
 
-// markVolumes records the owner of the volumes that Nova created with a server, which have no metadata. It must run before the
-// server is deleted, or kept volumes and those that Cinder fails to delete could no longer be identified.
-func (s *session) markVolumes(ctx context.Context, server *servers.Server, ends map[string]bool, duplicate bool) error {
+// markVolumes writes ownership metadata to the volumes that Nova created with a server, which have none. It must run before the server
+// is deleted; afterwards, surviving volumes could not be identified.
+//
+// A volume for which deletedWithServer is true is marked with its machine, so that it is found if Cinder fails to delete it. The other
+// volumes are marked as kept disks of the slot, for its next machine. duplicate is set if the server is a surplus copy of its machine.
+func (s *session) markVolumes(ctx context.Context, server *servers.Server, deletedWithServer map[string]bool, duplicate bool) error {
 	machineID := server.Metadata[keyMachine]
-	var there []*volumes.Volume
+	var attachedVolumes []*volumes.Volume
 	for _, attached := range server.AttachedVolumes {
 		volume, err := volumes.Get(ctx, s.volume, attached.ID).Extract()
-		if err := ignoreMissing(err, "looking at volume "+attached.ID); err != nil {
+		if err := ignoreNotFound(err, "looking at volume "+attached.ID); err != nil {
 			return err
 		}
 		if volume != nil && volume.ID != "" {
-			there = append(there, volume)
+			attachedVolumes = append(attachedVolumes, volume)
 		}
 	}
-	numbers := diskNumbers(server, there)
-	for _, volume := range there {
-		end := ends[volume.ID]
-		number, made := numbers[volume.ID]
-		marked := volume.Metadata[keyDisk] != "" || end && volume.Metadata[keyMachine] == machineID
-		attachedByHand := !end && !made
+	numbers := diskNumbers(server, attachedVolumes)
+	for _, volume := range attachedVolumes {
+		temporary := deletedWithServer[volume.ID]
+		number, createdByNova := numbers[volume.ID]
+		markedForMachine := temporary && volume.Metadata[keyMachine] == machineID
+		marked := volume.Metadata[keyDisk] != "" || markedForMachine
+		attachedByHand := !temporary && !createdByNova
 		if marked || attachedByHand {
 			continue
 		}
 		metadata := map[string]string{}
 		maps.Copy(metadata, volume.Metadata)
 		metadata[keyCluster] = s.cluster
-		if end {
+		if temporary {
 			metadata[keyMachine] = machineID
 		} else {
 			if duplicate || server.LaunchedAt.IsZero() {
-				number = 0 // the slot does not need its data
+				number = 0 // Disk 0 is never attached again; the slot does not need this data.
 			}
-			metadata[keyPool], metadata[keySlot], metadata[keyDisk] = server.Metadata[keyPool], server.Metadata[keySlot], strconv.Itoa(number)
+			metadata[keyPool] = server.Metadata[keyPool]
+			metadata[keySlot] = server.Metadata[keySlot]
+			metadata[keyDisk] = strconv.Itoa(number)
 		}
 		_, err := volumes.Update(ctx, s.volume, volume.ID, volumes.UpdateOpts{Metadata: metadata}).Extract()
-		if err := ignoreMissing(err, "marking volume "+volume.ID); err != nil {
+		if err := ignoreNotFound(err, "marking volume "+volume.ID); err != nil {
 			return err
 		}
 	}
@@ -134,33 +140,33 @@ func diskNumbers(server *servers.Server, all []*volumes.Volume) map[string]int {
 // deleteOnTermination returns, by volume id, whether Nova deletes the volume with the server. Before microversion 2.3 the flag is missing, so
 // all volumes are marked as kept, which does not stop Nova from deleting them.
 func (s *session) deleteOnTermination(ctx context.Context, serverID string) (map[string]bool, error) {
-	var answer struct {
+	var response struct {
 		Volumes []struct {
-			ID   string `json:"id"`
-			Ends bool   `json:"delete_on_termination"`
+			ID     string `json:"id"`
+			Delete bool   `json:"delete_on_termination"`
 		} `json:"os-extended-volumes:volumes_attached"`
 	}
-	err := servers.Get(ctx, s.compute, serverID).ExtractInto(&answer)
-	if err := ignoreMissing(err, "looking at server "+serverID); err != nil {
+	err := servers.Get(ctx, s.compute, serverID).ExtractInto(&response)
+	if err := ignoreNotFound(err, "looking at server "+serverID); err != nil {
 		return nil, err
 	}
-	ends := map[string]bool{}
-	for _, v := range answer.Volumes {
-		ends[v.ID] = v.Ends
+	deletedWithServer := map[string]bool{}
+	for _, v := range response.Volumes {
+		deletedWithServer[v.ID] = v.Delete
 	}
-	return ends, nil
+	return deletedWithServer, nil
 }
 
 // removeVolumes deletes the machine's detached volumes that Nova left behind. Attached ones are left to Nova; any that remain are
 // listed as leftovers and deleted by a later call.
 func (s *session) removeVolumes(ctx context.Context, machineID string) error {
-	all, err := s.volumes(ctx, machineID)
+	all, err := s.machineVolumes(ctx, machineID)
 	if err != nil {
 		return err
 	}
 	for _, v := range all {
 		if len(v.Attachments) == 0 && (v.Status == "available" || v.Status == "error") {
-			err = errors.Join(err, ignoreMissing(volumes.Delete(ctx, s.volume, v.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+v.ID))
+			err = errors.Join(err, ignoreNotFound(volumes.Delete(ctx, s.volume, v.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+v.ID))
 		}
 	}
 	return err

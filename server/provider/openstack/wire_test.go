@@ -15,19 +15,20 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 )
 
-// wire is what is between the provider and the cloud: it counts calls, and makes of them what networks and proxies do.
-type wire struct {
+// faultyTransport is an HTTP transport between the provider and a real cloud. It counts requests, and injects server errors, throttling
+// and lost responses.
+type faultyTransport struct {
 	mu       sync.Mutex
 	calls    uint64
-	watch    func()
-	skip     int
-	fail     int // negative: all
-	throttle int
-	after    time.Duration
-	lose     providertest.Op
+	watch    func()          // called before each request
+	skip     int             // requests to let through before failing
+	fail     int             // requests to fail with a 500; negative means all
+	throttle int             // requests to reject with a 429
+	after    time.Duration   // the Retry-After of a 429
+	lose     providertest.Op // the operation whose next response is dropped
 }
 
-func (w *wire) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w *faultyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	w.mu.Lock()
 	w.calls++
 	watch, status := w.watch, 0
@@ -50,17 +51,17 @@ func (w *wire) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	if status != 0 {
-		return refusal(r, status, after), nil
+		return errorResponse(r, status, after), nil
 	}
 	response, err := http.DefaultTransport.RoundTrip(r)
-	if err == nil && w.loses(r) {
+	if err == nil && w.shouldDropResponse(r) {
 		_ = response.Body.Close()
 		return nil, io.ErrUnexpectedEOF
 	}
 	return response, err
 }
 
-func refusal(r *http.Request, status int, after time.Duration) *http.Response {
+func errorResponse(r *http.Request, status int, after time.Duration) *http.Response {
 	response := &http.Response{
 		StatusCode: status, Status: strconv.Itoa(status) + " " + http.StatusText(status), Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Header: http.Header{}, Body: io.NopCloser(bytes.NewReader([]byte(`{"fault": {"code": 0, "message": "made up by the test"}}`))), Request: r,
@@ -71,27 +72,28 @@ func refusal(r *http.Request, status int, after time.Duration) *http.Response {
 	return response
 }
 
-// loses reports whether the answer to this call is the one to lose.
-func (w *wire) loses(r *http.Request) bool {
+// shouldDropResponse reports whether r is the operation in w.lose, and if so clears w.lose.
+func (w *faultyTransport) shouldDropResponse(r *http.Request) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	path := strings.TrimSuffix(r.URL.Path, "/")
-	var is bool
+	var matches bool
 	switch w.lose {
 	case providertest.LaunchOp:
-		is = r.Method == http.MethodPost && strings.HasSuffix(path, "/servers")
+		matches = r.Method == http.MethodPost && strings.HasSuffix(path, "/servers")
 	case providertest.TerminateOp:
-		is = r.Method == http.MethodDelete && strings.Contains(path, "/servers/")
+		matches = r.Method == http.MethodDelete && strings.Contains(path, "/servers/")
 	case providertest.FirewallOp:
-		is = r.Method == http.MethodPost && strings.Contains(path, "/security-group")
+		matches = r.Method == http.MethodPost && strings.Contains(path, "/security-group")
 	}
-	if is {
+	if matches {
 		w.lose = ""
 	}
-	return is
+	return matches
 }
 
-func (w *wire) set(t *testing.T, f func()) {
+// set calls f with the mutex held, and clears all faults when the test ends.
+func (w *faultyTransport) set(t *testing.T, f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
@@ -102,8 +104,8 @@ func (w *wire) set(t *testing.T, f func()) {
 	})
 }
 
-// controls fills in what the wire can bring about.
-func (w *wire) controls(c *providertest.Controls) {
+// addControls sets the conformance suite's hooks for the faults that this transport can inject.
+func (w *faultyTransport) addControls(c *providertest.Controls) {
 	c.Throttle = func(t *testing.T, calls int, after time.Duration) {
 		w.set(t, func() { w.throttle, w.after = calls, after })
 	}
