@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// listPage is how many objects one answer has.
+	// listPage is the most objects in one response.
 	listPage = 250
-	// The pauses between two looks at a task or a virtual machine.
+	// Polling of a task or a virtual machine backs off from firstPause to longestPause.
 	firstPause, longestPause = 200 * time.Millisecond, 3 * time.Second
-	// maxRaces bounds how often one operation starts over. A fault that persists is no race.
+	// maxRaces is the most retries of one operation after concurrent changes. A fault that persists longer has another cause.
 	maxRaces = 5
 )
 
@@ -36,25 +36,26 @@ func call[Q, R any](ctx context.Context, p *Provider, what string, m method[Q, R
 	return response, err
 }
 
-// started is the response of every method that starts a task.
-type started = struct {
+// taskResponse is the response of every method that starts a task.
+type taskResponse = struct {
 	Returnval ref `xml:"returnval" json:"returnval"`
 }
 
-// run starts a task and returns its result. It polls, because a wait for updates would leave a collector in the session when cut off.
-func run[Q any, R ~started](ctx context.Context, p *Provider, what string, m method[Q, R], request *Q) (result any, err error) {
+// runTask starts a vCenter task, waits for it and returns its result. It polls instead of waiting for updates, because an interrupted
+// wait would leak a property collector in the session.
+func runTask[Q any, R ~taskResponse](ctx context.Context, p *Provider, what string, m method[Q, R], request *Q) (result any, err error) {
 	response, err := call(ctx, p, what, m, request)
 	if err != nil {
 		return nil, err
 	}
 	err = provider.Await(ctx, firstPause, longestPause, func() (bool, error) {
-		task, err := p.read(ctx, what, started(*response).Returnval, "info")
+		task, err := p.read(ctx, what, taskResponse(*response).Returnval, "info")
 		if err != nil {
 			return false, provider.Uncertain(err)
 		}
 		info := get[types.TaskInfo](task, "info")
 		if info.Error != nil {
-			return false, fail(reported{*info.Error}, what)
+			return false, classify(reportedFault{*info.Error}, what)
 		}
 		result = info.Result
 		return info.State == types.TaskInfoStateSuccess, nil
@@ -62,12 +63,13 @@ func run[Q any, R ~started](ctx context.Context, p *Provider, what string, m met
 	return result, err
 }
 
-// repeat calls step until it is done. A step looks at a virtual machine and makes the next change, so after a race it only looks again.
-func repeat(ctx context.Context, step func() (done bool, err error)) error {
+// repeatUntilDone calls step until it is done or fails. Each step reads a virtual machine and makes the next change, so a step that
+// conflicts with a concurrent change is simply retried.
+func repeatUntilDone(ctx context.Context, step func() (done bool, err error)) error {
 	races := 0
 	return provider.Await(ctx, firstPause, longestPause, func() (bool, error) {
 		done, err := step()
-		if raced(err) && races < maxRaces {
+		if isRace(err) && races < maxRaces {
 			races++
 			return false, nil
 		}
@@ -75,12 +77,13 @@ func repeat(ctx context.Context, step func() (done bool, err error)) error {
 	})
 }
 
-// object is a managed object with those of the requested properties that it has.
+// object is a vSphere managed object with the properties that were retrieved for it, by path.
 type object struct {
 	ref        ref
 	properties map[string]any
 }
 
+// get returns a property of o, or the zero value if it is missing or is not a T.
 func get[T any](o object, path string) T {
 	value, _ := o.properties[path].(T)
 	return value
@@ -99,7 +102,7 @@ func (o object) text(path string) string {
 	}
 }
 
-// name returns the name as people see it. The API escapes slashes and percent signs.
+// name returns the object's display name. It undoes the API's escaping of slashes and percent signs.
 func (o object) name() string {
 	if name, err := url.PathUnescape(o.text("name")); err == nil {
 		return name
@@ -116,8 +119,10 @@ func (p *Provider) read(ctx context.Context, what string, of ref, paths ...strin
 	return all[0], nil
 }
 
-// below returns the properties of a folder or datacenter and of what is in it, at any depth. It enters no other datacenter.
-func (p *Provider) below(ctx context.Context, what string, top ref, properties ...types.PropertySpec) ([]object, error) {
+// readTree returns the properties of a folder or datacenter and of all objects below it. It does not descend into other datacenters.
+func (p *Provider) readTree(ctx context.Context, what string, top ref, properties ...types.PropertySpec) ([]object, error) {
+	// Each step is an object type and the property to follow from it. The steps refer to each other by name, which makes the traversal
+	// recursive.
 	steps := [][2]string{{"Folder", "childEntity"}}
 	if top.Type == "Datacenter" {
 		steps = append(steps, [][2]string{
@@ -125,27 +130,27 @@ func (p *Provider) below(ctx context.Context, what string, top ref, properties .
 			{"ComputeResource", "resourcePool"}, {"ResourcePool", "resourcePool"},
 		}...)
 	}
-	var named, defined []types.BaseSelectionSpec
+	var references, traversals []types.BaseSelectionSpec
 	for _, step := range steps {
 		if step[0] != "Datacenter" {
-			named = append(named, &types.SelectionSpec{Name: step[0] + step[1]})
+			references = append(references, &types.SelectionSpec{Name: step[0] + step[1]})
 		}
 	}
 	for _, step := range steps {
-		defined = append(defined, &types.TraversalSpec{
-			SelectionSpec: types.SelectionSpec{Name: step[0] + step[1]}, Type: step[0], Path: step[1], Skip: new(false), SelectSet: named,
+		traversals = append(traversals, &types.TraversalSpec{
+			SelectionSpec: types.SelectionSpec{Name: step[0] + step[1]}, Type: step[0], Path: step[1], Skip: new(false), SelectSet: references,
 		})
 	}
-	return p.retrieve(ctx, what, top, defined, append(properties, entity("Folder"))...)
+	return p.retrieve(ctx, what, top, traversals, append(properties, entitySpec("Folder"))...)
 }
 
-// entity asks for the name, the parent and further properties of a type of object.
-func entity(kind string, paths ...string) types.PropertySpec {
+// entitySpec selects the name, the parent and the given properties of a type of object.
+func entitySpec(kind string, paths ...string) types.PropertySpec {
 	return types.PropertySpec{Type: kind, PathSet: append([]string{"name", "parent"}, paths...)}
 }
 
-// retrieve returns all pages of a query. It fails unless the object at which the query starts could be read: vCenter answers an expired
-// session or a missing permission with success, and names the fault for each property.
+// retrieve returns all pages of a query. It fails if the start object could not be read. That needs an explicit check, because vCenter
+// reports an expired session or a missing permission as a successful response with a fault on each property.
 func (p *Provider) retrieve(
 	ctx context.Context, what string, start ref, steps []types.BaseSelectionSpec, properties ...types.PropertySpec,
 ) (all []object, err error) {
@@ -153,7 +158,7 @@ func (p *Provider) retrieve(
 		ObjectSet: []types.ObjectSpec{{Obj: start, Skip: new(false), SelectSet: steps}}, PropSet: properties,
 	}
 	err = p.api.do(ctx, what, func(s *session) error {
-		contents, err := pages(ctx, s, filter)
+		contents, err := retrievePages(ctx, s, filter)
 		if err != nil {
 			return err
 		}
@@ -174,7 +179,8 @@ func (p *Provider) retrieve(
 	return all, nil
 }
 
-// objectOf fails if a property could not be read. Unless it is essential, an object may be forbidden, or be coming or going.
+// objectOf converts a query result, and fails if a property could not be read. Unless essential is set, it tolerates an object that the
+// account may not read, or that is being created or deleted.
 func objectOf(content types.ObjectContent, essential bool) (object, error) {
 	o := object{content.Obj, map[string]any{}}
 	for _, property := range content.PropSet {
@@ -185,16 +191,16 @@ func objectOf(content types.ObjectContent, essential bool) (object, error) {
 		case *types.InvalidProperty: // an entry that extraConfig lacks
 		case *types.NoPermission, *types.ManagedObjectNotFound:
 			if essential {
-				return o, reported{missing.Fault}
+				return o, reportedFault{missing.Fault}
 			}
 		default:
-			return o, reported{missing.Fault}
+			return o, reportedFault{missing.Fault}
 		}
 	}
 	return o, nil
 }
 
-func pages(ctx context.Context, s *session, filter types.PropertyFilterSpec) ([]types.ObjectContent, error) {
+func retrievePages(ctx context.Context, s *session, filter types.PropertyFilterSpec) ([]types.ObjectContent, error) {
 	collector := s.ServiceContent.PropertyCollector
 	first, err := methods.RetrievePropertiesEx(ctx, s, &types.RetrievePropertiesEx{
 		This: collector, SpecSet: []types.PropertyFilterSpec{filter}, Options: types.RetrieveOptions{MaxObjects: listPage},
@@ -208,7 +214,8 @@ func pages(ctx context.Context, s *session, filter types.PropertyFilterSpec) ([]
 		if err != nil {
 			return nil, err
 		}
-		all, token = append(all, next.Returnval.Objects...), next.Returnval.Token
+		all = append(all, next.Returnval.Objects...)
+		token = next.Returnval.Token
 	}
 	return all, nil
 }

@@ -12,14 +12,17 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Check implements provider.Checker. It resolves the wish part by part, so that one fault hides no other. vCenter knows nothing of routes.
+// Check implements provider.Checker. It checks the account's privileges on each object that a pool's requirements (w) need, and the
+// datastore's free space. Each object is looked up separately, so that one failure does not hide the others. Routes are not checked,
+// because vCenter has no information about them.
 func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provisionrv1.Choice) []*provisionrv1.ProviderFinding {
 	var f provider.Findings
-	s, err := p.freshSite(ctx)
+	s, err := p.freshInventory(ctx)
 	if err != nil {
 		f.Unknown(provider.Permission, "privileges", err.Error())
 		return f
 	}
+	// check takes the result of a lookup, adds findings about the privileges on that object, and reports whether the object was found.
 	check := func(kind string, o object, err error) bool {
 		if err == nil {
 			err = p.checkPrivileges(ctx, &f, kind, o)
@@ -36,26 +39,27 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provision
 	hasStore := check("datastore", store, err)
 	group, err := s.portGroup(w.GetNetwork().GetSpec().GetId())
 	hasGroup := check("port group", group, err)
-	choice := sized(w.GetHardware(), template)
+	choice := baseChoice(w.GetHardware(), template)
 	if hasStore && hasGroup {
-		choices, err := p.inZones(s, w.GetPlacement().GetZones(), choice, store, group)
+		choices, err := p.choicesInZones(s, w.GetPlacement().GetZones(), choice, store, group)
 		if err != nil {
 			check("resource pool", object{}, err)
 		}
 		for _, c := range choices {
-			check("resource pool", s.inventory[poolOf(c)], nil)
+			check("resource pool", s.inventory[resourcePoolOf(c)], nil)
 		}
 	}
 	if hasStore && hasTemplate {
-		missing, _ := p.missing(ctx, s, w) // The caller reports a list that fails.
-		least, most := space(w, missing, choice, template)
-		checkSpace(&f, store, least, most)
+		missing, _ := p.countMissingMachines(ctx, s, w) // The caller reports listing errors.
+		initialBytes, maxBytes := spaceNeeded(w, missing, choice, template)
+		checkSpace(&f, store, initialBytes, maxBytes)
 	}
 	return f
 }
 
 func (p *Provider) checkPrivileges(ctx context.Context, f *provider.Findings, kind string, o object) error {
-	ids, where := permissions.VSphere.At(kind).Names(), fmt.Sprintf("%s %s (%s)", kind, o.name(), o.ref.Value)
+	ids := permissions.VSphere.At(kind).Names()
+	where := fmt.Sprintf("%s %s (%s)", kind, o.name(), o.ref.Value)
 	granted := map[string]bool{}
 	err := p.api.do(ctx, "ask for the privileges on "+where, func(s *session) error {
 		answer, err := methods.HasPrivilegeOnEntities(ctx, s, &types.HasPrivilegeOnEntities{
@@ -84,15 +88,18 @@ func (p *Provider) checkPrivileges(ctx context.Context, f *provider.Findings, ki
 	return nil
 }
 
-func checkSpace(f *provider.Findings, store object, least, most int64) {
+// checkSpace reports whether the datastore has initialBytes free. It warns if thin disks could outgrow the free space by growing to
+// maxBytes.
+func checkSpace(f *provider.Findings, store object, initialBytes, maxBytes int64) {
 	const remedy = "free space on the datastore, or extend it"
-	summary, subject := get[types.DatastoreSummary](store, "summary"), "GiB on datastore "+store.name()
+	summary := get[types.DatastoreSummary](store, "summary")
+	subject := "GiB on datastore " + store.name()
 	switch {
 	case !summary.Accessible:
 		f.Missing(provider.Quota, subject, "the datastore is not accessible", "reconnect it to its hosts")
-	case least <= summary.FreeSpace && most > summary.FreeSpace:
-		f.Warn(provider.Quota, subject, fmt.Sprintf("%d free, and the disks can grow to %d", summary.FreeSpace/gib, inGiB(most)), remedy)
+	case initialBytes <= summary.FreeSpace && maxBytes > summary.FreeSpace:
+		f.Warn(provider.Quota, subject, fmt.Sprintf("%d free, and the disks can grow to %d", summary.FreeSpace/gib, inGiB(maxBytes)), remedy)
 	default:
-		f.Room(subject, summary.Capacity/gib-summary.FreeSpace/gib, summary.Capacity/gib, inGiB(least), remedy)
+		f.Room(subject, summary.Capacity/gib-summary.FreeSpace/gib, summary.Capacity/gib, inGiB(initialBytes), remedy)
 	}
 }

@@ -19,26 +19,26 @@ import (
 
 func TestConformance(t *testing.T) {
 	const noGroups = "vSphere has no firewall groups without NSX"
-	without := map[providertest.Case]string{
+	skipped := map[providertest.Case]string{
 		providertest.ResolveType: "vSphere has no machine types", providertest.ResolveSpot: "vSphere has no spot capacity",
 		providertest.FirewallConverges: noGroups, providertest.FirewallPlan: noGroups, providertest.FirewallDelete: noGroups,
 		providertest.FirewallLost: noGroups,
 	}
 	for _, c := range providertest.Images() {
-		without[c] = "it bakes no images"
+		skipped[c] = "it bakes no images"
 	}
 	if !depth.Full() {
 		for _, slow := range []providertest.Case{
 			providertest.KeptDiskFaults, providertest.CancelAtEachCall, providertest.FailAtEachCall, providertest.CutOffLaunch,
 			providertest.Pagination, providertest.BrokenList, providertest.PartialBatch, providertest.DuplicatesPruned, providertest.SendsChoice,
 		} {
-			without[slow] = "it needs many machines, so it runs only with TEST_DEPTH=full"
+			skipped[slow] = "it needs many machines, so it runs only with TEST_DEPTH=full"
 		}
 	}
 	providertest.RunVirtual(t, func(t *testing.T) providertest.Config {
 		l := newLab(t)
 		return providertest.Config{
-			Name: "vsphere", Network: network(false), Many: listPage + 10, Cloud: l.controls(), Without: without,
+			Name: "vsphere", Network: testNetwork(false), Many: listPage + 10, Cloud: l.controls(), Without: skipped,
 			New: func(_ *testing.T, cluster string) provider.Provider { return l.provider(cluster, vspheretest.Getenv) },
 			Typos: []providertest.Typo{
 				{Name: "a template", Change: func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Name: "bsae"} }, Nearest: "base"},
@@ -51,25 +51,27 @@ func TestConformance(t *testing.T) {
 	})
 }
 
+// controls returns the hooks with which the conformance suite manipulates and inspects the simulator.
 func (l *lab) controls() providertest.Controls {
 	c := l.gate.Controls()
 	c.Capacity = func(_ *testing.T, more int) {
 		l.Inject("PowerOnVM_Task", &types.InsufficientMemoryResourcesFault{}, more, 0)
 	}
 	c.Quota = func(_ *testing.T, more int) {
-		l.datastore(func(d *simulator.Datastore) { d.Summary.FreeSpace = int64(more) * (vspheretest.TemplateMiB + 1) << 20 })
+		l.withDatastore(func(d *simulator.Datastore) { d.Summary.FreeSpace = int64(more) * (vspheretest.TemplateMiB + 1) << 20 })
 		l.Inject("CloneVM_Task", &types.NoDiskSpace{}, more, 0)
 	}
-	c.Fill, c.Sent = l.fill, l.sent
-	// What an interrupted launch leaves is a virtual machine that is off. A duplicate needs another folder.
+	c.Fill, c.Sent = l.addVMs, l.launchedChoice
+	// An interrupted launch leaves a powered-off VM. The same hook makes a duplicate, because each VM is created in a new folder, where
+	// the name is free.
 	c.Leftover = func(_ *testing.T, cluster, id string) {
-		l.create(l.provider(cluster, nil).nameOf("pt-0", id), marks(cluster, id))
+		l.createVMInNewFolder(l.provider(cluster, nil).nameOf("pt-0", id), ownerTags(cluster, id))
 	}
 	c.Duplicate = c.Leftover
 	c.Restarts = func(id string) int { return l.machine(id).Resets }
 	c.PowerOff = func(t *testing.T, cluster, id string) {
 		m, err := l.provider(cluster, vspheretest.Getenv).InstanceOf(t.Context(), id, "")
-		l.ok(err)
+		l.must(err)
 		l.Admin(t, func(c *vim25.Client, _ *simulator.Registry) error {
 			_, err := vim.NewVirtualMachine(c, m.ref).PowerOff(t.Context())
 			return err
@@ -85,12 +87,12 @@ func (l *lab) controls() providertest.Controls {
 	return c
 }
 
-// create makes a virtual machine in a new folder, as a person might.
-func (l *lab) create(name string, entries []types.BaseOptionValue) {
-	l.made++
+// createVMInNewFolder creates a virtual machine as a user might. The new folder is named after l.lastID: f1, f2 and so on.
+func (l *lab) createVMInNewFolder(name string, entries []types.BaseOptionValue) {
+	l.lastID++
 	l.Admin(l.t, func(c *vim25.Client, objects *simulator.Registry) error {
 		top := vim.NewFolder(c, objects.Any("Datacenter").(*simulator.Datacenter).VmFolder)
-		folder, err := top.CreateFolder(l.t.Context(), fmt.Sprint("f", l.made))
+		folder, err := top.CreateFolder(l.t.Context(), fmt.Sprint("f", l.lastID))
 		if err == nil {
 			_, err = folder.CreateVM(l.t.Context(), types.VirtualMachineConfigSpec{
 				Name: name, ExtraConfig: entries, Files: &types.VirtualMachineFileInfo{VmPathName: "[" + vspheretest.Datastore + "]"},
@@ -100,7 +102,8 @@ func (l *lab) create(name string, entries []types.BaseOptionValue) {
 	})
 }
 
-func (l *lab) fill(t *testing.T, cluster string, n int) (ids []string, empty func()) {
+// addVMs inserts n VMs directly into the simulator. It returns their machine IDs and a function that removes them.
+func (l *lab) addVMs(t *testing.T, cluster string, n int) (ids []string, removeAll func()) {
 	var folder *simulator.Folder
 	var before []ref
 	p := l.provider(cluster, nil)
@@ -108,9 +111,12 @@ func (l *lab) fill(t *testing.T, cluster string, n int) (ids []string, empty fun
 		folder = objects.Get(objects.Any("Datacenter").(*simulator.Datacenter).VmFolder).(*simulator.Folder)
 		before = slices.Clone(folder.ChildEntity)
 		for k := range n {
-			vm, id := &simulator.VirtualMachine{}, fmt.Sprint("m-", k)
-			vm.Name, vm.Config = p.nameOf("pt-0", id), &types.VirtualMachineConfigInfo{ExtraConfig: marks(cluster, id)}
-			ids, folder.ChildEntity = append(ids, id), append(folder.ChildEntity, objects.Put(vm).Reference())
+			id := fmt.Sprint("m-", k)
+			vm := &simulator.VirtualMachine{}
+			vm.Name = p.nameOf("pt-0", id)
+			vm.Config = &types.VirtualMachineConfigInfo{ExtraConfig: ownerTags(cluster, id)}
+			ids = append(ids, id)
+			folder.ChildEntity = append(folder.ChildEntity, objects.Put(vm).Reference())
 		}
 		return nil
 	})
@@ -122,7 +128,8 @@ func (l *lab) fill(t *testing.T, cluster string, n int) (ids []string, empty fun
 	}
 }
 
-func (l *lab) sent(t *testing.T, id string) *provisionrv1.Choice {
+// launchedChoice reads back from the simulator the template, zone and network that a machine was launched with.
+func (l *lab) launchedChoice(t *testing.T, id string) *provisionrv1.Choice {
 	m, sent := l.machine(id), &provisionrv1.Choice{}
 	l.Admin(t, func(_ *vim25.Client, objects *simulator.Registry) error {
 		sent.Image = objects.Get(m.Clone.This).(*simulator.VirtualMachine).Config.InstanceUuid

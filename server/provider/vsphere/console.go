@@ -18,39 +18,42 @@ import (
 
 const (
 	consoleFile = "console.log"
-	// appendKey answers the question whether to replace that file, which would block every later power-on (VMware's article 1027096).
-	appendKey = "answer.msg.serial.file.open"
-	silent    = "(nothing on the serial port: the template's kernel needs console=ttyS0)\n"
+	// appendKey is the extraConfig key that answers vSphere's prompt to replace or append to consoleFile. Unanswered, the prompt would
+	// block every power-on after the first (VMware's article 1027096).
+	appendKey        = "answer.msg.serial.file.open"
+	emptyConsoleHint = "(nothing on the serial port: the template's kernel needs console=ttyS0)\n"
 )
 
-// consoleChanges replace the template's serial ports with one that writes to a file. vSphere has no other console that is text.
-func consoleChanges(m *machine) (changes []change) {
+// consoleChanges returns the changes that replace the template's serial ports with a port that writes to a file. vSphere has no other
+// text console.
+func consoleChanges(m *machine) (changes []deviceChange) {
 	for _, old := range ofType[*types.VirtualSerialPort](devicesOf(m.object)) {
-		changes = append(changes, removed(old))
+		changes = append(changes, removeDevice(old))
 	}
 	port := &types.VirtualSerialPort{YieldOnPoll: true}
-	port.Key, port.Connectable = -1, &types.VirtualDeviceConnectInfo{StartConnected: true}
+	port.Key = -1
+	port.Connectable = &types.VirtualDeviceConnectInfo{StartConnected: true}
 	port.Backing = &types.VirtualSerialPortFileBackingInfo{
 		VirtualDeviceFileBackingInfo: types.VirtualDeviceFileBackingInfo{FileName: m.home() + "/" + consoleFile},
 	}
-	return append(changes, added(port))
+	return append(changes, addDevice(port))
 }
 
-// deleteConsole deletes the serial port's file. Destroying a virtual machine leaves the files that are not in its layout, and with them its
-// directory (vmware/govmomi#332). A refusal is no reason to keep the machine.
+// deleteConsole deletes the serial port's file. Otherwise the file and the VM's directory would remain, because destroying a VM deletes
+// only the files in its layout (vmware/govmomi#332). A fault from vCenter is only logged, so that it does not block the VM's deletion.
 func (p *Provider) deleteConsole(ctx context.Context, m *machine) error {
-	s, err := p.site(ctx)
+	s, err := p.cachedInventory(ctx)
 	if err != nil {
 		return err
 	}
 	file := m.home() + "/" + consoleFile
-	_, err = run(ctx, p, "delete "+file, methods.DeleteDatastoreFile_Task, &types.DeleteDatastoreFile_Task{
+	_, err = runTask(ctx, p, "delete "+file, methods.DeleteDatastoreFile_Task, &types.DeleteDatastoreFile_Task{
 		This: *s.services.FileManager, Name: file, Datacenter: &s.datacenter.ref,
 	})
 	if faultOf(err) == nil {
 		return err
 	}
-	if !is[*types.FileNotFound](err) {
+	if !hasFault[*types.FileNotFound](err) {
 		p.log.WarnContext(ctx, "the console's file stays on the datastore", "machine", m.id, "error", err)
 	}
 	return nil
@@ -58,7 +61,7 @@ func (p *Provider) deleteConsole(ctx context.Context, m *machine) error {
 
 // ReadConsole downloads the end of the serial port's file from the datastore.
 func (p vmAPI) ReadConsole(ctx context.Context, m *machine) (string, error) {
-	s, err := p.site(ctx)
+	s, err := p.cachedInventory(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -73,8 +76,9 @@ func (p vmAPI) ReadConsole(ctx context.Context, m *machine) (string, error) {
 	store, file, _ := strings.Cut(strings.TrimPrefix(fileOf(ports[0]), "["), "] ")
 	// vSphere Web Services SDK Programming Guide, "HTTP Access to vSphere Server Files".
 	u := *p.api.url
-	u.Path, u.RawQuery = "/folder/"+file, url.Values{"dcPath": {s.datacenterPath}, "dsName": {store}}.Encode()
-	var end tail
+	u.Path = "/folder/" + file
+	u.RawQuery = url.Values{"dcPath": {s.datacenterPath}, "dsName": {store}}.Encode()
+	var end tailBuffer
 	err = p.api.do(ctx, "read the console of "+m.name(), func(s *session) error {
 		response, err := s.DownloadRequest(ctx, &u, &soap.Download{
 			Method: http.MethodGet, Headers: map[string]string{"Range": fmt.Sprintf("bytes=-%d", provider.ConsoleLimit)},
@@ -88,22 +92,22 @@ func (p vmAPI) ReadConsole(ctx context.Context, m *machine) (string, error) {
 			_, err = io.Copy(&end, response.Body)
 		case http.StatusNotFound, http.StatusRequestedRangeNotSatisfiable:
 		case http.StatusUnauthorized, http.StatusForbidden:
-			err = reported{types.LocalizedMethodFault{Fault: &types.NoPermission{PrivilegeId: "Datastore.FileManagement"}}}
+			err = reportedFault{types.LocalizedMethodFault{Fault: &types.NoPermission{PrivilegeId: "Datastore.FileManagement"}}}
 		default:
 			err = errors.New(response.Status)
 		}
 		return err
 	})
 	if err == nil && len(end) == 0 {
-		return silent, nil
+		return emptyConsoleHint, nil
 	}
 	return string(end), err
 }
 
-// tail keeps the end of what is written to it, in case a server ignores the range.
-type tail []byte
+// tailBuffer keeps the last provider.ConsoleLimit bytes written to it, in case the server ignores the Range header.
+type tailBuffer []byte
 
-func (t *tail) Write(b []byte) (int, error) {
+func (t *tailBuffer) Write(b []byte) (int, error) {
 	*t = append(*t, b...)
 	*t = (*t)[max(0, len(*t)-provider.ConsoleLimit):]
 	return len(b), nil

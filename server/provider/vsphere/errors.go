@@ -19,18 +19,18 @@ func unknown(format string, args ...any) error {
 	return provider.Errorf(provider.Unknown, "vsphere: "+format, args...)
 }
 
-// faulty is an error with one of the API's faults, like those of govmomi.
-type faulty interface {
+// faultError is an error that carries a vSphere API fault. govmomi's errors implement it.
+type faultError interface {
 	error
 	Fault() types.BaseMethodFault
 }
 
-// reported is the fault of a task or of a property.
-type reported struct{ fault types.LocalizedMethodFault }
+// reportedFault is a faultError for a fault that vCenter reports in a task's result or on a property.
+type reportedFault struct{ fault types.LocalizedMethodFault }
 
-func (r reported) Fault() types.BaseMethodFault { return r.fault.Fault }
+func (r reportedFault) Fault() types.BaseMethodFault { return r.fault.Fault }
 
-func (r reported) Error() string {
+func (r reportedFault) Error() string {
 	if r.fault.LocalizedMessage != "" {
 		return r.fault.LocalizedMessage
 	}
@@ -38,27 +38,28 @@ func (r reported) Error() string {
 }
 
 func faultOf(err error) types.BaseMethodFault {
-	if f, ok := errors.AsType[faulty](err); ok {
+	if f, ok := errors.AsType[faultError](err); ok {
 		return f.Fault()
 	}
 	return nil
 }
 
-// is reports whether err has a fault of a type, or of a family such as types.BaseInvalidState.
-func is[T any](err error) bool {
+// hasFault reports whether err has a fault of a type, or of a family such as types.BaseInvalidState.
+func hasFault[T any](err error) bool {
 	_, ok := faultOf(err).(T)
 	return ok
 }
 
-// fail classifies the error of a call, which may be nil. what continues "cannot".
-func fail(err error, what string) error {
+// classify converts the error of an API call to a provider.Error, and returns nil for nil. what is the action that failed, such as
+// "power on web-1".
+func classify(err error, what string) error {
 	if err == nil {
 		return nil
 	}
 	kind, hint := provider.KindOf(err), ""
 	switch f := faultOf(err).(type) {
 	case *types.NotAuthenticated, *types.GenericVmConfigFault:
-		// They belong to families below, but may pass.
+		// These faults would match the families below, but may be transient.
 	case types.BaseNoPermission:
 		kind, hint = provider.Unauthorized, "; `provisionr provider check` names the missing privileges"
 		if privilege := f.GetNoPermission().PrivilegeId; privilege != "" {
@@ -80,8 +81,8 @@ func fail(err error, what string) error {
 	return &provider.Error{Kind: kind, Message: "vsphere: cannot " + what + ": " + text + hint, After: provider.AfterOf(err), Err: err}
 }
 
-// raced reports whether a step failed because somebody else has changed the virtual machine since it was read.
-func raced(err error) bool {
+// isRace reports whether a step failed because somebody else has changed the virtual machine since it was read.
+func isRace(err error) bool {
 	switch faultOf(err).(type) {
 	case *types.DuplicateName, *types.ConcurrentAccess, *types.FileAlreadyExists, *types.ManagedObjectNotFound,
 		types.BaseTaskInProgress, types.BaseInvalidState:

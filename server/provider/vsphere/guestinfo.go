@@ -10,8 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// dhcpConfig asks for a lease by the card's address. The default of systemd-networkd follows from the machine-id, which the clones of a
-// template that was booted have in common.
+// dhcpConfig is a network configuration that identifies the DHCP client by its MAC address. By default systemd-networkd derives the
+// identifier from the machine-id, which all clones share if their template was ever booted.
 const dhcpConfig = `version: 2
 ethernets:
   eth0:
@@ -22,12 +22,12 @@ ethernets:
 `
 
 // guestInfo returns the entries of extraConfig that cloud-init's VMware data source reads (its reference, "VMware", "GuestInfo keys").
-func guestInfo(r *provisionrv1.LaunchRequest, userData []byte, card string) (map[string]string, error) {
+func guestInfo(r *provisionrv1.LaunchRequest, userData []byte, macAddress string) (map[string]string, error) {
 	meta, err := cloudinit.MetaData(r.GetMachineId(), r.GetFqdn())
 	if err != nil {
 		return nil, err
 	}
-	network, err := networkConfig(r, card)
+	network, err := networkConfig(r, macAddress)
 	if err != nil {
 		return nil, err
 	}
@@ -39,8 +39,8 @@ func guestInfo(r *provisionrv1.LaunchRequest, userData []byte, card string) (map
 	}, nil
 }
 
-func networkConfig(r *provisionrv1.LaunchRequest, card string) ([]byte, error) {
-	mac, err := net.ParseMAC(card)
+func networkConfig(r *provisionrv1.LaunchRequest, macAddress string) ([]byte, error) {
+	mac, err := net.ParseMAC(macAddress)
 	if err != nil {
 		return nil, err
 	}

@@ -12,32 +12,33 @@ import (
 )
 
 const (
-	// A SCSI controller has the units 0 to 15, and takes 7 itself (the API's VirtualSCSIController). The root disk has 0.
+	// A SCSI controller has the unit numbers 0 to 15, and uses 7 itself (the API's VirtualSCSIController). The root disk is unit 0,
+	// which leaves 14 for data disks.
 	controllerUnit = 7
 	maxDisks       = 14
 	// The values of a disk's type.
 	thinType, thickType, eagerType = "thin", "thick", "eagerZeroedThick"
 )
 
-type change = types.BaseVirtualDeviceConfigSpec
+type deviceChange = types.BaseVirtualDeviceConfigSpec
 
-// devices are those of a virtual machine or template.
+// devices lists the virtual devices of a virtual machine or template.
 type devices []types.BaseVirtualDevice
 
 func devicesOf(o object) devices {
 	return get[types.ArrayOfVirtualDevice](o, devicesPath).VirtualDevice
 }
 
-func ofType[T any](all devices) (some []T) {
+func ofType[T any](all devices) (matches []T) {
 	for _, device := range all {
 		if d, ok := device.(T); ok {
-			some = append(some, d)
+			matches = append(matches, d)
 		}
 	}
-	return some
+	return matches
 }
 
-// disks returns the disks by controller and unit, so that the root disk is the first.
+// disks returns the disks sorted by controller and unit, so that the root disk is first.
 func (d devices) disks() []*types.VirtualDisk {
 	disks := ofType[*types.VirtualDisk](d)
 	slices.SortFunc(disks, func(a, b *types.VirtualDisk) int {
@@ -46,7 +47,7 @@ func (d devices) disks() []*types.VirtualDisk {
 	return disks
 }
 
-// dataDisk returns the disk in the place of a position in hardware.disks, or nil.
+// dataDisk returns the data disk with the given position in hardware.disks, counted from 1, or nil.
 func (d devices) dataDisk(number uint32) *types.VirtualDisk {
 	disks := d.disks()
 	for _, disk := range disks {
@@ -57,7 +58,8 @@ func (d devices) dataDisk(number uint32) *types.VirtualDisk {
 	return nil
 }
 
-// unitFor returns the unit of a data disk on the root disk's controller. The agent reverses this (agent/resource/filesystem).
+// unitFor returns the unit of a data disk on the root disk's controller. It skips the controller's own unit: disk 6 is unit 6, and disk
+// 7 is unit 8. The agent applies the inverse mapping (agent/resource/filesystem).
 func unitFor(number uint32) int32 {
 	if number >= controllerUnit {
 		return int32(number) + 1
@@ -80,9 +82,9 @@ func fileOf(device types.BaseVirtualDevice) string {
 	return ""
 }
 
-func thin(disk *provisionrv1.Disk) bool { return cmp.Or(disk.GetType(), thinType) == thinType }
+func isThin(disk *provisionrv1.Disk) bool { return cmp.Or(disk.GetType(), thinType) == thinType }
 
-// checkHardware returns Invalid for what a clone of the template cannot have.
+// checkHardware returns Invalid if a clone of the template cannot have the requested hardware.
 func checkHardware(h *provisionrv1.Hardware, template object) error {
 	switch {
 	case provider.Architecture(h) != "amd64":
@@ -98,7 +100,9 @@ func checkHardware(h *provisionrv1.Hardware, template object) error {
 		if !slices.Contains([]string{"", thinType, thickType, eagerType}, disk.GetType()) {
 			return invalid("hardware.disks[%d].type must be %s, %s or %s, not %q", n, thinType, thickType, eagerType, disk.GetType())
 		}
-		if disk.GetIops() > 0 || disk.GetThroughputMibps() > 0 || disk.GetEncrypted() || disk.GetKey() != "" {
+		setsSpeed := disk.GetIops() > 0 || disk.GetThroughputMibps() > 0
+		setsEncryption := disk.GetEncrypted() || disk.GetKey() != ""
+		if setsSpeed || setsEncryption {
 			return invalid("the datastore decides on speed and encryption: leave only sizeGib, type and keep in hardware.disks[%d]", n)
 		}
 	}
@@ -113,42 +117,45 @@ func checkHardware(h *provisionrv1.Hardware, template object) error {
 	return nil
 }
 
-func added(device types.BaseVirtualDevice) *types.VirtualDeviceConfigSpec {
+func addDevice(device types.BaseVirtualDevice) *types.VirtualDeviceConfigSpec {
 	return &types.VirtualDeviceConfigSpec{Operation: types.VirtualDeviceConfigSpecOperationAdd, Device: device}
 }
 
-// removed takes a device away and leaves its file.
-func removed(device types.BaseVirtualDevice) change {
+// removeDevice returns the change that removes a device without deleting its file.
+func removeDevice(device types.BaseVirtualDevice) deviceChange {
 	return &types.VirtualDeviceConfigSpec{Operation: types.VirtualDeviceConfigSpecOperationRemove, Device: device}
 }
 
-// grown returns the change that gives a disk at least so many GiB, if it needs one.
-func grown(disk *types.VirtualDisk, sizeGiB uint32) []change {
+// growChanges returns the change that grows a disk to sizeGiB, or nil if the disk is large enough.
+func growChanges(disk *types.VirtualDisk, sizeGiB uint32) []deviceChange {
 	size := int64(sizeGiB) * gib
 	if disk.CapacityInKB<<10 >= size {
 		return nil
 	}
 	larger := *disk
 	larger.CapacityInKB, larger.CapacityInBytes = size>>10, size
-	return []change{&types.VirtualDeviceConfigSpec{Operation: types.VirtualDeviceConfigSpecOperationEdit, Device: &larger}}
+	return []deviceChange{&types.VirtualDeviceConfigSpec{Operation: types.VirtualDeviceConfigSpecOperationEdit, Device: &larger}}
 }
 
-// newDisk returns the change that creates a data disk. Without a file, vCenter makes one in the machine's directory.
+// newDisk returns the change that creates a data disk. file is the path of a kept disk, which outlives the machine. If file is empty,
+// vCenter creates the disk in the machine's directory.
 func newDisk(controller int32, number uint32, wanted *provisionrv1.Disk, file string) *types.VirtualDeviceConfigSpec {
 	mode := types.VirtualDiskModePersistent
 	if file != "" {
-		// A snapshot would divert the writes to a file that is deleted with the machine.
+		// Exclude the disk from snapshots, which would divert its writes to a file that is deleted with the machine.
 		mode = types.VirtualDiskModeIndependent_persistent
 	}
 	disk := &types.VirtualDisk{CapacityInKB: int64(wanted.GetSizeGib()) * gib >> 10}
-	disk.Key, disk.ControllerKey, disk.UnitNumber = -int32(number), controller, new(unitFor(number))
+	disk.Key = -int32(number)
+	disk.ControllerKey = controller
+	disk.UnitNumber = new(unitFor(number))
 	disk.Backing = &types.VirtualDiskFlatVer2BackingInfo{
 		VirtualDeviceFileBackingInfo: types.VirtualDeviceFileBackingInfo{FileName: file},
 		DiskMode:                     string(mode),
-		ThinProvisioned:              new(thin(wanted)),
+		ThinProvisioned:              new(isThin(wanted)),
 		EagerlyScrub:                 new(wanted.GetType() == eagerType),
 	}
-	spec := added(disk)
+	spec := addDevice(disk)
 	spec.FileOperation = types.VirtualDeviceConfigSpecFileOperationCreate
 	return spec
 }

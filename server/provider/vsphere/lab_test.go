@@ -21,26 +21,27 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// lab is a simulated vCenter behind a gate, with a provider of the cluster c1.
+// lab is a test fixture: a simulated vCenter, a gate that injects faults into its requests, and a provider for the cluster c1.
 type lab struct {
 	*vspheretest.Server
 	t    *testing.T
 	gate *providertest.Gate
 	net  *memnet.Network
 	p    *Provider
-	// before sees each call before the gate does.
-	before func(method string)
-	made   int
+	// beforeCall is called with the name of each API method, before the gate handles the request.
+	beforeCall func(method string)
+	// lastID numbers the machines and folders that the test creates.
+	lastID int
 }
 
 func newLab(t *testing.T) *lab {
-	l := &lab{Server: vspheretest.New(t), t: t, before: func(string) {}}
+	l := &lab{Server: vspheretest.New(t), t: t, beforeCall: func(string) {}}
 	l.CloneTime, l.BootTime = 300*time.Millisecond, time.Second
 	l.gate = &providertest.Gate{
 		Next: l.Server,
 		Op: func(r *http.Request) providertest.Op {
 			method, _ := vspheretest.Call(r)
-			l.before(method)
+			l.beforeCall(method)
 			return map[string]providertest.Op{"CloneVM_Task": providertest.LaunchOp, "Destroy_Task": providertest.TerminateOp}[method]
 		},
 		Throttled: func(w http.ResponseWriter, after time.Duration) {
@@ -67,54 +68,57 @@ func (l *lab) provider(cluster string, getenv func(string) string) *Provider {
 		ClusterID: cluster, Spec: &provisionrv1.VsphereProvider{Vcenter: &provisionrv1.Endpoint{Url: "https://vcenter.test"}},
 		CallsPerSecond: 1000, Transport: l.net.Client().Transport, Getenv: getenv,
 	})
-	l.ok(err)
-	// A logout would take the fault that was meant for another provider's call.
-	p.api.idleFor = 24 * time.Hour
+	l.must(err)
+	// Prevent idle logouts, which could consume an injected fault that is meant for another provider's request.
+	p.api.idleTimeout = 24 * time.Hour
 	return p
 }
 
-// other returns the provider of another server of the cluster.
-func (l *lab) other() *Provider { return l.provider("c1", vspheretest.Getenv) }
+// otherServer returns a second provider for the same cluster, as another Provisionr server would have.
+func (l *lab) otherServer() *Provider { return l.provider("c1", vspheretest.Getenv) }
 
-func (l *lab) ok(err error) {
+func (l *lab) must(err error) {
 	l.t.Helper()
 	if err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-// fails checks the kind of an error and a part of its text.
-func (l *lab) fails(err error, kind provider.ErrorKind, part string) {
+// wantError checks the kind of an error and a part of its text.
+func (l *lab) wantError(err error, kind provider.ErrorKind, part string) {
 	l.t.Helper()
 	if provider.KindOf(err) != kind || !strings.Contains(err.Error(), part) {
 		l.t.Errorf("got %v (%s), want %s with %q", err, provider.KindOf(err), kind, part)
 	}
 }
 
-func network(managed bool) *provisionrv1.Network {
+func testNetwork(managed bool) *provisionrv1.Network {
 	return &provisionrv1.Network{
 		Metadata: &provisionrv1.Metadata{Name: "lab"},
 		Spec:     &provisionrv1.NetworkSpec{Id: vspheretest.PortGroup, Cidr: "10.88.0.0/16", Managed: managed},
 	}
 }
 
-func wish(disks ...*provisionrv1.Disk) *provisionrv1.Wish {
+// newWish returns the requirements of a pool with one Debian machine and the given data disks.
+func newWish(disks ...*provisionrv1.Disk) *provisionrv1.Wish {
 	return &provisionrv1.Wish{
-		Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Network: network(false), Count: 1,
+		Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Network: testNetwork(false), Count: 1,
 		Hardware: &provisionrv1.Hardware{Disks: disks},
 	}
 }
 
-func keptOne() *provisionrv1.Wish { return wish(&provisionrv1.Disk{SizeGib: 5, Keep: true}) }
+func wishWithKeptDisk() *provisionrv1.Wish {
+	return newWish(&provisionrv1.Disk{SizeGib: 5, Keep: true})
+}
 
-// request returns that of a new machine of the slot db-1.
+// request returns a launch request for a new machine (m-1, m-2 and so on) in the slot db-1.
 func (l *lab) request(w *provisionrv1.Wish) provider.LaunchRequest {
 	l.t.Helper()
 	offer, err := l.p.Resolve(l.t.Context(), w)
-	l.ok(err)
-	l.made++
+	l.must(err)
+	l.lastID++
 	r := &provisionrv1.LaunchRequest{
-		MachineId: fmt.Sprint("m-", l.made), ClusterId: "c1", Attempt: 1, Pool: "db", Slot: "db-1", Fqdn: "db-1.provisionr.internal",
+		MachineId: fmt.Sprint("m-", l.lastID), ClusterId: "c1", Attempt: 1, Pool: "db", Slot: "db-1", Fqdn: "db-1.provisionr.internal",
 		Hardware: proto.CloneOf(w.GetHardware()), Choice: offer.GetChoices()[0],
 	}
 	for n, disk := range w.GetHardware().GetDisks() {
@@ -128,34 +132,34 @@ func (l *lab) request(w *provisionrv1.Wish) provider.LaunchRequest {
 func (l *lab) launch(r provider.LaunchRequest) provider.Instance {
 	l.t.Helper()
 	i, err := l.p.Launch(l.t.Context(), r)
-	l.ok(err)
+	l.must(err)
 	return i
 }
 
 func (l *lab) list() (all []provider.Instance) {
 	l.t.Helper()
 	for i, err := range l.p.List(l.t.Context()) {
-		l.ok(err)
+		l.must(err)
 		all = append(all, i)
 	}
 	return all
 }
 
-func (l *lab) kept() []*provisionrv1.KeptDisk {
+func (l *lab) keptDisks() []*provisionrv1.KeptDisk {
 	l.t.Helper()
 	disks, err := l.p.KeptDisks(l.t.Context(), "")
-	l.ok(err)
+	l.must(err)
 	return disks
 }
 
-func (l *lab) within(d time.Duration) context.Context {
+func (l *lab) withTimeout(d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(l.t.Context(), d)
 	l.t.Cleanup(cancel)
 	return ctx
 }
 
-// vm lets f read or change the simulator's virtual machine.
-func (l *lab) vm(i provider.Instance, f func(*simulator.VirtualMachine)) {
+// withVM lets f read or change the simulator's virtual machine.
+func (l *lab) withVM(i provider.Instance, f func(*simulator.VirtualMachine)) {
 	l.Admin(l.t, func(_ *vim25.Client, objects *simulator.Registry) error {
 		f(objects.Get(vmRef(i)).(*simulator.VirtualMachine))
 		return nil
@@ -164,14 +168,14 @@ func (l *lab) vm(i provider.Instance, f func(*simulator.VirtualMachine)) {
 
 func vmRef(i provider.Instance) ref { return ref{Type: "VirtualMachine", Value: i.ProviderID} }
 
-func (l *lab) datastore(f func(*simulator.Datastore)) {
+func (l *lab) withDatastore(f func(*simulator.Datastore)) {
 	l.Admin(l.t, func(_ *vim25.Client, objects *simulator.Registry) error {
 		f(objects.Any("Datastore").(*simulator.Datastore))
 		return nil
 	})
 }
 
-// machine returns the truth about the last clone for a machine.
+// machine returns the simulator's record of a machine's clone. It prefers a clone that has not been destroyed.
 func (l *lab) machine(id string) (found vspheretest.Machine) {
 	for _, m := range l.Machines() {
 		if m.Extra[provider.TagMachine] == id && (found.Clone == nil || !m.Destroyed) {
@@ -181,6 +185,6 @@ func (l *lab) machine(id string) (found vspheretest.Machine) {
 	return found
 }
 
-func marks(cluster, id string) []types.BaseOptionValue {
-	return options(map[string]string{provider.TagCluster: cluster, provider.TagMachine: id})
+func ownerTags(cluster, id string) []types.BaseOptionValue {
+	return optionValues(map[string]string{provider.TagCluster: cluster, provider.TagMachine: id})
 }

@@ -16,81 +16,85 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// launch is one call of Launch.
+// launch is the state of one call of Launch. A launch repeatedly reads the VM and makes the next change (clone, add disks, write
+// guestinfo, power on), so it can resume the work of an interrupted call.
 type launch struct {
-	p        *Provider
-	site     *site
-	request  *provisionrv1.LaunchRequest
-	userData []byte
-	id, name string
+	p         *Provider
+	inventory *datacenterView
+	request   *provisionrv1.LaunchRequest
+	userData  []byte
+	id, name  string
 
 	// vm is the virtual machine, once it is known.
 	vm *ref
-	// begun says that a clone was asked for or seen. If that vanishes, somebody has deleted it, and this call makes no other.
-	begun bool
-	// waiting says what for, in case the time runs out.
-	waiting string
-	result  provider.Instance
+	// cloneStarted is set once a clone was requested or seen. If the VM then disappears, somebody has deleted it, and this call does
+	// not clone again.
+	cloneStarted bool
+	// waitReason describes what the launch is waiting for, for the error message after a timeout.
+	waitReason string
+	result     provider.Instance
 }
 
-// Launch implements provider.Provider. Where DHCP gives the address, it returns when the guest has reported it.
+// Launch implements provider.Provider. If the address comes from DHCP, it returns only once the guest has reported the address.
 func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (provider.Instance, error) {
 	if err := request.Check(userDataLimit); err != nil {
 		return provider.Instance{}, invalid("%w", err)
 	}
 	r := request.Request
-	s, err := p.siteIf(ctx, func(s *site) bool {
+	// Reload the cached inventory if it lacks the port group.
+	s, err := p.cachedInventoryIf(ctx, func(s *datacenterView) bool {
 		_, err := s.portGroup(r.GetChoice().GetNetwork())
 		return err == nil
 	})
 	if err != nil {
 		return provider.Instance{}, provider.Uncertain(err)
 	}
-	l := &launch{p: p, site: s, request: r, userData: request.UserData, id: r.GetMachineId()}
+	l := &launch{p: p, inventory: s, request: r, userData: request.UserData, id: r.GetMachineId()}
 	l.name = p.nameOf(r.GetSlot(), l.id)
-	err = repeat(ctx, func() (bool, error) { return l.step(ctx) })
-	if err != nil && ctx.Err() != nil && l.waiting != "" {
-		err = unknown("%s %s: %w", l.name, l.waiting, ctx.Err())
+	err = repeatUntilDone(ctx, func() (bool, error) { return l.step(ctx) })
+	if err != nil && ctx.Err() != nil && l.waitReason != "" {
+		err = unknown("%s %s: %w", l.name, l.waitReason, ctx.Err())
 	}
 	return l.result, err
 }
 
 func (l *launch) step(ctx context.Context) (done bool, err error) {
-	if l.p.ended.has(l.id) {
+	if l.p.terminated.has(l.id) {
 		return false, unknown("machine %s has been terminated", l.id)
 	}
 	m, err := l.find(ctx)
 	switch {
 	case err != nil:
 		return false, provider.Uncertain(err)
-	case m == nil && l.begun:
+	case m == nil && l.cloneStarted:
 		return false, unknown("%s has disappeared during its launch", l.name)
 	case m == nil:
-		l.begun, l.waiting = true, stillCloning
+		l.cloneStarted, l.waitReason = true, stillCloning
 		return false, l.clone(ctx)
-	case m.unreachable() != "":
-		return false, unknown("%s is %s: check its host and datastore", l.name, m.unreachable())
-	case !m.marked:
-		l.begun, l.waiting = true, stillCloning
+	case m.whyUnreachable() != "":
+		return false, unknown("%s is %s: check its host and datastore", l.name, m.whyUnreachable())
+	case !m.tagged:
+		l.cloneStarted, l.waitReason = true, stillCloning
 		return false, nil
 	}
-	l.waiting = ""
-	switch attempt, _ := strconv.Atoi(m.text(extra(attemptKey))); {
+	l.waitReason = ""
+	switch attempt, _ := strconv.Atoi(m.text(extraPath(attemptKey))); {
 	case attempt > int(l.request.GetAttempt()):
 		return false, unknown("%s belongs to a later attempt", l.name)
 	case attempt < int(l.request.GetAttempt()):
-		// It has the choice and the token of an attempt that was given up.
-		l.begun = false
+		// The VM has the configuration and the join token of an abandoned attempt.
+		l.cloneStarted = false
 		return false, provider.Uncertain(l.p.remove(ctx, m))
 	}
-	l.begun = true
-	if m.text(extra(stageKey)) == ending {
+	l.cloneStarted = true
+	if m.text(extraPath(stageKey)) == stageEnding {
 		return false, provider.Uncertain(l.p.remove(ctx, m))
 	}
 	done, err = l.advance(ctx, m)
+	// These kinds promise the caller that no VM exists, so destroy the VM first.
 	if kind := provider.KindOf(err); kind == provider.NoCapacity || kind == provider.QuotaExceeded || kind == provider.Invalid {
-		if failed := l.p.remove(ctx, m); failed != nil {
-			return false, unknown("a refused launch is left (%s): %w", err.Error(), failed)
+		if removeErr := l.p.remove(ctx, m); removeErr != nil {
+			return false, unknown("a refused launch is left (%s): %w", err.Error(), removeErr)
 		}
 	}
 	return done, err
@@ -98,19 +102,20 @@ func (l *launch) step(ctx context.Context) (done bool, err error) {
 
 const stillCloning = "is still being cloned: use a smaller template, or raise safety.bootDeadline"
 
-// find returns the machine or nil. Only the UUID survives a move or a new name, and only the name exists during the clone.
+// find returns the machine's VM, or nil. It searches by UUID, which survives a move or rename, and then by name, because a VM has no
+// UUID while it is being cloned.
 func (l *launch) find(ctx context.Context) (m *machine, err error) {
 	if l.vm != nil {
 		if m, err = l.p.inspect(ctx, *l.vm, l.id); m != nil || err != nil {
 			return m, err
 		}
 	}
-	if l.vm, err = l.p.byUUID(ctx, l.site, l.p.uuidOf(l.id)); err != nil {
+	if l.vm, err = l.p.findByUUID(ctx, l.inventory, l.p.uuidOf(l.id)); err != nil {
 		return nil, err
 	}
 	if l.vm == nil {
 		child, err := call(ctx, l.p, "look for "+l.name, methods.FindChild, &types.FindChild{
-			This: *l.site.services.SearchIndex, Entity: l.site.folder, Name: l.name,
+			This: *l.inventory.services.SearchIndex, Entity: l.inventory.folder, Name: l.name,
 		})
 		if err != nil || child.Returnval == nil {
 			return nil, err
@@ -120,14 +125,15 @@ func (l *launch) find(ctx context.Context) (m *machine, err error) {
 	return l.p.inspect(ctx, *l.vm, l.id)
 }
 
-// clone makes the virtual machine with its marks, its size and one network card. DuplicateName counts as a race: the next step adopts it.
+// clone creates the virtual machine with its extraConfig tags, its size and one network card. A DuplicateName fault is retried as a
+// race, and the next step then finds the existing VM.
 func (l *launch) clone(ctx context.Context) error {
 	choice := l.request.GetChoice()
-	store, err := l.p.datastore(l.site)
+	store, err := l.p.datastore(l.inventory)
 	if err != nil {
 		return err
 	}
-	template, err := l.p.template(ctx, l.site, choice.GetImage())
+	template, err := l.p.template(ctx, l.inventory, choice.GetImage())
 	if err != nil {
 		return err
 	}
@@ -135,11 +141,11 @@ func (l *launch) clone(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	result, err := run(ctx, l.p, "clone "+template.name()+" as "+l.name, methods.CloneVM_Task, &types.CloneVM_Task{
-		This: template.ref, Folder: l.site.folder, Name: l.name,
+	result, err := runTask(ctx, l.p, "clone "+template.name()+" as "+l.name, methods.CloneVM_Task, &types.CloneVM_Task{
+		This: template.ref, Folder: l.inventory.folder, Name: l.name,
 		Spec: types.VirtualMachineCloneSpec{
 			Config:   config,
-			Location: types.VirtualMachineRelocateSpec{Datastore: &store.ref, Pool: new(poolOf(choice))},
+			Location: types.VirtualMachineRelocateSpec{Datastore: &store.ref, Pool: new(resourcePoolOf(choice))},
 		},
 	})
 	if vm, ok := result.(ref); ok {
@@ -156,22 +162,22 @@ func (l *launch) cloneConfig(template object) (*types.VirtualMachineConfigSpec, 
 	if err := checkHardware(r.GetHardware(), template); err != nil {
 		return nil, err
 	}
-	group, err := l.site.portGroup(choice.GetNetwork())
+	group, err := l.inventory.portGroup(choice.GetNetwork())
 	if err != nil {
 		return nil, err
 	}
-	card, err := l.site.card(group)
+	card, err := l.inventory.newNetworkCard(group)
 	if err != nil {
 		return nil, err
 	}
 	config := &types.VirtualMachineConfigSpec{
 		InstanceUuid: l.p.uuidOf(l.id), NumCPUs: int32(choice.GetCpus()), MemoryMB: int64(choice.GetMemoryMib()),
-		ExtraConfig: options(map[string]string{
-			provider.TagCluster: l.p.cluster, provider.TagMachine: l.id, provider.TagSlot: r.GetSlot(), stageKey: cloned,
-			attemptKey: fmt.Sprint(r.GetAttempt()), keptKey: strings.Join(keptNames(r), " "), folderKey: l.site.folder.Value,
+		ExtraConfig: optionValues(map[string]string{
+			provider.TagCluster: l.p.cluster, provider.TagMachine: l.id, provider.TagSlot: r.GetSlot(), stageKey: stageCloned,
+			attemptKey: fmt.Sprint(r.GetAttempt()), keptKey: strings.Join(keptNames(r), " "), folderKey: l.inventory.folder.Value,
 		}),
 	}
-	// Labels become notes. In extraConfig, their keys could change how the host treats the machine.
+	// Labels go into the VM's annotation, because arbitrary keys in extraConfig could change how the host treats the VM.
 	tags := provider.MachineTags(r)
 	for _, key := range slices.Sorted(maps.Keys(tags)) {
 		config.Annotation += key + ": " + tags[key] + "\n"
@@ -184,19 +190,19 @@ func (l *launch) cloneConfig(template object) (*types.VirtualMachineConfigSpec, 
 		config.VAppConfigRemoved = new(true)
 	}
 	for _, old := range ofType[types.BaseVirtualEthernetCard](devicesOf(template)) {
-		config.DeviceChange = append(config.DeviceChange, removed(old.(types.BaseVirtualDevice)))
+		config.DeviceChange = append(config.DeviceChange, removeDevice(old.(types.BaseVirtualDevice)))
 	}
-	config.DeviceChange = append(config.DeviceChange, added(card))
+	config.DeviceChange = append(config.DeviceChange, addDevice(card))
 	return config, nil
 }
 
 // advance makes the next change to a clone of this attempt.
 func (l *launch) advance(ctx context.Context, m *machine) (done bool, err error) {
 	switch {
-	case m.text(extra(stageKey)) == cloned:
+	case m.text(extraPath(stageKey)) == stageCloned:
 		return false, l.configure(ctx, m)
 	case !m.poweredOn():
-		_, err := run(ctx, l.p, "power on "+l.name, methods.PowerOnVM_Task, &types.PowerOnVM_Task{This: m.ref})
+		_, err := runTask(ctx, l.p, "power on "+l.name, methods.PowerOnVM_Task, &types.PowerOnVM_Task{This: m.ref})
 		return false, err
 	}
 	instance := m.instance()
@@ -204,15 +210,15 @@ func (l *launch) advance(ctx context.Context, m *machine) (done bool, err error)
 		instance.Address = assigned
 	}
 	if !instance.Address.IsValid() {
-		l.waiting = "reports no address: its port group needs DHCP, and its template open-vm-tools"
+		l.waitReason = "reports no address: its port group needs DHCP, and its template open-vm-tools"
 		return false, nil
 	}
 	l.result = instance
 	return true, nil
 }
 
-// configure gives a clone its disks, and when it has them all, its console and guestinfo. That needs the card's address, which vCenter
-// chose during the clone.
+// configure adds and grows a clone's disks. Once the disks are complete, a further call adds the console and guestinfo. The guestinfo
+// cannot be part of the clone request, because it contains the MAC address that vCenter chooses during the clone.
 func (l *launch) configure(ctx context.Context, m *machine) error {
 	changes, err := l.diskChanges(ctx, m)
 	if err != nil {
@@ -229,24 +235,26 @@ func (l *launch) configure(ctx context.Context, m *machine) error {
 	if err != nil {
 		return invalid("cannot describe %s to cloud-init: %w", l.name, err)
 	}
-	entries[stageKey], entries[appendKey] = configured, "Append"
+	entries[stageKey] = stageConfigured
+	entries[appendKey] = "Append"
 	return l.p.reconfigure(ctx, m, consoleChanges(m), entries)
 }
 
-// diskChanges returns what the disks lack. An existing kept disk is attached as it is, and grown by the next step.
-func (l *launch) diskChanges(ctx context.Context, m *machine) ([]change, error) {
+// diskChanges returns the changes that add missing disks and grow disks that are too small. An existing kept disk is attached at its
+// current size, and grown by the next step.
+func (l *launch) diskChanges(ctx context.Context, m *machine) ([]deviceChange, error) {
 	all, hardware := devicesOf(m.object), l.request.GetHardware()
 	if len(all.disks()) == 0 {
 		return nil, unknown("%s shows no disk", l.name)
 	}
 	root := all.disks()[0]
-	changes := grown(root, hardware.GetDiskGib())
+	changes := growChanges(root, hardware.GetDiskGib())
 	var kept []uint32
 	for n, wanted := range hardware.GetDisks() {
 		number := uint32(n + 1)
 		switch disk := all.dataDisk(number); {
 		case disk != nil:
-			changes = append(changes, grown(disk, wanted.GetSizeGib())...)
+			changes = append(changes, growChanges(disk, wanted.GetSizeGib())...)
 		case slices.Contains(l.request.GetKeptDisks(), number):
 			kept = append(kept, number)
 		default:
@@ -256,6 +264,6 @@ func (l *launch) diskChanges(ctx context.Context, m *machine) ([]change, error) 
 	if len(kept) == 0 {
 		return changes, nil
 	}
-	attachments, err := l.attachKept(ctx, root.ControllerKey, kept)
+	attachments, err := l.keptDiskChanges(ctx, root.ControllerKey, kept)
 	return append(changes, attachments...), err
 }

@@ -19,11 +19,11 @@ import (
 func TestRunningCloneIsAdopted(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.CloneTime = 5 * time.Minute
-		r := l.request(wish())
-		_, err := l.other().Launch(l.within(time.Minute), r)
-		l.fails(err, provider.Unknown, "still being cloned")
+		r := l.request(newWish())
+		_, err := l.otherServer().Launch(l.withTimeout(time.Minute), r)
+		l.wantError(err, provider.Unknown, "still being cloned")
 		if all := l.list(); len(all) != 1 || all[0].State != provider.Starting {
-			t.Errorf("during the clone the list has %v, want one that starts", all)
+			t.Errorf("during the clone the list has %v, want one instance in the state Starting", all)
 		}
 		if i := l.launch(r); i.State != provider.Running || len(l.Machines()) != 1 {
 			t.Errorf("got %v of %d clones, want one that runs", i, len(l.Machines()))
@@ -31,14 +31,15 @@ func TestRunningCloneIsAdopted(t *testing.T) {
 	})
 }
 
+// Another server launches the same machine just before this server's clone request arrives. The launch must use the existing VM.
 func TestDuplicateNameMeansAdopt(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		r := l.request(wish())
+		r := l.request(newWish())
 		var first provider.Instance
-		l.before = func(method string) {
+		l.beforeCall = func(method string) {
 			if method == "CloneVM_Task" {
-				l.before = func(string) {}
-				first, _ = l.other().Launch(t.Context(), r)
+				l.beforeCall = func(string) {}
+				first, _ = l.otherServer().Launch(t.Context(), r)
 			}
 		}
 		if second := l.launch(r); second != first || len(l.Machines()) != 1 {
@@ -50,10 +51,10 @@ func TestDuplicateNameMeansAdopt(t *testing.T) {
 func TestTerminateWaitsForARunningClone(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.CloneTime = 5 * time.Minute
-		r := l.request(wish())
-		_, _ = l.other().Launch(l.within(time.Second), r)
-		l.fails(l.p.Terminate(l.within(time.Minute), "m-1", ""), provider.Unknown, "wait for its clone")
-		l.ok(l.p.Terminate(t.Context(), "m-1", ""))
+		r := l.request(newWish())
+		_, _ = l.otherServer().Launch(l.withTimeout(time.Second), r)
+		l.wantError(l.p.Terminate(l.withTimeout(time.Minute), "m-1", ""), provider.Unknown, "wait for its clone")
+		l.must(l.p.Terminate(t.Context(), "m-1", ""))
 		if m := l.machine("m-1"); !m.Destroyed || m.Booted {
 			t.Errorf("destroyed: %t, booted: %t; want it destroyed without a boot", m.Destroyed, m.Booted)
 		}
@@ -62,29 +63,30 @@ func TestTerminateWaitsForARunningClone(t *testing.T) {
 
 func TestLaterAttemptReplacesAnEarlierClone(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		r := l.request(wish())
+		r := l.request(newWish())
 		l.Inject("PowerOnVM_Task", &types.SystemError{}, 0, 1)
 		_, err := l.p.Launch(t.Context(), r)
-		l.fails(err, provider.Unknown, "power on")
+		l.wantError(err, provider.Unknown, "power on")
 		r.Request.Attempt = 2
 		l.launch(r)
 		r.Request.Attempt = 1
-		_, err = l.other().Launch(t.Context(), r)
-		l.fails(err, provider.Unknown, "later attempt")
+		_, err = l.otherServer().Launch(t.Context(), r)
+		l.wantError(err, provider.Unknown, "later attempt")
 		if all, m := l.list(), l.machine("m-1"); len(all) != 1 || m.Extra[attemptKey] != "2" || !m.PoweredOn {
 			t.Errorf("got %v of attempt %s, want one of attempt 2 that runs", all, m.Extra[attemptKey])
 		}
 	})
 }
 
+// A fault during a launch is classified, and the VM is destroyed unless the launch may succeed on a retry.
 func TestFaultsOfALaunch(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for _, c := range []struct {
-			method string
-			fault  types.BaseMethodFault
-			kind   provider.ErrorKind
-			part   string
-			left   int
+			method      string
+			fault       types.BaseMethodFault
+			wantKind    provider.ErrorKind
+			wantText    string
+			wantVMsLeft int
 		}{
 			{"CloneVM_Task", &types.NoPermission{PrivilegeId: "Network.Assign"}, provider.Unauthorized, "Network.Assign", 0},
 			{"CloneVM_Task", &types.ManagedObjectNotFound{Obj: ref{Type: "ResourcePool"}}, provider.Invalid, "no longer exists", 0},
@@ -94,36 +96,37 @@ func TestFaultsOfALaunch(t *testing.T) {
 			{"PowerOnVM_Task", &types.FileLocked{}, provider.Held, "power on", 1},
 			{"PowerOnVM_Task", &types.InvalidHostState{}, provider.Unknown, "power on", 1},
 		} {
-			r := l.request(wish())
+			r := l.request(newWish())
 			l.Inject(c.method, c.fault, 0, 0)
 			_, err := l.p.Launch(t.Context(), r)
-			l.fails(err, c.kind, c.part)
-			if all := l.list(); len(all) != c.left {
-				t.Errorf("%T left %v, want %d", c.fault, all, c.left)
+			l.wantError(err, c.wantKind, c.wantText)
+			if all := l.list(); len(all) != c.wantVMsLeft {
+				t.Errorf("%T left %v, want %d", c.fault, all, c.wantVMsLeft)
 			}
 			l.Inject(c.method, nil, 0, 0)
-			l.ok(l.p.Terminate(t.Context(), r.Request.GetMachineId(), ""))
+			l.must(l.p.Terminate(t.Context(), r.Request.GetMachineId(), ""))
 		}
 	})
 }
 
+// NoCapacity promises that no VM remains, so the error must be Unknown if the clone cannot be destroyed.
 func TestRefusalThatLeavesACloneIsUnknown(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.Inject("PowerOnVM_Task", &types.InsufficientCpuResourcesFault{}, 0, 0)
 		l.Inject("Destroy_Task", &types.SystemError{}, 0, 0)
-		_, err := l.p.Launch(t.Context(), l.request(wish()))
-		l.fails(err, provider.Unknown, "a refused launch is left")
+		_, err := l.p.Launch(t.Context(), l.request(newWish()))
+		l.wantError(err, provider.Unknown, "a refused launch is left")
 	})
 }
 
 func TestAddressComesFromTheGuestsCard(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.BootTime = 2 * time.Minute
-		r := l.request(wish())
-		_, err := l.p.Launch(l.within(time.Minute), r)
-		l.fails(err, provider.Unknown, "needs DHCP")
+		r := l.request(newWish())
+		_, err := l.p.Launch(l.withTimeout(time.Minute), r)
+		l.wantError(err, provider.Unknown, "needs DHCP")
 		if i := l.launch(r); !strings.HasPrefix(i.Address.String(), "10.88.") {
-			t.Errorf("got %s, want the lease", i.Address)
+			t.Errorf("got %s, want a DHCP address in 10.88.0.0/16", i.Address)
 		}
 	})
 }
@@ -131,13 +134,13 @@ func TestAddressComesFromTheGuestsCard(t *testing.T) {
 func TestGuestInfoOfAManagedNetwork(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.BootTime = time.Hour
-		r := l.request(wish())
+		r := l.request(newWish())
 		r.Request.Address, r.Request.PrefixLength, r.Request.Gateway = "10.88.0.9", 16, "10.88.0.1"
 		r.Request.DnsServers = []string{"10.88.0.2"}
-		i, err := l.p.Launch(l.within(time.Minute), r)
-		l.ok(err)
+		i, err := l.p.Launch(l.withTimeout(time.Minute), r)
+		l.must(err)
 		var cards []types.BaseVirtualEthernetCard
-		l.vm(i, func(vm *simulator.VirtualMachine) {
+		l.withVM(i, func(vm *simulator.VirtualMachine) {
 			cards = ofType[types.BaseVirtualEthernetCard](vm.Config.Hardware.Device)
 		})
 		if len(cards) != 1 || i.Address.String() != "10.88.0.9" {
@@ -152,8 +155,8 @@ func TestGuestInfoOfAManagedNetwork(t *testing.T) {
 		for key, want := range map[string]string{
 			"metadata": encode(meta), "metadata.encoding": "base64", "userdata": encode(string(r.UserData)), "userdata.encoding": "base64",
 		} {
-			if l.machine("m-1").Extra["guestinfo."+key] != want {
-				t.Errorf("guestinfo.%s is not as cloud-init needs it", key)
+			if got := l.machine("m-1").Extra["guestinfo."+key]; got != want {
+				t.Errorf("guestinfo.%s = %q, want %q", key, got, want)
 			}
 		}
 	})
@@ -162,21 +165,25 @@ func TestGuestInfoOfAManagedNetwork(t *testing.T) {
 func TestHardwareOfAClone(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.AddTemplate(t, "ova", "ubuntu64Guest", func(spec *types.VirtualMachineConfigSpec) {
-			spec.NumCPUs, spec.NumCoresPerSocket, spec.VAppConfig = 2, new(int32(2)), &types.VmConfigSpec{}
+			spec.NumCPUs = 2
+			spec.NumCoresPerSocket = new(int32(2))
+			spec.VAppConfig = &types.VmConfigSpec{}
 		})
-		w := wish()
-		w.Image, w.Network.Spec.Id = &provisionrv1.Image{Name: "ova"}, "VM Network"
+		w := newWish()
+		w.Image = &provisionrv1.Image{Name: "ova"}
+		w.Network.Spec.Id = "VM Network"
 		w.Hardware = &provisionrv1.Hardware{Cpus: 3, MemoryMib: 3001, DiskGib: 30}
 		for n := range uint32(8) {
 			w.Hardware.Disks = append(w.Hardware.Disks, &provisionrv1.Disk{SizeGib: n + 1, Keep: n == 6})
 		}
 		r := l.request(w)
 		r.Request.Labels = map[string]string{"isolation.tools.copy.disable": "false"}
-		l.vm(l.launch(r), func(vm *simulator.VirtualMachine) {
+		l.withVM(l.launch(r), func(vm *simulator.VirtualMachine) {
 			sizes := map[int32]int64{}
 			for _, disk := range devices(vm.Config.Hardware.Device).disks() {
 				sizes[unitOf(disk)] = disk.CapacityInBytes / gib
 			}
+			// Unit 7 is the SCSI controller's own, and memory is rounded up to a multiple of 4 MiB.
 			if diff := cmp.Diff(map[int32]int64{0: 30, 1: 1, 2: 2, 3: 3, 4: 4, 5: 5, 6: 6, 8: 7, 9: 8}, sizes); diff != "" {
 				t.Errorf("GiB by unit (-want +got):\n%s", diff)
 			}
@@ -186,23 +193,23 @@ func TestHardwareOfAClone(t *testing.T) {
 		})
 		m := l.machine("m-1")
 		if sent := m.Clone.Spec.Config; sent.VAppConfigRemoved == nil || sent.NumCoresPerSocket == nil {
-			t.Error("the clone has the template's vApp properties or its cores per socket")
+			t.Error("the clone has the template's vApp properties or its cores per socket, want both reset")
 		}
 		if m.Extra["isolation.tools.copy.disable"] != "" || !strings.Contains(m.Clone.Spec.Config.Annotation, "copy.disable: false\n") {
-			t.Error("a label must be a note, and no setting")
+			t.Error("want the label in the VM's annotation, and not in its extraConfig")
 		}
 	})
 }
 
 func TestConsoleIsTheEndOfTheSerialFile(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		i := l.launch(l.request(wish()))
-		if text, err := l.p.Console(t.Context(), "m-1", i.ProviderID); text != silent {
+		i := l.launch(l.request(newWish()))
+		if text, err := l.p.Console(t.Context(), "m-1", i.ProviderID); text != emptyConsoleHint {
 			t.Errorf("got %q, %v, want the hint", text, err)
 		}
 		written := strings.Repeat("boot\n", provider.ConsoleLimit) + "login: "
-		l.datastore(func(d *simulator.Datastore) {
-			l.ok(os.WriteFile(filepath.Join(d.Summary.Url, l.p.nameOf("db-1", "m-1"), consoleFile), []byte(written), 0o600))
+		l.withDatastore(func(d *simulator.Datastore) {
+			l.must(os.WriteFile(filepath.Join(d.Summary.Url, l.p.nameOf("db-1", "m-1"), consoleFile), []byte(written), 0o600))
 		})
 		l.ExpireSessions()
 		if text, err := l.p.Console(t.Context(), "m-1", i.ProviderID); text != written[len(written)-provider.ConsoleLimit:] {
@@ -213,11 +220,13 @@ func TestConsoleIsTheEndOfTheSerialFile(t *testing.T) {
 
 func TestTemplateThatIsGoneIsInvalid(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		r := l.request(wish())
+		r := l.request(newWish())
 		r.Request.Choice.Image = "00000000-0000-0000-0000-000000000000"
 		_, err := l.p.Launch(t.Context(), r)
-		l.fails(err, provider.Invalid, "no template")
-		_, err = l.p.Resolve(t.Context(), provider.WithImage(wish(), l.p.uuidOf(l.launch(l.request(wish())).MachineID)))
-		l.fails(err, provider.Invalid, "convert it to a template")
+		l.wantError(err, provider.Invalid, "no template")
+		// An ordinary VM is not accepted as a template either.
+		vm := l.launch(l.request(newWish()))
+		_, err = l.p.Resolve(t.Context(), provider.WithImage(newWish(), l.p.uuidOf(vm.MachineID)))
+		l.wantError(err, provider.Invalid, "convert it to a template")
 	})
 }

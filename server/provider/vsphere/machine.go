@@ -18,32 +18,33 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// The keys of extraConfig beside the usual tags. A guest can neither read nor change them.
+// The extraConfig keys that are used in addition to the tags of package provider. A guest can neither read nor change them.
 const (
 	attemptKey = "provisionr-attempt"
-	// keptKey has the [provider.DiskName] of each kept disk, with spaces between them.
+	// keptKey lists the [provider.DiskName] of each kept disk (a disk that outlives the machine), separated by spaces.
 	keptKey = "provisionr-kept"
-	// stageKey has one of the stages.
+	// stageKey records how far the launch or deletion has progressed.
 	stageKey = "provisionr-stage"
-	// folderKey has the ID of the folder that the machine was launched in, which tells the providers of one cluster apart. Machines from
-	// 0.4.0 and earlier lack it.
+	// folderKey records the ID of the folder that the machine was launched in, which distinguishes several providers of one cluster.
+	// Machines launched by 0.4.0 and earlier lack it.
 	folderKey = "provisionr-folder"
 )
 
-// The stages of a virtual machine.
-const cloned, configured, ending = "cloned", "configured", "ending"
+// The values of stageKey: just cloned, ready to power on, and being deleted.
+const stageCloned, stageConfigured, stageEnding = "cloned", "configured", "ending"
 
-// slotInName bounds the slot's part of a name, which may have 80 characters (the API's ManagedEntity.name).
-const slotInName = 50
+// maxSlotInName limits the slot's part of a VM name, which may have 80 characters in total (the API's ManagedEntity.name).
+const maxSlotInName = 50
 
-// extra is the path of one entry. All of extraConfig would include the user-data.
-func extra(key string) string { return `config.extraConfig["` + key + `"]` }
+// extraPath returns the property path of one extraConfig entry. Entries are read individually, because the whole extraConfig includes
+// the user-data.
+func extraPath(key string) string { return `config.extraConfig["` + key + `"]` }
 
 // listedPaths are the properties that List needs.
 func listedPaths() []string {
 	return []string{
 		"name", uuidPath, "config.template", "runtime.powerState", "runtime.connectionState", "guest.net",
-		extra(provider.TagCluster), extra(provider.TagMachine), extra(provider.TagSlot),
+		extraPath(provider.TagCluster), extraPath(provider.TagMachine), extraPath(provider.TagSlot),
 	}
 }
 
@@ -54,35 +55,36 @@ func (p *Provider) uuidOf(machineID string) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:16])
 }
 
-// nameOf derives a machine's name. Its end ties it to the cluster while the virtual machine has no configuration.
+// nameOf derives a machine's VM name. The hash at the end identifies the cluster while the VM has no configuration yet.
 func (p *Provider) nameOf(slot, machineID string) string {
-	return slot[:min(len(slot), slotInName)] + "_" + machineID + "_" + p.uuidOf(machineID)[:8]
+	return slot[:min(len(slot), maxSlotInName)] + "_" + machineID + "_" + p.uuidOf(machineID)[:8]
 }
 
 // machine is a virtual machine of this cluster.
 type machine struct {
 	object
 	id string
-	// marked is false while only the name tells whose it is: during its clone, or if its host cannot read its files.
-	marked bool
+	// tagged is false if the VM was recognised only by its name: while it is being cloned, or if its host cannot read its files.
+	tagged bool
 }
 
-// recognise returns the machine that a virtual machine is, or nil. Copies and templates that people make of one inherit its extraConfig.
+// recognise returns o as a machine of this cluster, or nil if it is not one. The tags in extraConfig are not enough, because copies and
+// templates that users make inherit them; the derived name or UUID must match too.
 func (p *Provider) recognise(o object) *machine {
-	named := ""
+	idInName := ""
 	if parts := strings.Split(o.name(), "_"); len(parts) == 3 && o.name() == p.nameOf(parts[0], parts[1]) {
-		named = parts[1]
+		idInName = parts[1]
 	}
-	id := o.text(extra(provider.TagMachine))
-	tagged := id != "" && o.text(extra(provider.TagCluster)) == p.cluster
-	marked := tagged && (id == named || o.text(uuidPath) == p.uuidOf(id))
+	id := o.text(extraPath(provider.TagMachine))
+	hasTags := id != "" && o.text(extraPath(provider.TagCluster)) == p.cluster
+	isOurs := hasTags && (id == idInName || o.text(uuidPath) == p.uuidOf(id))
 	switch {
-	case o.ref.Type != "VirtualMachine", marked && get[bool](o, "config.template"):
+	case o.ref.Type != "VirtualMachine", isOurs && get[bool](o, "config.template"):
 		return nil
-	case marked:
+	case isOurs:
 		return &machine{o, id, true}
-	case named != "":
-		return &machine{o, named, false}
+	case idInName != "":
+		return &machine{o, idInName, false}
 	}
 	return nil
 }
@@ -91,8 +93,8 @@ func (m *machine) poweredOn() bool {
 	return m.text("runtime.powerState") == string(types.VirtualMachinePowerStatePoweredOn)
 }
 
-// unreachable returns why vCenter cannot act on the virtual machine, such as "disconnected" or "orphaned", or "".
-func (m *machine) unreachable() string {
+// whyUnreachable returns why vCenter cannot act on the virtual machine, such as "disconnected" or "orphaned", or "".
+func (m *machine) whyUnreachable() string {
 	if state := m.text("runtime.connectionState"); state != string(types.VirtualMachineConnectionStateConnected) {
 		return state
 	}
@@ -107,13 +109,16 @@ func (m *machine) instance() provider.Instance {
 	switch {
 	case m.poweredOn():
 		i.State = provider.Running
-	case !m.marked && m.unreachable() == "":
+	case !m.tagged && m.whyUnreachable() == "":
 		i.State = provider.Starting
 	}
 	for _, card := range get[types.ArrayOfGuestNicInfo](m.object, "guest.net").GuestNicInfo {
 		for _, text := range card.IpAddress {
-			// Interfaces that the guest made, such as a bridge for containers, have no device.
-			if a, err := netip.ParseAddr(text); err == nil && card.DeviceConfigId > 0 && a.Is4() && a.IsGlobalUnicast() {
+			// Skip interfaces that the guest created, such as a bridge for containers, which have no virtual device.
+			hasDevice := card.DeviceConfigId > 0
+			a, err := netip.ParseAddr(text)
+			usable := err == nil && a.Is4() && a.IsGlobalUnicast()
+			if hasDevice && usable {
 				i.Address = a
 				return i
 			}
@@ -125,7 +130,7 @@ func (m *machine) instance() provider.Instance {
 // List implements provider.Provider.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 	return provider.ListAll(func() (all []provider.Instance, err error) {
-		s, err := p.site(ctx)
+		s, err := p.cachedInventory(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -137,9 +142,10 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 	})
 }
 
-// machines returns those in the provider's folder and below it, and those that were moved out of it, with the properties of listedPaths.
-func (p *Provider) machines(ctx context.Context, s *site) (all []*machine, err error) {
-	objects, err := p.below(ctx, "list the virtual machines", s.folder, types.PropertySpec{Type: "VirtualMachine", PathSet: listedPaths()})
+// machines returns the cluster's VMs in or below the provider's folder, and the VMs that were moved out of it, with the properties of
+// listedPaths.
+func (p *Provider) machines(ctx context.Context, s *datacenterView) (all []*machine, err error) {
+	objects, err := p.readTree(ctx, "list the virtual machines", s.folder, types.PropertySpec{Type: "VirtualMachine", PathSet: listedPaths()})
 	if err != nil {
 		return nil, err
 	}
@@ -148,16 +154,17 @@ func (p *Provider) machines(ctx context.Context, s *site) (all []*machine, err e
 			all = append(all, m)
 		}
 	}
-	moved, err := p.moved(ctx, s, all)
+	moved, err := p.movedMachines(ctx, s, all)
 	return append(all, moved...), err
 }
 
-// inspect returns a machine with all that a step needs, or nil if the virtual machine is gone or not that machine.
+// inspect reads a VM with all the properties needed to launch or delete it. It returns nil if the VM is gone or is not the given
+// machine.
 func (p *Provider) inspect(ctx context.Context, vm ref, machineID string) (*machine, error) {
 	o, err := p.read(ctx, "read virtual machine "+vm.Value, vm, append(listedPaths(),
 		"config.changeVersion", "config.files.vmPathName", "rootSnapshot", devicesPath,
-		extra(attemptKey), extra(keptKey), extra(stageKey))...)
-	if is[*types.ManagedObjectNotFound](err) {
+		extraPath(attemptKey), extraPath(keptKey), extraPath(stageKey))...)
+	if hasFault[*types.ManagedObjectNotFound](err) {
 		return nil, nil
 	}
 	if err != nil {
@@ -172,9 +179,10 @@ func (p *Provider) inspect(ctx context.Context, vm ref, machineID string) (*mach
 // vmAPI implements driver.InstanceAPI.
 type vmAPI struct{ *Provider }
 
-// FindInstances also asks for the instance UUID, which finds a virtual machine that is in no folder, such as one in a vApp.
+// FindInstances returns a machine's VMs. Besides listing folders, it searches by instance UUID, which finds a VM that is in no folder,
+// such as a VM in a vApp.
 func (p vmAPI) FindInstances(ctx context.Context, machineID, _ string) (all []driver.Instance[*machine], err error) {
-	s, err := p.site(ctx)
+	s, err := p.cachedInventory(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +194,7 @@ func (p vmAPI) FindInstances(ctx context.Context, machineID, _ string) (all []dr
 	for _, m := range listed {
 		all = append(all, driver.Instance[*machine]{ID: m.ref.Value, Raw: m})
 	}
-	found, err := p.byUUID(ctx, s, p.uuidOf(machineID))
+	found, err := p.findByUUID(ctx, s, p.uuidOf(machineID))
 	if err != nil || found == nil || slices.ContainsFunc(listed, func(m *machine) bool { return m.ref == *found }) {
 		return all, err
 	}
@@ -198,17 +206,17 @@ func (p vmAPI) FindInstances(ctx context.Context, machineID, _ string) (all []dr
 }
 
 // reconfigure changes a virtual machine, unless it has changed since it was read.
-func (p *Provider) reconfigure(ctx context.Context, m *machine, changes []change, entries map[string]string) error {
-	_, err := run(ctx, p, "reconfigure "+m.name(), methods.ReconfigVM_Task, &types.ReconfigVM_Task{
+func (p *Provider) reconfigure(ctx context.Context, m *machine, changes []deviceChange, entries map[string]string) error {
+	_, err := runTask(ctx, p, "reconfigure "+m.name(), methods.ReconfigVM_Task, &types.ReconfigVM_Task{
 		This: m.ref,
 		Spec: types.VirtualMachineConfigSpec{
-			ChangeVersion: m.text("config.changeVersion"), DeviceChange: changes, ExtraConfig: options(entries),
+			ChangeVersion: m.text("config.changeVersion"), DeviceChange: changes, ExtraConfig: optionValues(entries),
 		},
 	})
 	return err
 }
 
-func options(entries map[string]string) (all []types.BaseOptionValue) {
+func optionValues(entries map[string]string) (all []types.BaseOptionValue) {
 	for _, key := range slices.Sorted(maps.Keys(entries)) {
 		all = append(all, &types.OptionValue{Key: key, Value: entries[key]})
 	}
@@ -216,27 +224,27 @@ func options(entries map[string]string) (all []types.BaseOptionValue) {
 }
 
 func (p vmAPI) RestartInstance(ctx context.Context, m *machine) error {
-	_, err := run(ctx, p.Provider, "reset "+m.name(), methods.ResetVM_Task, &types.ResetVM_Task{This: m.ref})
+	_, err := runTask(ctx, p.Provider, "reset "+m.name(), methods.ResetVM_Task, &types.ResetVM_Task{This: m.ref})
 	return err
 }
 
-// StartInstance also resumes a suspended virtual machine (the API's PowerOnVM_Task).
+// StartInstance powers a VM on, or resumes it if it is suspended (the API's PowerOnVM_Task does both).
 func (p vmAPI) StartInstance(ctx context.Context, listed *machine) error {
-	return repeat(ctx, func() (bool, error) {
+	return repeatUntilDone(ctx, func() (bool, error) {
 		m, err := p.inspect(ctx, listed.ref, listed.id)
 		switch {
 		case err != nil:
 			return false, err
 		case m == nil:
 			return false, unknown("%s has disappeared", listed.name())
-		case m.unreachable() != "":
-			return false, unknown("%s is %s: check its host and datastore", m.name(), m.unreachable())
+		case m.whyUnreachable() != "":
+			return false, unknown("%s is %s: check its host and datastore", m.name(), m.whyUnreachable())
 		case m.poweredOn():
 			return true, nil
-		case m.text(extra(stageKey)) != configured:
+		case m.text(extraPath(stageKey)) != stageConfigured:
 			return false, invalid("cannot start %s: its launch or deletion was interrupted, so it may lack its disks", m.name())
 		}
-		_, err = run(ctx, p.Provider, "power on "+m.name(), methods.PowerOnVM_Task, &types.PowerOnVM_Task{This: m.ref})
+		_, err = runTask(ctx, p.Provider, "power on "+m.name(), methods.PowerOnVM_Task, &types.PowerOnVM_Task{This: m.ref})
 		return err == nil, err
 	})
 }

@@ -10,28 +10,29 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// inFolder returns a fresh provider for one of the folders that create has made.
+// inFolder returns a new provider that uses a folder made by createVMInNewFolder.
 func (l *lab) inFolder(name string) *Provider {
-	p := l.other()
+	p := l.otherServer()
 	p.spec.Folder = name
 	return p
 }
 
-func TestMachineThatLeftTheFolderIsListedAndHoldsItsDisk(t *testing.T) {
+func TestMachineMovedOutOfTheFolderIsListedWithItsDisk(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.create("unrelated", nil)
+		l.createVMInNewFolder("unrelated", nil) // creates folder f1
 		l.p = l.inFolder("f1")
-		i := l.launch(l.request(keptOne()))
-		l.list()
+		i := l.launch(l.request(wishWithKeptDisk()))
+		l.list() // Fill the cache before the move.
 		l.Admin(t, func(c *vim25.Client, objects *simulator.Registry) error {
 			_, err := vim.NewFolder(c, objects.Any("Datacenter").(*simulator.Datacenter).VmFolder).MoveInto(t.Context(), []ref{vmRef(i)})
 			return err
 		})
+		// Both the provider with the filled cache and a new provider must find the machine.
 		for _, l.p = range []*Provider{l.p, l.inFolder("f1")} {
 			if all := l.list(); len(all) != 1 || all[0] != i {
 				t.Errorf("got %v, want %v", all, i)
 			}
-			if disks := l.kept(); len(disks) != 1 || disks[0].GetMachine() != i.MachineID {
+			if disks := l.keptDisks(); len(disks) != 1 || disks[0].GetMachine() != i.MachineID {
 				t.Errorf("got %v, want a disk of %s", disks, i.MachineID)
 			}
 		}
@@ -40,9 +41,10 @@ func TestMachineThatLeftTheFolderIsListedAndHoldsItsDisk(t *testing.T) {
 
 func TestCopiesAndOtherProvidersMachinesOutsideTheFolderAreNotListed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.create("unrelated", nil)
-		id := l.launch(l.request(wish())).MachineID
-		l.create(l.p.nameOf("db-1", id), marks("c1", id))
+		l.createVMInNewFolder("unrelated", nil) // creates folder f1
+		// Neither a machine launched in the top folder nor its copy in a third folder belongs to the provider of f1.
+		id := l.launch(l.request(newWish())).MachineID
+		l.createVMInNewFolder(l.p.nameOf("db-1", id), ownerTags("c1", id))
 		l.p = l.inFolder("f1")
 		if all := l.list(); len(all) > 0 {
 			t.Errorf("got %v, want nothing", all)
@@ -52,7 +54,7 @@ func TestCopiesAndOtherProvidersMachinesOutsideTheFolderAreNotListed(t *testing.
 
 func TestUnfinishedCloneIsNotStarted(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.create(l.p.nameOf("db-1", "m-1"), marks("c1", "m-1"))
-		l.fails(l.p.Start(t.Context(), "m-1", ""), provider.Invalid, "interrupted")
+		l.createVMInNewFolder(l.p.nameOf("db-1", "m-1"), ownerTags("c1", "m-1"))
+		l.wantError(l.p.Start(t.Context(), "m-1", ""), provider.Invalid, "interrupted")
 	})
 }

@@ -12,13 +12,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// EnsureNetwork implements provider.Provider. It creates nothing, and fills in the name of the only port group.
+// EnsureNetwork implements provider.Provider. It creates nothing: it validates the Network against an existing port group. If the
+// Network has no id, there must be exactly one port group, whose name is filled in.
 func (p *Provider) EnsureNetwork(ctx context.Context, network *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
-	s, err := p.freshSite(ctx)
+	s, err := p.freshInventory(ctx)
 	if err != nil {
 		return nil, err
 	}
-	spec, name := proto.CloneOf(network.GetSpec()), network.GetMetadata().GetName()
+	spec := proto.CloneOf(network.GetSpec())
+	name := network.GetMetadata().GetName()
 	group, err := s.portGroup(spec.GetId())
 	if err != nil {
 		return nil, err
@@ -36,16 +38,17 @@ func (p *Provider) EnsureNetwork(ctx context.Context, network *provisionrv1.Netw
 }
 
 // portGroup returns a standard or distributed port group, or a segment of NSX, by its name or ID.
-func (s *site) portGroup(wanted string) (object, error) {
+func (s *datacenterView) portGroup(wanted string) (object, error) {
 	all := s.all("Network", "DistributedVirtualPortgroup", "OpaqueNetwork")
 	all = slices.DeleteFunc(all, func(o object) bool { return get[bool](o, "config.uplink") })
 	return choose("port group", "the Network's id", wanted, all, nameAndID)
 }
 
-// card returns a new network card in a port group.
-func (s *site) card(group object) (types.BaseVirtualDevice, error) {
+// newNetworkCard returns a new network card in a port group.
+func (s *datacenterView) newNetworkCard(group object) (types.BaseVirtualDevice, error) {
 	card := &types.VirtualVmxnet3{}
-	card.Key, card.Connectable = -1, &types.VirtualDeviceConnectInfo{StartConnected: true}
+	card.Key = -1
+	card.Connectable = &types.VirtualDeviceConnectInfo{StartConnected: true}
 	switch group.ref.Type {
 	case "DistributedVirtualPortgroup":
 		uuid := s.inventory[get[ref](group, "config.distributedVirtualSwitch")].text("uuid")

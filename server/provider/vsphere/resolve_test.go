@@ -19,28 +19,28 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-func TestLikeness(t *testing.T) {
+func TestMatchOS(t *testing.T) {
 	for _, c := range []struct {
 		name, guestID, system string
-		want                  likeness
+		want                  osMatch
 	}{
 		{"base", "debian12_64Guest", "debian 12", sameRelease},
-		{"base", "debian12_64Guest", "debian 13", unlike},
+		{"base", "debian12_64Guest", "debian 13", noMatch},
 		{"debian-amd64", "debian12_64Guest", "debian 12", sameRelease},
 		{"Debian 12", "debian11_64Guest", "debian 12", sameRelease},
-		{"Debian 12", "debian11_64Guest", "debian 11", unlike},
+		{"Debian 12", "debian11_64Guest", "debian 11", noMatch},
 		{"ubuntu-noble-24.04-cloudimg", "ubuntu64Guest", "ubuntu 24.04", sameRelease},
 		{"ubuntu2204", "ubuntu64Guest", "ubuntu 22.04", sameRelease},
-		{"ubuntu2204", "ubuntu64Guest", "ubuntu 24.04", unlike},
+		{"ubuntu2204", "ubuntu64Guest", "ubuntu 24.04", noMatch},
 		{"golden", "ubuntu64Guest", "ubuntu 24.04", sameDistribution},
 		{"rocky-linux-9.4", "rhel9_64Guest", "rocky 9", sameRelease},
-		{"rocky-linux-9.4", "rhel9_64Guest", "rhel 9", unlike},
+		{"rocky-linux-9.4", "rhel9_64Guest", "rhel 9", noMatch},
 		{"AlmaLinux-10", "otherLinux64Guest", "almalinux 10", sameRelease},
-		{"golden", "", "plan9 4", unlike},
+		{"golden", "", "plan9 4", noMatch},
 	} {
 		distribution, release, _ := strings.Cut(c.system, " ")
 		system := &provisionrv1.OperatingSystem{Distribution: distribution, Release: release}
-		if got := likenessOf(c.name, c.guestID, system); got != c.want {
+		if got := matchOS(c.name, c.guestID, system); got != c.want {
 			t.Errorf("%s (%s) as %s: got %d, want %d", c.name, c.guestID, c.system, got, c.want)
 		}
 	}
@@ -51,17 +51,17 @@ func TestLikeness(t *testing.T) {
 	}
 }
 
-func TestChoiceAmongTemplates(t *testing.T) {
+func TestAmbiguousTemplateNeedsImageName(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.AddTemplate(t, "debian-12-b", "debian11_64Guest")
 		time.Sleep(time.Hour)
 		l.AddTemplate(t, "debian-12-a", "debian11_64Guest")
-		w := wish()
+		w := newWish()
 		_, err := l.p.Resolve(t.Context(), w)
-		l.fails(err, provider.Invalid, "set image.name to one of debian-12-a, debian-12-b, base")
+		l.wantError(err, provider.Invalid, "set image.name to one of debian-12-a, debian-12-b, base")
 		w.Os.Release = "13"
 		_, err = l.p.Resolve(t.Context(), w)
-		l.fails(err, provider.Invalid, "no template has debian 13")
+		l.wantError(err, provider.Invalid, "no template has debian 13")
 		w.Image = &provisionrv1.Image{Name: "debian-12-*"}
 		if got := l.request(w).Request.GetChoice().GetImageName(); got != "debian-12-a" {
 			t.Errorf("got %s, want the newest, debian-12-a", got)
@@ -74,17 +74,17 @@ func TestImpossibleHardware(t *testing.T) {
 		l.AddTemplate(t, "odd", "otherGuest", func(spec *types.VirtualMachineConfigSpec) {
 			spec.DeviceChange[1].GetVirtualDeviceConfigSpec().Device.GetVirtualDevice().UnitNumber = new(int32(1))
 		})
-		for part, change := range map[string]func(*provisionrv1.Wish){
+		for wantText, change := range map[string]func(*provisionrv1.Wish){
 			"remove hardware.rootDisk": func(w *provisionrv1.Wish) { w.Hardware.RootDisk = &provisionrv1.Disk{Keep: true} },
 			"must be thin":             func(w *provisionrv1.Wish) { w.Hardware.Disks[0].Type = "gp3" },
 			"speed and encryption":     func(w *provisionrv1.Wish) { w.Hardware.Disks[0].Encrypted = true },
 			"room for 14":              func(w *provisionrv1.Wish) { w.Hardware.Disks = slices.Repeat(w.Hardware.Disks, 15) },
 			"unit 0":                   func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Name: "odd"} },
 		} {
-			w := keptOne()
+			w := wishWithKeptDisk()
 			change(w)
 			_, err := l.p.Resolve(t.Context(), w)
-			l.fails(err, provider.Invalid, part)
+			l.wantError(err, provider.Invalid, wantText)
 		}
 	})
 }
@@ -92,6 +92,7 @@ func TestImpossibleHardware(t *testing.T) {
 func TestZonesNeedThePortGroupAndTheResourcePool(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		var pool *vim.ResourcePool
+		// One compute cluster loses its port groups, and the other gets the resource pool "ours".
 		l.Admin(t, func(c *vim25.Client, objects *simulator.Registry) (err error) {
 			for _, e := range objects.All("ClusterComputeResource") {
 				if cluster := e.(*simulator.ClusterComputeResource); cluster.Name == vspheretest.Cluster {
@@ -104,30 +105,31 @@ func TestZonesNeedThePortGroupAndTheResourcePool(t *testing.T) {
 			return err
 		})
 		l.p.spec.ResourcePool = "ours"
-		w := wish()
-		if c := l.request(w).Request.GetChoice(); c.GetZone() != vspheretest.OtherCluster || poolOf(c) != pool.Reference() {
+		w := newWish()
+		if c := l.request(w).Request.GetChoice(); c.GetZone() != vspheretest.OtherCluster || resourcePoolOf(c) != pool.Reference() {
 			t.Errorf("got %v, want the pool in %s", c, vspheretest.OtherCluster)
 		}
 		w.Placement = &provisionrv1.Placement{Zones: []string{vspheretest.Cluster}}
 		_, err := l.p.Resolve(t.Context(), w)
-		l.fails(err, provider.Invalid, "does not have port group")
+		l.wantError(err, provider.Invalid, "does not have port group")
 	})
 }
 
-func TestNetworksAndTheirWayOut(t *testing.T) {
+func TestNetworkValidationAndMissingDNSWarning(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		for part, spec := range map[string]*provisionrv1.NetworkSpec{
+		for wantText, spec := range map[string]*provisionrv1.NetworkSpec{
 			"set the Network's id to one of DC0_DVPG0, VM Network": {Cidr: "10.0.0.0/24"},
 			"set cidr":    {Id: "VM Network"},
 			"set managed": {Id: "VM Network", Cidr: "fd00::/64"},
 		} {
 			_, err := l.p.EnsureNetwork(t.Context(), &provisionrv1.Network{Spec: spec})
-			l.fails(err, provider.Invalid, part)
+			l.wantError(err, provider.Invalid, wantText)
 		}
-		w := wish()
-		w.Network = network(true)
+		w := newWish()
+		w.Network = testNetwork(true)
 		offer, err := l.p.Resolve(t.Context(), w)
-		if l.ok(err); len(offer.GetWarnings()) != 1 || !strings.Contains(offer.GetWarnings()[0], "dnsServers") {
+		l.must(err)
+		if len(offer.GetWarnings()) != 1 || !strings.Contains(offer.GetWarnings()[0], "dnsServers") {
 			t.Errorf("got the warnings %q, want one about dnsServers", offer.GetWarnings())
 		}
 	})
@@ -138,7 +140,7 @@ func TestCheckNamesPrivilegesAndSpace(t *testing.T) {
 		l.Denied = []string{"VirtualMachine.Interact.Reset", "Resource.AssignVMToPool", "Network.Assign"}
 		check := func(w *provisionrv1.Wish, freeGiB int64, want ...string) {
 			t.Helper()
-			l.datastore(func(d *simulator.Datastore) { d.Summary.FreeSpace = freeGiB * gib })
+			l.withDatastore(func(d *simulator.Datastore) { d.Summary.FreeSpace = freeGiB * gib })
 			var got []string
 			for _, f := range l.p.Check(t.Context(), w, nil) {
 				if f.GetOutcome() != provisionrv1.ProviderFinding_OUTCOME_OK {
@@ -149,12 +151,13 @@ func TestCheckNamesPrivilegesAndSpace(t *testing.T) {
 				t.Errorf("findings (-want +got):\n%s", diff)
 			}
 		}
-		check(wish(), 1, "MISSING VirtualMachine.Interact.Reset", "MISSING Network.Assign",
+		// The resource pool's privilege is reported twice, once for each compute cluster.
+		check(newWish(), 1, "MISSING VirtualMachine.Interact.Reset", "MISSING Network.Assign",
 			"MISSING Resource.AssignVMToPool", "MISSING Resource.AssignVMToPool", "MISSING GiB on datastore LocalDS_0")
 		l.Denied = nil
-		check(wish(), 5, "WARNING GiB on datastore LocalDS_0")
-		check(wish(), 50)
-		check(provider.WithImage(wish(), "gone"), 50, "UNKNOWN privileges on the template")
+		check(newWish(), 5, "WARNING GiB on datastore LocalDS_0")
+		check(newWish(), 50)
+		check(provider.WithImage(newWish(), "gone"), 50, "UNKNOWN privileges on the template")
 	})
 }
 

@@ -17,14 +17,15 @@ import (
 )
 
 const (
-	// idleFor is how long an unused session is kept. Sessions are what a vCenter runs out of, and nobody stops the provider of a plan.
-	idleFor = 2 * time.Minute
-	// refusedFor is the pause after a refused login. By default, five in three minutes lock the account (vSphere Authentication, "Edit
-	// the vCenter Single Sign-On Lockout Policy").
-	refusedFor    = 2 * time.Minute
+	// idleTimeout is how long an unused session stays logged in. A vCenter allows only a limited number of sessions, and a provider
+	// that was created only to compute a plan is never stopped.
+	idleTimeout = 2 * time.Minute
+	// loginBackoff is the delay after a rejected login. By default, five failed logins in three minutes lock the account (vSphere
+	// Authentication, "Edit the vCenter Single Sign-On Lockout Policy").
+	loginBackoff  = 2 * time.Minute
 	logoutTimeout = 5 * time.Second
-	// throttledFor is how long to wait after a status 429 that does not say.
-	throttledFor = 5 * time.Second
+	// defaultRetryAfter is the delay after a 429 response without a Retry-After header.
+	defaultRetryAfter = 5 * time.Second
 )
 
 // session is a client that has logged in.
@@ -33,19 +34,19 @@ type session struct {
 	key string
 }
 
-// connection holds the one session with a vCenter.
+// connection manages the provider's single session with a vCenter. It logs in on demand, and logs out when idle.
 type connection struct {
 	url       *url.URL
 	transport http.RoundTripper
 	getenv    func(string) string
-	// suffix ends the names of the variables with the credentials.
-	suffix  string
-	idleFor time.Duration
+	// envSuffix is appended to VSPHERE_USER and VSPHERE_PASSWORD to select a named set of credentials.
+	envSuffix   string
+	idleTimeout time.Duration
 
-	// logins has one lock, which guards the last refused login and is held during a new one.
+	// logins is used as a single cancelable mutex. It serializes logins, and guards the cached error of the last rejected login.
 	logins       provider.Locks
-	refusal      error
-	refusedUntil time.Time
+	loginErr     error
+	retryLoginAt time.Time
 
 	mu      sync.Mutex
 	current *session
@@ -58,16 +59,16 @@ func (c *connection) do(ctx context.Context, what string, f func(*session) error
 	if err != nil {
 		return err
 	}
-	if err = f(s); is[*types.NotAuthenticated](err) {
+	if err = f(s); hasFault[*types.NotAuthenticated](err) {
 		if s, err = c.open(ctx, s); err != nil {
 			return err
 		}
 		err = f(s)
 	}
-	return fail(err, what)
+	return classify(err, what)
 }
 
-// open returns the session. It logs in if there is none, or only the expired one.
+// open returns the current session. It logs in if there is none, or if the current session is the one passed as expired.
 func (c *connection) open(ctx context.Context, expired *session) (*session, error) {
 	unlock, err := c.logins.Lock(ctx, "")
 	if err != nil {
@@ -90,42 +91,45 @@ func (c *connection) open(ctx context.Context, expired *session) (*session, erro
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.current, c.idle = s, time.AfterFunc(c.idleFor, c.logout)
+	c.current = s
+	c.idle = time.AfterFunc(c.idleTimeout, c.logout)
 	return s, nil
 }
 
 func (c *connection) login(ctx context.Context) (*session, error) {
-	userName, passwordName := "VSPHERE_USER"+c.suffix, "VSPHERE_PASSWORD"+c.suffix
-	user, password := c.getenv(userName), c.getenv(passwordName)
+	userVar, passwordVar := "VSPHERE_USER"+c.envSuffix, "VSPHERE_PASSWORD"+c.envSuffix
+	user, password := c.getenv(userVar), c.getenv(passwordVar)
 	if user == "" || password == "" {
 		return nil, provider.Errorf(provider.Unauthorized, "vsphere: no credentials: set %s and %s on every server",
-			userName, passwordName)
+			userVar, passwordVar)
 	}
-	if time.Now().Before(c.refusedUntil) {
-		return nil, c.refusal
+	if time.Now().Before(c.retryLoginAt) {
+		return nil, c.loginErr
 	}
-	// A new client has no cookie, with which a login would be refused if the answer to the last one was cut off.
-	wire := soap.NewClient(c.url, false)
-	wire.Transport, wire.UserAgent = throttled{c.transport}, "provisionr"
+	// Use a new client. If the response to the previous login was cut off, the old client may have a session cookie, with which vCenter
+	// would reject another login.
+	soapClient := soap.NewClient(c.url, false)
+	soapClient.Transport = throttleDetector{c.transport}
+	soapClient.UserAgent = "provisionr"
 	// A redirect would carry the password elsewhere.
-	wire.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	client, err := vim25.NewClient(ctx, wire)
+	soapClient.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	client, err := vim25.NewClient(ctx, soapClient)
 	if err != nil {
-		return nil, fail(err, "reach "+c.url.Host)
+		return nil, classify(err, "reach "+c.url.Host)
 	}
 	if !client.IsVC() || client.ServiceContent.SessionManager == nil {
 		return nil, invalid("%s is no vCenter, and a host alone cannot clone: set vcenter.url to the vCenter that manages it", c.url.Host)
 	}
 	request := &types.Login{This: *client.ServiceContent.SessionManager, UserName: user, Password: password}
 	answer, err := methods.Login(ctx, client, request)
-	if is[types.BaseInvalidLogin](err) {
-		c.refusedUntil = time.Now().Add(refusedFor)
-		c.refusal = provider.Errorf(provider.Unauthorized, "vsphere: %s refuses the login: check %s and %s on every server",
-			c.url.Host, userName, passwordName)
-		return nil, c.refusal
+	if hasFault[types.BaseInvalidLogin](err) {
+		c.retryLoginAt = time.Now().Add(loginBackoff)
+		c.loginErr = provider.Errorf(provider.Unauthorized, "vsphere: %s refuses the login: check %s and %s on every server",
+			c.url.Host, userVar, passwordVar)
+		return nil, c.loginErr
 	}
 	if err != nil {
-		return nil, fail(err, "log in")
+		return nil, classify(err, "log in")
 	}
 	return &session{client, answer.Returnval.Key}, nil
 }
@@ -141,18 +145,19 @@ func (c *connection) logout() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), logoutTimeout)
 	defer cancel()
-	_, _ = methods.Logout(ctx, s, &types.Logout{This: *s.ServiceContent.SessionManager}) // otherwise it expires
+	_, _ = methods.Logout(ctx, s, &types.Logout{This: *s.ServiceContent.SessionManager}) // If this fails, the session expires.
 }
 
-// throttled turns status 429 into an error, because govmomi's own hides the status and the headers.
-type throttled struct{ next http.RoundTripper }
+// throttleDetector is a transport that turns a 429 response into a RateLimited error, because govmomi's error hides the status and
+// headers.
+type throttleDetector struct{ next http.RoundTripper }
 
-func (t throttled) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t throttleDetector) RoundTrip(r *http.Request) (*http.Response, error) {
 	response, err := t.next.RoundTrip(r)
 	if err != nil || response.StatusCode != http.StatusTooManyRequests {
 		return response, err
 	}
-	_ = response.Body.Close() // only read
-	after := cmp.Or(provider.RetryAfter(response.Header), throttledFor)
+	_ = response.Body.Close() // The body is not needed.
+	after := cmp.Or(provider.RetryAfter(response.Header), defaultRetryAfter)
 	return nil, &provider.Error{Kind: provider.RateLimited, Message: "too many calls: lower callsPerSecond", After: after}
 }

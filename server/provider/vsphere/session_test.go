@@ -25,9 +25,10 @@ func (l *lab) wantSessions(when string, want int) {
 	}
 }
 
+// After a session expires, concurrent calls share one new session. Stopping the provider logs it out.
 func TestOneSessionThroughExpiryUntilDropped(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.launch(l.request(wish()))
+		l.launch(l.request(newWish()))
 		l.ExpireSessions()
 		var lists sync.WaitGroup
 		for range 8 {
@@ -39,23 +40,24 @@ func TestOneSessionThroughExpiryUntilDropped(t *testing.T) {
 		}
 		lists.Wait()
 		l.wantSessions("after the expiry", 1)
-		ctx, drop := context.WithCancel(t.Context())
-		drop()
-		l.ok(l.p.Run(ctx))
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		l.must(l.p.Run(ctx))
 		l.wantSessions("after the provider's end", 0)
 	})
 }
 
 func TestSessionMayExpireDuringALaunch(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		// Expire the session before the first call of each API method, except Login.
 		expired := map[string]bool{"Login": true}
-		l.before = func(method string) {
+		l.beforeCall = func(method string) {
 			if !expired[method] {
 				expired[method] = true
 				l.ExpireSessions()
 			}
 		}
-		if l.launch(l.request(keptOne())); len(l.Machines()) != 1 {
+		if l.launch(l.request(wishWithKeptDisk())); len(l.Machines()) != 1 {
 			t.Errorf("got %d clones, want 1", len(l.Machines()))
 		}
 	})
@@ -63,13 +65,13 @@ func TestSessionMayExpireDuringALaunch(t *testing.T) {
 
 func TestIdleProviderLogsOut(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.p.api.idleFor = idleFor
+		l.p.api.idleTimeout = idleTimeout
 		for range 3 {
 			l.list()
-			time.Sleep(idleFor / 2)
+			time.Sleep(idleTimeout / 2)
 			l.wantSessions("in use", 1)
 		}
-		time.Sleep(idleFor)
+		time.Sleep(idleTimeout)
 		l.wantSessions("when idle", 0)
 		l.list()
 	})
@@ -77,12 +79,13 @@ func TestIdleProviderLogsOut(t *testing.T) {
 
 func TestRefusedLoginIsNotRepeatedAtOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
+		// Only the first login is rejected, so the second error must come from the cache.
 		l.Inject("Login", &types.InvalidLogin{}, 0, 1)
 		for range 2 {
 			_, err := l.p.Account(t.Context())
-			l.fails(err, provider.Unauthorized, "VSPHERE_PASSWORD")
+			l.wantError(err, provider.Unauthorized, "VSPHERE_PASSWORD")
 		}
-		time.Sleep(refusedFor)
+		time.Sleep(loginBackoff)
 		l.list()
 	})
 }
@@ -91,10 +94,10 @@ func TestUnreadableFolderIsNotEmpty(t *testing.T) {
 	denied := types.LocalizedMethodFault{Fault: &types.NoPermission{}}
 	forbidden := types.ObjectContent{MissingSet: []types.MissingProperty{{Fault: denied}}}
 	if _, err := objectOf(forbidden, true); err == nil {
-		t.Error("a folder that may not be read passes for empty")
+		t.Error("unreadable folder: got no error, so it would look empty")
 	}
 	if _, err := objectOf(forbidden, false); err != nil {
-		t.Errorf("somebody else's machine fails the list: %v", err)
+		t.Errorf("unreadable VM in the folder: got %v, want it to be ignored", err)
 	}
 }
 

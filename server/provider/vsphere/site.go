@@ -14,47 +14,49 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// siteTTL is how long the inventory is cached.
-const siteTTL = 5 * time.Minute
+// inventoryTTL is how long the inventory is cached.
+const inventoryTTL = 5 * time.Minute
 
-// site is the inventory of the provider's datacenter, without its virtual machines.
-type site struct {
+// datacenterView is a snapshot of the inventory of the provider's datacenter: its folders, compute clusters, resource pools, datastores
+// and networks, but not its virtual machines.
+type datacenterView struct {
 	services   types.ServiceContent
 	datacenter object
 	// datacenterPath is its path from the root folder.
 	datacenterPath string
-	// folder has the machines.
+	// folder is the VM folder that machines are launched in.
 	folder ref
 	inventory
 }
 
 type inventory map[ref]object
 
-// site returns the inventory, usually from memory.
-func (p *Provider) site(ctx context.Context) (*site, error) {
-	return p.siteIf(ctx, func(*site) bool { return true })
+// cachedInventory returns the datacenter's inventory, which may be up to inventoryTTL old.
+func (p *Provider) cachedInventory(ctx context.Context) (*datacenterView, error) {
+	return p.cachedInventoryIf(ctx, func(*datacenterView) bool { return true })
 }
 
-// freshSite returns the inventory as it is now.
-func (p *Provider) freshSite(ctx context.Context) (*site, error) {
-	return p.siteIf(ctx, func(*site) bool { return false })
+// freshInventory reloads the datacenter's inventory.
+func (p *Provider) freshInventory(ctx context.Context) (*datacenterView, error) {
+	return p.cachedInventoryIf(ctx, func(*datacenterView) bool { return false })
 }
 
-func (p *Provider) siteIf(ctx context.Context, usable func(*site) bool) (*site, error) {
+// cachedInventoryIf returns the cached inventory if it has not expired and usable accepts it, and otherwise reloads it.
+func (p *Provider) cachedInventoryIf(ctx context.Context, usable func(*datacenterView) bool) (*datacenterView, error) {
 	s, err := p.api.open(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
-	// The same IDs mean other objects in another vCenter.
-	return provider.CachedIf(ctx, &p.cache, s.ServiceContent.About.InstanceUuid, siteTTL, usable, func() (*site, error) {
-		return p.survey(ctx, s.ServiceContent)
+	// Key the cache by the vCenter's UUID, because object IDs are only unique within one vCenter.
+	return provider.CachedIf(ctx, &p.cache, s.ServiceContent.About.InstanceUuid, inventoryTTL, usable, func() (*datacenterView, error) {
+		return p.loadInventory(ctx, s.ServiceContent)
 	})
 }
 
-func (p *Provider) survey(ctx context.Context, services types.ServiceContent) (*site, error) {
-	s := &site{services: services, inventory: inventory{}}
-	datacenters := entity("Datacenter", "vmFolder")
-	top, err := p.below(ctx, "list the datacenters", services.RootFolder, datacenters)
+func (p *Provider) loadInventory(ctx context.Context, services types.ServiceContent) (*datacenterView, error) {
+	s := &datacenterView{services: services, inventory: inventory{}}
+	datacenters := entitySpec("Datacenter", "vmFolder")
+	top, err := p.readTree(ctx, "list the datacenters", services.RootFolder, datacenters)
 	if err != nil {
 		return nil, err
 	}
@@ -66,16 +68,16 @@ func (p *Provider) survey(ctx context.Context, services types.ServiceContent) (*
 		return nil, err
 	}
 	s.datacenterPath = s.path(s.datacenter, services.RootFolder)
-	inside, err := p.below(ctx, "read datacenter "+s.datacenter.name(), s.datacenter.ref, datacenters,
-		entity("ComputeResource", "resourcePool", "datastore", "network"), entity("ResourcePool"),
-		entity("Datastore", "summary", "browser"),
-		entity("Network"), entity("OpaqueNetwork", "summary"), entity("DistributedVirtualSwitch", "uuid"),
-		entity("DistributedVirtualPortgroup", "key", "config.distributedVirtualSwitch", "config.uplink"))
+	inside, err := p.readTree(ctx, "read datacenter "+s.datacenter.name(), s.datacenter.ref, datacenters,
+		entitySpec("ComputeResource", "resourcePool", "datastore", "network"), entitySpec("ResourcePool"),
+		entitySpec("Datastore", "summary", "browser"),
+		entitySpec("Network"), entitySpec("OpaqueNetwork", "summary"), entitySpec("DistributedVirtualSwitch", "uuid"),
+		entitySpec("DistributedVirtualPortgroup", "key", "config.distributedVirtualSwitch", "config.uplink"))
 	if err != nil {
 		return nil, err
 	}
 	s.add(inside)
-	s.folder, err = s.descend("folder", get[ref](s.datacenter, "vmFolder"), p.spec.GetFolder())
+	s.folder, err = s.findByPath("folder", get[ref](s.datacenter, "vmFolder"), p.spec.GetFolder())
 	return s, err
 }
 
@@ -85,7 +87,7 @@ func (in inventory) add(objects []object) {
 	}
 }
 
-// all returns the objects of some types, by name.
+// all returns the objects of the given types, sorted by name.
 func (in inventory) all(kinds ...string) []object {
 	var all []object
 	for _, o := range in {
@@ -112,8 +114,8 @@ func (in inventory) path(o object, top ref) string {
 	return names
 }
 
-// descend returns the folder or resource pool at a path below another, or that one for "".
-func (in inventory) descend(what string, top ref, wanted string) (ref, error) {
+// findByPath returns the folder or resource pool at the path wanted below top, or top itself if the path is empty.
+func (in inventory) findByPath(what string, top ref, wanted string) (ref, error) {
 	if wanted = strings.Trim(wanted, "/"); wanted == "" {
 		return top, nil
 	}
@@ -124,14 +126,16 @@ func (in inventory) descend(what string, top ref, wanted string) (ref, error) {
 	return found.ref, nil
 }
 
-// datastore returns the provider's. Its absence does not keep machines from being listed or terminated.
-func (p *Provider) datastore(s *site) (object, error) {
+// datastore returns the provider's datastore. It is looked up on demand, so that machines can be listed and terminated even if it is
+// missing.
+func (p *Provider) datastore(s *datacenterView) (object, error) {
 	return choose("datastore", "datastore", p.spec.GetDatastore(), s.all("Datastore"), nameAndID)
 }
 
 func nameAndID(o object) []string { return []string{o.name(), o.ref.Value} }
 
-// choose returns the object that a setting names, or else the only one.
+// choose returns the object named wanted, or the only object if wanted is empty. For error messages, what is the kind of object and
+// setting is the manifest field that selects it.
 func choose(what, setting, wanted string, all []object, names func(object) []string) (object, error) {
 	switch {
 	case wanted != "":
@@ -143,13 +147,13 @@ func choose(what, setting, wanted string, all []object, names func(object) []str
 	case len(all) == 0:
 		return object{}, invalid("the account sees no %s: give it the role Read-only there", what)
 	case len(all) > 1:
-		return object{}, invalid("there is more than one %s: set %s to one of %s", what, setting, listed(all))
+		return object{}, invalid("there is more than one %s: set %s to one of %s", what, setting, formatNames(all))
 	}
 	return all[0], nil
 }
 
-// listed names the first few objects.
-func listed(all []object) string {
+// formatNames returns the names of the first few objects as a comma-separated list.
+func formatNames(all []object) string {
 	var names []string
 	for _, o := range all[:min(len(all), text.MaxNamed)] {
 		names = append(names, o.name())

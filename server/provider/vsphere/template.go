@@ -20,7 +20,8 @@ const (
 	devicesPath = "config.hardware.device"
 )
 
-// guestIDs has the guest system of each distribution, with # for the release (the API's VirtualMachineGuestOsIdentifier).
+// guestIDs maps each distribution to vSphere's guest OS identifier, with # as a placeholder for the release (the API's
+// VirtualMachineGuestOsIdentifier).
 var guestIDs = map[string]string{
 	"debian": "debian#_64Guest", "rhel": "rhel#_64Guest", "amzn": "amazonlinux3_64Guest",
 	"ubuntu": "ubuntu64Guest", "fedora": "fedora64Guest", "rocky": "rockylinux_64Guest", "almalinux": "almalinux_64Guest",
@@ -29,38 +30,40 @@ var guestIDs = map[string]string{
 // systemInName finds a distribution and its version in names such as debian12, rocky-linux-9.4 and ubuntu-noble-24.04-cloudimg.
 var systemInName = regexp.MustCompile(`(debian|ubuntu|fedora|rocky|alma|rhel|amzn)(?:linux)?(?:(?:[-_ ]+[a-z]+)*[-_ ]+)?(\d+)(?:\.(\d+))?`)
 
-// likeness is how surely a template has an operating system.
-type likeness int
+// osMatch says how well a template matches a requested operating system.
+type osMatch int
 
 const (
-	unlike likeness = iota
-	// sameDistribution: nothing tells the release.
+	noMatch osMatch = iota
+	// sameDistribution means that the distribution matches and the template's release is unknown.
 	sameDistribution
 	sameRelease
 )
 
-// likenessOf believes the name before the guest system, which is often only the nearest that a vCenter offers.
-func likenessOf(name, guestID string, os *provisionrv1.OperatingSystem) likeness {
+// matchOS compares a template with os. The template's name takes precedence over its guest OS identifier, which is often only the
+// closest option that the vCenter offers. For example, a template "Debian 12" with debian11_64Guest matches Debian 12, not 11.
+func matchOS(name, guestID string, os *provisionrv1.OperatingSystem) osMatch {
 	if found := systemInName.FindStringSubmatch(strings.ToLower(name)); found != nil {
 		distribution, major, minor := found[1], found[2], found[3]
 		release := strings.ReplaceAll(os.GetRelease(), ".", "")
 		if strings.HasPrefix(os.GetDistribution(), distribution) && (release == major || release == major+minor) {
 			return sameRelease
 		}
-		return unlike
+		return noMatch
 	}
 	wanted := guestIDs[os.GetDistribution()]
 	switch {
 	case wanted == "" || guestID != strings.ReplaceAll(wanted, "#", os.GetRelease()):
-		return unlike
+		return noMatch
 	case strings.Contains(wanted, "#"):
 		return sameRelease
 	}
 	return sameDistribution
 }
 
-// templateFor returns the template for a wish, among all in the datacenter. It says in the offer how it chose.
-func (p *Provider) templateFor(ctx context.Context, s *site, w *provisionrv1.Wish, offer *provisionrv1.Offer) (object, error) {
+// templateFor returns the datacenter's template for a pool's requirements (w): by image.id, by image.name, or else by operating system.
+// In the last case it explains the selection in the offer's notes and warnings.
+func (p *Provider) templateFor(ctx context.Context, s *datacenterView, w *provisionrv1.Wish, offer *provisionrv1.Offer) (object, error) {
 	uuid, err := p.pickTemplate(ctx, s, w, offer)
 	if err != nil {
 		return object{}, err
@@ -68,11 +71,11 @@ func (p *Provider) templateFor(ctx context.Context, s *site, w *provisionrv1.Wis
 	return p.template(ctx, s, uuid)
 }
 
-func (p *Provider) pickTemplate(ctx context.Context, s *site, w *provisionrv1.Wish, offer *provisionrv1.Offer) (string, error) {
+func (p *Provider) pickTemplate(ctx context.Context, s *datacenterView, w *provisionrv1.Wish, offer *provisionrv1.Offer) (string, error) {
 	if id := w.GetImage().GetId(); id != "" {
 		return id, nil
 	}
-	all, err := p.below(ctx, "list the templates", get[ref](s.datacenter, "vmFolder"), types.PropertySpec{
+	all, err := p.readTree(ctx, "list the templates", get[ref](s.datacenter, "vmFolder"), types.PropertySpec{
 		Type: "VirtualMachine", PathSet: []string{"name", "config.template", uuidPath, "config.guestId", "config.createDate"},
 	})
 	if err != nil {
@@ -88,12 +91,12 @@ func (p *Provider) pickTemplate(ctx context.Context, s *site, w *provisionrv1.Wi
 		return cmp.Or(newer, cmp.Compare(b.name(), a.name()), cmp.Compare(a.ref.Value, b.ref.Value))
 	})
 	if name := w.GetImage().GetName(); name != "" {
-		return newestNamed(all, name)
+		return newestTemplateNamed(all, name)
 	}
-	return onlyFor(all, w.GetOs(), offer)
+	return onlyTemplateFor(all, w.GetOs(), offer)
 }
 
-func newestNamed(newestFirst []object, name string) (string, error) {
+func newestTemplateNamed(newestFirst []object, name string) (string, error) {
 	pattern := provider.Glob(name)
 	var names []string
 	for _, o := range newestFirst {
@@ -105,32 +108,33 @@ func newestNamed(newestFirst []object, name string) (string, error) {
 	return "", invalid("there is no template %q%s", name, provider.Suggest(name, names))
 }
 
-// onlyFor does not choose among several templates of a system: one may be somebody's appliance.
-func onlyFor(all []object, os *provisionrv1.OperatingSystem, offer *provisionrv1.Offer) (string, error) {
+// onlyTemplateFor returns the UUID of the template that best matches os. It returns Invalid rather than guess among several equally
+// good matches, because one of them might be an unrelated appliance.
+func onlyTemplateFor(all []object, os *provisionrv1.OperatingSystem, offer *provisionrv1.Offer) (string, error) {
 	system := os.GetDistribution() + " " + os.GetRelease()
-	for _, wanted := range []likeness{sameRelease, sameDistribution} {
-		alike := slices.DeleteFunc(slices.Clone(all), func(o object) bool {
-			return likenessOf(o.name(), o.text("config.guestId"), os) != wanted
+	for _, wanted := range []osMatch{sameRelease, sameDistribution} {
+		matches := slices.DeleteFunc(slices.Clone(all), func(o object) bool {
+			return matchOS(o.name(), o.text("config.guestId"), os) != wanted
 		})
 		switch {
-		case len(alike) == 0:
+		case len(matches) == 0:
 			continue
-		case len(alike) > 1:
-			return "", invalid("more than one template may have %s: set image.name to one of %s", system, listed(alike))
+		case len(matches) > 1:
+			return "", invalid("more than one template may have %s: set image.name to one of %s", system, formatNames(matches))
 		case wanted == sameDistribution:
 			offer.Warnings = append(offer.Warnings,
-				"nothing says that template "+alike[0].name()+" has "+system+": set image.name if it does")
+				"nothing says that template "+matches[0].name()+" has "+system+": set image.name if it does")
 		}
-		offer.Notes = append(offer.Notes, "template "+alike[0].name()+" is the only one for "+system)
-		return alike[0].text(uuidPath), nil
+		offer.Notes = append(offer.Notes, "template "+matches[0].name()+" is the only one for "+system)
+		return matches[0].text(uuidPath), nil
 	}
 	return "", invalid("no template has %s in its name or as its guest system: make one, or set image.name to one of %s",
-		system, listed(all))
+		system, formatNames(all))
 }
 
 // template returns the template with an instance UUID, or Invalid.
-func (p *Provider) template(ctx context.Context, s *site, uuid string) (object, error) {
-	found, err := p.byUUID(ctx, s, uuid)
+func (p *Provider) template(ctx context.Context, s *datacenterView, uuid string) (object, error) {
+	found, err := p.findByUUID(ctx, s, uuid)
 	if err != nil {
 		return object{}, err
 	}
@@ -150,8 +154,8 @@ func (p *Provider) template(ctx context.Context, s *site, uuid string) (object, 
 	return t, nil
 }
 
-// byUUID returns the virtual machine or template with an instance UUID, in any folder of the datacenter, or nil.
-func (p *Provider) byUUID(ctx context.Context, s *site, uuid string) (*ref, error) {
+// findByUUID returns the virtual machine or template with an instance UUID, in any folder of the datacenter, or nil.
+func (p *Provider) findByUUID(ctx context.Context, s *datacenterView, uuid string) (*ref, error) {
 	found, err := call(ctx, p, "look for a virtual machine", methods.FindByUuid, &types.FindByUuid{
 		This: *s.services.SearchIndex, Datacenter: &s.datacenter.ref, Uuid: uuid, VmSearch: true, InstanceUuid: new(true),
 	})

@@ -19,73 +19,79 @@ import (
 
 func (l *lab) wantOneFreeDisk() {
 	l.t.Helper()
-	if disks := l.kept(); len(disks) != 1 || disks[0].GetMachine() != "" {
+	if disks := l.keptDisks(); len(disks) != 1 || disks[0].GetMachine() != "" {
 		l.t.Fatalf("got the kept disks %v, want one that is not attached", disks)
 	}
 }
 
 func TestKeptDiskSurvivesEveryInterruptedTermination(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		for n, whole := 0, false; !whole; n++ {
-			i := l.launch(l.request(keptOne()))
+		// Fail every request after the first n, for growing n, until Terminate completes without reaching the failures.
+		for n, completed := 0, false; !completed; n++ {
+			i := l.launch(l.request(wishWithKeptDisk()))
 			l.gate.Controls().Fail(t, n, -1)
-			whole = l.p.Terminate(t.Context(), i.MachineID, i.ProviderID) == nil
+			completed = l.p.Terminate(t.Context(), i.MachineID, i.ProviderID) == nil
 			l.gate.Controls().Fail(t, 0, 0)
-			l.ok(l.p.Terminate(t.Context(), i.MachineID, i.ProviderID))
+			l.must(l.p.Terminate(t.Context(), i.MachineID, i.ProviderID))
 			l.wantOneFreeDisk()
 		}
 	})
 }
 
-// A former leader's attachment arrives between the last look at the machine and its destruction.
-func TestLateAttachmentCannotDoomAKeptDisk(t *testing.T) {
+// A former leader's request to attach a kept disk arrives after Terminate last read the VM, just before the VM is destroyed. The
+// request must fail, or the disk would be destroyed too.
+func TestLateAttachmentCannotDestroyAKeptDisk(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.ok(l.p.Terminate(t.Context(), l.launch(l.request(keptOne())).MachineID, ""))
-		r, held, release := l.request(keptOne()), make(chan struct{}), make(chan struct{})
-		l.before = func(method string) {
+		// m-1 leaves a detached kept disk.
+		l.must(l.p.Terminate(t.Context(), l.launch(l.request(wishWithKeptDisk())).MachineID, ""))
+		// Another server launches m-2, and its request to attach the disk is blocked.
+		r := l.request(wishWithKeptDisk())
+		blocked, release := make(chan struct{}), make(chan struct{})
+		l.beforeCall = func(method string) {
 			if method == "ReconfigVM_Task" {
-				held <- struct{}{}
+				blocked <- struct{}{}
 				<-release
 			}
 		}
 		launched := make(chan error)
 		go func() {
-			_, err := l.other().Launch(t.Context(), r)
+			_, err := l.otherServer().Launch(t.Context(), r)
 			launched <- err
 		}()
-		<-held
-		l.before = func(method string) {
+		<-blocked
+		// Terminate m-2, and let the blocked request through just before the VM is destroyed.
+		l.beforeCall = func(method string) {
 			if method == "Destroy_Task" {
 				close(release)
 				time.Sleep(50 * time.Millisecond)
 			}
 		}
-		l.ok(l.p.Terminate(t.Context(), "m-2", ""))
-		l.fails(<-launched, provider.Unknown, "disappeared")
+		l.must(l.p.Terminate(t.Context(), "m-2", ""))
+		l.wantError(<-launched, provider.Unknown, "disappeared")
 		l.wantOneFreeDisk()
 	})
 }
 
-func TestGuestWithKeptDisksMayShutDown(t *testing.T) {
+func TestOnlyGuestWithKeptDisksIsShutDownGracefully(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for _, c := range []struct {
 			wish  *provisionrv1.Wish
 			fault types.BaseMethodFault
 			want  []string
 		}{
-			{wish(), nil, []string{"PowerOffVM_Task"}},
-			{keptOne(), nil, []string{"ShutdownGuest"}},
-			{keptOne(), &types.ToolsUnavailable{}, []string{"ShutdownGuest", "PowerOffVM_Task"}},
+			{newWish(), nil, []string{"PowerOffVM_Task"}},
+			{wishWithKeptDisk(), nil, []string{"ShutdownGuest"}},
+			{wishWithKeptDisk(), &types.ToolsUnavailable{}, []string{"ShutdownGuest", "PowerOffVM_Task"}},
 		} {
 			i := l.launch(l.request(c.wish))
 			l.Inject("ShutdownGuest", c.fault, 0, 0)
 			var got []string
-			l.before = func(method string) {
+			l.beforeCall = func(method string) {
 				if method == "ShutdownGuest" || method == "PowerOffVM_Task" {
 					got = append(got, method)
 				}
 			}
-			l.ok(l.p.Terminate(t.Context(), i.MachineID, i.ProviderID))
+			l.must(l.p.Terminate(t.Context(), i.MachineID, i.ProviderID))
 			if !slices.Equal(got, c.want) {
 				t.Errorf("got %v, want %v", got, c.want)
 			}
@@ -93,16 +99,16 @@ func TestGuestWithKeptDisksMayShutDown(t *testing.T) {
 	})
 }
 
-func TestDirectoryGoesUnlessTheConsoleMustStay(t *testing.T) {
+func TestDirectoryRemainsOnlyIfConsoleFileCannotBeDeleted(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		for _, refusal := range []types.BaseMethodFault{nil, &types.NoPermission{}} {
-			id := l.launch(l.request(wish())).MachineID
-			l.Inject("DeleteDatastoreFile_Task", refusal, 0, 0)
-			l.ok(l.p.Terminate(t.Context(), id, ""))
-			l.datastore(func(d *simulator.Datastore) {
+		for _, fault := range []types.BaseMethodFault{nil, &types.NoPermission{}} {
+			id := l.launch(l.request(newWish())).MachineID
+			l.Inject("DeleteDatastoreFile_Task", fault, 0, 0)
+			l.must(l.p.Terminate(t.Context(), id, ""))
+			l.withDatastore(func(d *simulator.Datastore) {
 				_, err := os.Stat(filepath.Join(d.Summary.Url, l.p.nameOf("db-1", id)))
-				if left := err == nil; left != (refusal != nil) {
-					t.Errorf("with the refusal %T, the directory is left: %t", refusal, left)
+				if left := err == nil; left != (fault != nil) {
+					t.Errorf("with the fault %T, directory exists = %t, want %t", fault, left, !left)
 				}
 			})
 		}
@@ -110,7 +116,7 @@ func TestDirectoryGoesUnlessTheConsoleMustStay(t *testing.T) {
 }
 
 func TestMachineWhoseKeptDiskIsInDangerIsNotDestroyed(t *testing.T) {
-	for part, change := range map[string]func(*simulator.VirtualMachine){
+	for wantText, change := range map[string]func(*simulator.VirtualMachine){
 		"move it back to provisionr-c1/db-1-disk-1.vmdk": func(vm *simulator.VirtualMachine) {
 			backing := devices(vm.Config.Hardware.Device).dataDisk(1).Backing.(*types.VirtualDiskFlatVer2BackingInfo)
 			backing.FileName = vm.Config.Files.LogDirectory + "/" + vm.Name + "_1.vmdk"
@@ -123,10 +129,10 @@ func TestMachineWhoseKeptDiskIsInDangerIsNotDestroyed(t *testing.T) {
 		},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.vm(l.launch(l.request(keptOne())), change)
-			l.fails(l.p.Terminate(t.Context(), "m-1", ""), provider.Unknown, part)
+			l.withVM(l.launch(l.request(wishWithKeptDisk())), change)
+			l.wantError(l.p.Terminate(t.Context(), "m-1", ""), provider.Unknown, wantText)
 			if all := l.list(); len(all) != 1 {
-				t.Errorf("%s: the list has %v, want the machine", part, all)
+				t.Errorf("%s: the list has %v, want the machine", wantText, all)
 			}
 		})
 	}
@@ -134,51 +140,51 @@ func TestMachineWhoseKeptDiskIsInDangerIsNotDestroyed(t *testing.T) {
 
 func TestDiskThatSomebodyAttachedSurvives(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.ok(l.p.Terminate(t.Context(), l.launch(l.request(keptOne())).MachineID, ""))
-		i := l.launch(l.request(wish()))
+		l.must(l.p.Terminate(t.Context(), l.launch(l.request(wishWithKeptDisk())).MachineID, ""))
+		i := l.launch(l.request(newWish()))
 		l.Admin(t, func(c *vim25.Client, objects *simulator.Registry) error {
 			root := devices(objects.Get(vmRef(i)).(*simulator.VirtualMachine).Config.Hardware.Device).disks()[0]
 			attach := newDisk(root.ControllerKey, 3, nil, "["+vspheretest.Datastore+"] provisionr-c1/db-1-disk-1.vmdk")
 			attach.FileOperation = ""
-			spec := types.VirtualMachineConfigSpec{DeviceChange: []change{attach}}
+			spec := types.VirtualMachineConfigSpec{DeviceChange: []deviceChange{attach}}
 			_, err := vim.NewVirtualMachine(c, vmRef(i)).Reconfigure(t.Context(), spec)
 			return err
 		})
-		l.ok(l.p.Terminate(t.Context(), i.MachineID, ""))
+		l.must(l.p.Terminate(t.Context(), i.MachineID, ""))
 		l.wantOneFreeDisk()
 	})
 }
 
 func TestCopiesAndTemplatesOfAMachineAreLeftAlone(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		i := l.launch(l.request(wish()))
-		l.create("copy of db-1", marks("c1", "m-1"))
+		i := l.launch(l.request(newWish()))
+		l.createVMInNewFolder("copy of db-1", ownerTags("c1", "m-1"))
 		if all := l.list(); len(all) != 1 {
 			t.Errorf("got %v, want only the original", all)
 		}
-		l.vm(i, func(vm *simulator.VirtualMachine) { vm.Config.Template = true })
-		l.before = func(method string) {
+		l.withVM(i, func(vm *simulator.VirtualMachine) { vm.Config.Template = true })
+		l.beforeCall = func(method string) {
 			if method == "Destroy_Task" {
-				t.Error("something is destroyed")
+				t.Error("a VM was destroyed, want the copy and the template left alone")
 			}
 		}
-		l.ok(l.p.Terminate(t.Context(), "m-1", i.ProviderID))
+		l.must(l.p.Terminate(t.Context(), "m-1", i.ProviderID))
 	})
 }
 
 func TestRenamedAndMovedMachineIsStillTerminated(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		i := l.launch(l.request(wish()))
-		l.vm(i, func(vm *simulator.VirtualMachine) { vm.Name = "mine" })
+		i := l.launch(l.request(newWish()))
+		l.withVM(i, func(vm *simulator.VirtualMachine) { vm.Name = "mine" })
 		if all := l.list(); len(all) != 1 {
 			t.Errorf("got %v, want the renamed machine", all)
 		}
-		l.create("unrelated", nil)
-		elsewhere := l.other()
+		l.createVMInNewFolder("unrelated", nil)
+		elsewhere := l.otherServer()
 		elsewhere.spec.Folder = "f2"
-		l.ok(elsewhere.Terminate(t.Context(), "m-1", ""))
+		l.must(elsewhere.Terminate(t.Context(), "m-1", ""))
 		if !l.machine("m-1").Destroyed {
-			t.Error("it is left")
+			t.Error("the VM still exists, want it destroyed")
 		}
 	})
 }
@@ -186,7 +192,7 @@ func TestRenamedAndMovedMachineIsStillTerminated(t *testing.T) {
 func TestOnlyKeptDisksCanBeDeleted(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for _, id := range []string{"", "../base/base", "../provisionr-c2/db-1-disk-1", "*-disk-1"} {
-			l.fails(l.p.DeleteKeptDisk(t.Context(), id), provider.Invalid, "not the ID of a kept disk")
+			l.wantError(l.p.DeleteKeptDisk(t.Context(), id), provider.Invalid, "not the ID of a kept disk")
 		}
 	})
 }

@@ -17,17 +17,19 @@ import (
 const (
 	// defaultCallsPerSecond is our own choice: vCenter publishes no rate for this API.
 	defaultCallsPerSecond = 20
-	// userDataLimit in bytes is 64 KiB of base64, well within the 1 MB of a machine's configuration file (vmware/govmomi#2158).
+	// userDataLimit is the most bytes of user-data. They become 64 KiB of base64, well within the 1 MB limit of a VM's configuration
+	// file (vmware/govmomi#2158).
 	userDataLimit = 48 << 10
-	// settleWindow covers a request that a proxy delays. A clone shows in its folder from its start.
+	// settleWindow is how long a VM may still appear after a launch has timed out. It only has to cover a request that a proxy delays,
+	// because a clone is visible in its folder as soon as it starts.
 	settleWindow = 2 * time.Minute
 )
 
-// Config of a Provider.
+// Config configures a Provider.
 type Config struct {
 	// ClusterID marks this cluster's resources. Required.
 	ClusterID string
-	// Spec selects the vCenter and the places in it. Required.
+	// Spec selects the vCenter, datacenter, folder, datastore and resource pool. Required.
 	Spec *provisionrv1.VsphereProvider
 	// CallsPerSecond bounds all calls together. Default: 20.
 	CallsPerSecond float64
@@ -44,13 +46,13 @@ type Provider struct {
 	driver.Instances[*machine]
 	provider.DiskKeeper
 
-	cluster string
-	spec    *provisionrv1.VsphereProvider
-	limiter *provider.Limiter
-	api     *connection
-	cache   provider.Cache
-	ended   endings
-	log     *slog.Logger
+	cluster    string
+	spec       *provisionrv1.VsphereProvider
+	limiter    *provider.Limiter
+	api        *connection
+	cache      provider.Cache
+	terminated recentTerminations
+	log        *slog.Logger
 }
 
 var (
@@ -91,13 +93,14 @@ func New(config Config) (*Provider, error) {
 	rate := cmp.Or(config.CallsPerSecond, defaultCallsPerSecond)
 	limiter := provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil)
 	api := &connection{
-		url: u, transport: provider.Limited{Base: config.Transport, Limiter: limiter}, getenv: config.Getenv, idleFor: idleFor,
+		url: u, transport: provider.Limited{Base: config.Transport, Limiter: limiter}, getenv: config.Getenv, idleTimeout: idleTimeout,
 	}
 	if name := config.Spec.GetCredentials(); name != "" {
-		api.suffix = "_" + name
+		api.envSuffix = "_" + name
 	}
 	p := &Provider{cluster: config.ClusterID, spec: config.Spec, limiter: limiter, api: api, log: cmp.Or(config.Logger, slog.Default())}
-	p.Instances, p.DiskKeeper = driver.NewInstances(driver.Opened(vmAPI{p})), driver.Disks(driver.Opened(diskAPI{p}))
+	p.Instances = driver.NewInstances(driver.Opened(vmAPI{p}))
+	p.DiskKeeper = driver.Disks(driver.Opened(diskAPI{p}))
 	return p, nil
 }
 
@@ -108,14 +111,14 @@ func (p *Provider) Run(ctx context.Context) error {
 	return nil
 }
 
-// Capabilities are constant.
+// Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ManagedAddresses: true, ListPage: listPage, Start: true}
 }
 
 // Account implements provider.Identified: the vCenter's instance UUID and the folder's ID.
 func (p *Provider) Account(ctx context.Context) (string, error) {
-	s, err := p.site(ctx)
+	s, err := p.cachedInventory(ctx)
 	if err != nil {
 		return "", err
 	}
