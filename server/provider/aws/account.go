@@ -12,23 +12,25 @@ import (
 )
 
 const (
-	// accountTTL only bounds the cache, because an access key never moves to another account.
+	// accountTTL is how long an access key's account is cached. It only bounds the cache, because a key never moves to another account.
 	accountTTL = 24 * time.Hour
-	// A private network may have no route to STS. accountTimeout and accountRetry keep that from delaying every list.
-	accountTimeout, accountRetry = 5 * time.Second, 30 * time.Second
+	// accountTimeout bounds the call to STS, and accountRetry is how long a failure is cached. A private network may have no route
+	// to STS, which must not delay every listing of instances.
+	accountTimeout = 5 * time.Second
+	accountRetry   = 30 * time.Second
 )
 
-// identity is what STS answered about an access key.
-type identity struct {
-	account string
-	err     error
-	at      time.Time
+// accountLookup is the cached result of GetCallerIdentity for an access key: its account ID, or an error.
+type accountLookup struct {
+	account  string
+	err      error
+	failedAt time.Time
 }
 
-// Account implements provider.Identified: ACCOUNT/REGION, and @HOST for an EC2 that is not AWS's own. GetCallerIdentity needs no
-// permission (STS API reference).
+// Account implements provider.Identified. It returns "ACCOUNT/REGION", followed by "@HOST" for an EC2-compatible server that AWS does
+// not run. It calls GetCallerIdentity, which needs no permission (STS API reference).
 func (p *Provider) Account(ctx context.Context) (string, error) {
-	const doing = "ask STS for the account"
+	const operation = "ask STS for the account"
 	api, err := p.api(ctx)
 	if err != nil {
 		return "", err
@@ -36,22 +38,22 @@ func (p *Provider) Account(ctx context.Context) (string, error) {
 	options := api.ec2.Options()
 	key, err := options.Credentials.Retrieve(ctx)
 	if err != nil {
-		return "", p.classify(ctx, doing, err)
+		return "", p.classify(ctx, operation, err)
 	}
-	usable := func(i identity) bool { return i.err == nil || time.Since(i.at) < accountRetry }
-	found, err := provider.CachedIf(ctx, &p.cache, "account "+key.AccessKeyID, accountTTL, usable, func() (identity, error) {
-		asking, cancel := context.WithTimeout(ctx, accountTimeout)
+	usable := func(i accountLookup) bool { return i.err == nil || time.Since(i.failedAt) < accountRetry }
+	found, err := provider.CachedIf(ctx, &p.cache, "account "+key.AccessKeyID, accountTTL, usable, func() (accountLookup, error) {
+		callCtx, cancel := context.WithTimeout(ctx, accountTimeout)
 		defer cancel()
-		out, err := api.sts.GetCallerIdentity(asking, &sts.GetCallerIdentityInput{})
+		out, err := api.sts.GetCallerIdentity(callCtx, &sts.GetCallerIdentityInput{})
 		switch {
 		case err == nil:
-			return identity{account: awssdk.ToString(out.Account)}, nil
+			return accountLookup{account: awssdk.ToString(out.Account)}, nil
 		case ctx.Err() != nil:
-			return identity{}, p.classify(ctx, doing, err)
-		case api.foreign && p.unimplemented(ctx, err, "its accounts cannot be told apart"):
-			return identity{account: "-"}, nil
+			return accountLookup{}, p.classify(ctx, operation, err)
+		case api.thirdParty && p.unimplemented(ctx, err, "its accounts cannot be told apart"):
+			return accountLookup{account: "-"}, nil
 		}
-		return identity{err: p.classify(asking, doing, err), at: time.Now()}, nil
+		return accountLookup{err: p.classify(callCtx, operation, err), failedAt: time.Now()}, nil
 	})
 	if err != nil {
 		return "", err
@@ -60,8 +62,8 @@ func (p *Provider) Account(ctx context.Context) (string, error) {
 		return "", found.err
 	}
 	account := found.account + "/" + p.config.Spec.GetRegion()
-	if at, err := url.Parse(awssdk.ToString(options.BaseEndpoint)); err == nil && api.foreign {
-		account += "@" + at.Host
+	if endpointURL, err := url.Parse(awssdk.ToString(options.BaseEndpoint)); err == nil && api.thirdParty {
+		account += "@" + endpointURL.Host
 	}
 	return account, nil
 }

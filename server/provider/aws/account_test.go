@@ -9,8 +9,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// TestAccount checks that Account includes the host only for a third-party endpoint, and that a second call is served from the cache.
 func TestAccount(t *testing.T) {
-	c := startCloud(t, ec2test.Config{Account: "210987654321"})
+	c := startFakeEC2(t, ec2test.Config{Account: "210987654321"})
 	for want, endpoint := range map[string]string{
 		"210987654321/eu-central-1":                                         "",
 		"210987654321/eu-central-1@" + strings.TrimPrefix(c.url, "http://"): c.url,
@@ -18,7 +19,7 @@ func TestAccount(t *testing.T) {
 		p := c.provider(t, "c1", func(config *Config) { config.Spec.Ec2 = &provisionrv1.Endpoint{Url: endpoint} })
 		var calls atomic.Int32
 		c.mu.Lock()
-		c.watch = func() { calls.Add(1) }
+		c.onCall = func() { calls.Add(1) }
 		c.mu.Unlock()
 		for range 2 {
 			if got, err := p.Account(t.Context()); got != want || err != nil {
@@ -26,7 +27,7 @@ func TestAccount(t *testing.T) {
 			}
 		}
 		if calls.Load() != 1 {
-			t.Errorf("%d calls, want 1", calls.Load())
+			t.Errorf("%d API calls, want 1", calls.Load())
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// elasticAddresses returns the account's Elastic IP addresses by address.
+// elasticAddresses returns the account's Elastic IP addresses, keyed by public IP. If wanted is not empty, it requests only those IPs.
 func (p *connected) elasticAddresses(ctx context.Context, wanted ...string) (map[string]types.Address, error) {
 	in := &ec2.DescribeAddressesInput{}
 	if len(wanted) > 0 {
@@ -49,35 +49,37 @@ func (p *connected) checkAddresses(ctx context.Context, wanted []string) error {
 }
 
 // associateAddress associates the machine's Elastic IP address once the instance is running. EC2 disassociates it at termination.
-func (p *connected) associateAddress(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance) error {
-	wanted, id := r.GetPublicAddress(), awssdk.ToString(made.InstanceId)
+func (p *connected) associateAddress(ctx context.Context, r *provisionrv1.LaunchRequest, instance types.Instance) error {
+	wanted, id := r.GetPublicAddress(), awssdk.ToString(instance.InstanceId)
 	if wanted == "" {
 		return nil
 	}
-	return poll(ctx, func(ctx context.Context) (missing string, err error) {
+	return poll(ctx, func(ctx context.Context) (pending string, err error) {
 		all, err := p.elasticAddresses(ctx, wanted)
 		if err != nil {
 			return "", err
 		}
 		address, ok := all[wanted]
-		switch by := awssdk.ToString(address.InstanceId); {
+		switch holder := awssdk.ToString(address.InstanceId); {
 		case !ok:
 			return "", provider.Errorf(provider.Invalid, "the account has no elastic address %s any more", wanted)
-		case by == id:
+		case holder == id:
 			return "", nil
 		case address.AssociationId != nil:
-			return "", provider.Errorf(provider.Held, "elastic address %s of %s is in use by %s", wanted, r.GetSlot(), cmp.Or(by, awssdk.ToString(address.NetworkInterfaceId)))
+			usedBy := cmp.Or(holder, awssdk.ToString(address.NetworkInterfaceId))
+			return "", provider.Errorf(provider.Held, "elastic address %s of %s is in use by %s", wanted, r.GetSlot(), usedBy)
 		}
-		if _, err := p.requireAlive(ctx, r, made); err != nil {
+		if _, err := p.requireAlive(ctx, r, instance); err != nil {
 			return "", err
 		}
 		_, err = p.ec2.AssociateAddress(ctx, &ec2.AssociateAddressInput{
-			AllocationId: address.AllocationId, InstanceId: made.InstanceId, AllowReassociation: awssdk.Bool(false),
+			AllocationId: address.AllocationId, InstanceId: instance.InstanceId, AllowReassociation: awssdk.Bool(false),
 		})
 		// EC2 returns these codes until the instance is running and visible everywhere.
 		if err != nil && !hasCode(err, "IncorrectInstanceState", "InvalidInstanceID", "InvalidInstanceID.NotFound", "Resource.AlreadyAssociated") {
 			return "", p.classify(ctx, "assign elastic address "+wanted+" to "+id, err)
 		}
+		// Keep polling until a lookup confirms the association.
 		return "instance " + id + " has no elastic address " + wanted, nil
 	})
 }

@@ -25,43 +25,47 @@ const (
 	attachTimeout = 2 * time.Minute
 )
 
-// diskAttacher attaches a slot's kept disks to an instance. Each step depends only on the state in EC2, so a retry resumes an
+// diskAttacher attaches kept disks to a new instance. A kept disk is an EBS volume that outlives its machine, because it belongs to the
+// slot, the machine's stable identity in its pool (such as web-1). Each step depends only on the state in EC2, so a retry resumes an
 // interrupted launch.
 type diskAttacher struct {
 	*connected
 	request  *provisionrv1.LaunchRequest
 	instance types.Instance
-	// disks holds every disk seen in any lookup, so that one missing from a later lookup is not created again.
+	// disks contains, by disk number, every disk seen in any lookup, so that a disk missing from a later lookup is not created again.
 	disks map[uint32]keptDisk
-	// fitted has the volumes that are not to be resized again.
-	fitted map[string]bool
+	// sizeChecked contains the IDs of the volumes whose size has been checked, so that each is resized at most once.
+	sizeChecked map[string]bool
 }
 
-// attach returns when all kept disks are attached to the instance. The disks argument holds those that existed before the launch.
-func (p *connected) attach(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance, disks map[uint32]keptDisk) error {
+// attachKeptDisks returns when all kept disks are attached to the instance. The disks argument contains the disks that existed before
+// the launch; the missing disks are created.
+func (p *connected) attachKeptDisks(ctx context.Context, r *provisionrv1.LaunchRequest, instance types.Instance, disks map[uint32]keptDisk) error {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil
 	}
-	a := &diskAttacher{connected: p, request: r, instance: made, disks: disks, fitted: map[string]bool{}}
+	a := &diskAttacher{connected: p, request: r, instance: instance, disks: disks, sizeChecked: map[string]bool{}}
 	return poll(ctx, a.step)
 }
 
-// poll polls until nothing is missing. The instance already exists, so errors that would imply otherwise become Unknown.
-func poll(ctx context.Context, step func(context.Context) (missing string, err error)) error {
+// poll calls step until it reports nothing pending, for at most attachTimeout. The instance already exists, so error kinds that would
+// imply otherwise are converted to Unknown.
+func poll(ctx context.Context, step func(context.Context) (pending string, err error)) error {
 	return provider.Uncertain(driver.Await(ctx, minPoll, maxPoll, attachTimeout, func() (string, error) { return step(ctx) }))
 }
 
 // requireAlive returns the current state of an instance, or an error with the reason if it was terminated.
-func (p *connected) requireAlive(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance) (types.Instance, error) {
-	now, err := p.current(ctx, made)
-	if err == nil && !alive(now) {
-		err = terminatedError(r.GetMachineId(), now)
+func (p *connected) requireAlive(ctx context.Context, r *provisionrv1.LaunchRequest, instance types.Instance) (types.Instance, error) {
+	latest, err := p.refreshInstance(ctx, instance)
+	if err == nil && !alive(latest) {
+		err = terminatedError(r.GetMachineId(), latest)
 	}
-	return now, err
+	return latest, err
 }
 
-// step advances every disk by one step and describes one that is not attached yet, if any.
-func (a *diskAttacher) step(ctx context.Context) (missing string, err error) {
+// step takes the next action for every kept disk. It returns a description of a disk that is not attached yet, or "" if all are
+// attached.
+func (a *diskAttacher) step(ctx context.Context) (pending string, err error) {
 	if a.instance, err = a.requireAlive(ctx, a.request, a.instance); err != nil {
 		return "", err
 	}
@@ -72,23 +76,23 @@ func (a *diskAttacher) step(ctx context.Context) (missing string, err error) {
 	}
 	maps.Copy(a.disks, disks)
 	for _, n := range a.request.GetKeptDisks() {
-		d, known := a.disks[n]
-		_, shown := disks[n]
+		d, seenEver := a.disks[n]
+		_, listedNow := disks[n]
 		state := "not shown"
 		switch {
-		case shown:
+		case listedNow:
 			state, err = a.advance(ctx, d)
-		case !known:
+		case !seenEver:
 			err = a.create(ctx, n)
 		}
 		if err != nil {
 			return "", err
 		}
 		if state != "" {
-			missing = fmt.Sprintf("disk %d of %s (%s) is %s", n, a.request.GetSlot(), cmp.Or(d.ID, "new"), state)
+			pending = fmt.Sprintf("disk %d of %s (%s) is %s", n, a.request.GetSlot(), cmp.Or(d.ID, "new"), state)
 		}
 	}
-	return missing, nil
+	return pending, nil
 }
 
 // create creates a new disk for the slot. The client token prevents a duplicate if EC2 does not yet list the disk of an earlier
@@ -116,19 +120,19 @@ func (a *diskAttacher) advance(ctx context.Context, d keptDisk) (string, error) 
 	if d.Raw.State == types.VolumeStateCreating || d.Raw.State == types.VolumeStateError {
 		return string(d.Raw.State), nil
 	}
-	if !a.fitted[d.ID] {
-		a.fitted[d.ID] = true
+	if !a.sizeChecked[d.ID] {
+		a.sizeChecked[d.ID] = true
 		if err := driver.FitDisk(ctx, a, a.request, d); provider.KindOf(err) == provider.Held {
 			a.log.WarnContext(ctx, "cannot resize the disk yet", "slot", d.Slot, "disk", d.Number, "volume", d.ID, "gib", d.GiB, "error", err)
 		} else if err != nil {
 			return "", err
 		}
 	}
-	if at := attachment(d.Raw); at != nil {
-		if at.State == types.VolumeAttachmentStateAttached || at.State == "" {
+	if attached := attachment(d.Raw); attached != nil {
+		if attached.State == types.VolumeAttachmentStateAttached || attached.State == "" {
 			return "", nil
 		}
-		return string(at.State), nil
+		return string(attached.State), nil
 	}
 	if a.instance.State != nil && a.instance.State.Name == types.InstanceStateNamePending {
 		return "waiting for instance " + awssdk.ToString(a.instance.InstanceId) + " to run", nil

@@ -30,7 +30,7 @@ type Config struct {
 	ClusterID string
 	// Spec gives the region, endpoints and source of credentials. Required, with a region.
 	Spec *provisionrv1.AwsProvider
-	// CallsPerSecond bounds all calls together. Default: only EC2's published buckets, one for each action.
+	// CallsPerSecond limits the rate of all calls together. By default, only EC2's published token buckets apply, one for each action.
 	CallsPerSecond float64
 	// Limiter overrides CallsPerSecond and those buckets, for tests. Default: a new limiter.
 	Limiter *provider.Limiter
@@ -49,15 +49,15 @@ type Provider struct {
 	provider.FirewallGroups
 	provider.Imager
 
-	config  Config
-	log     *slog.Logger
-	limiter *provider.Limiter
-	http    map[service]httpClient
-	cache   provider.Cache
-	recent  recent
-	notices notices
-	pause   backoff
-	warned  sync.Map // fallback warnings already logged
+	config          Config
+	log             *slog.Logger
+	limiter         *provider.Limiter
+	http            map[service]httpClient
+	cache           provider.Cache
+	recent          recentLaunches
+	notices         noticeCache
+	throttleBackoff backoff
+	warned          sync.Map // fallback warnings already logged
 
 	mu      sync.Mutex
 	clients *connected
@@ -72,7 +72,7 @@ var (
 	_ provider.DiskKeeper     = (*Provider)(nil)
 )
 
-// Kind creates the providers of the kind aws.
+// Kind returns the registration of the provider kind "aws", with its constructor.
 func Kind() provider.Kind {
 	return provider.Kind{Name: "aws", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
 		spec := p.GetSpec()
@@ -80,7 +80,8 @@ func Kind() provider.Kind {
 	}}
 }
 
-// New checks the configuration. It makes no call and reads no credentials: missing ones show at the first call.
+// New validates the configuration and returns a Provider. It makes no API call and reads no credentials, so missing credentials are
+// reported by the first call.
 func New(config Config) (*Provider, error) {
 	switch {
 	case config.ClusterID == "":
@@ -94,8 +95,9 @@ func New(config Config) (*Provider, error) {
 		config: config, limiter: config.Limiter,
 		log: config.Logger.With("provider", "aws", "region", config.Spec.GetRegion()),
 	}
-	p.Instances, p.DiskKeeper = driver.NewInstances(p.api), driver.Disks(p.api)
-	p.Cascades = true
+	p.Instances = driver.NewInstances(p.api)
+	p.DiskKeeper = driver.Disks(p.api)
+	p.Cascades = true // EC2 deletes an instance's resources with it
 	p.Imager = &driver.Imager{Open: p.openImages, Cluster: config.ClusterID, Poll: imagePoll, Cache: &p.cache}
 	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Limits: checkRuleCount, Serial: true, Log: p.log}
 	if p.limiter == nil {

@@ -15,7 +15,8 @@ import (
 
 var _ provider.Balancer = (*Provider)(nil)
 
-// Targets implements provider.Balancer. A target is draining for the group's whole deregistration delay, even if it has no requests.
+// Targets implements provider.Balancer. It reports the health of the machines that are registered in an ELB target group. A
+// deregistered target is reported as draining for the group's whole deregistration delay, even if it has no requests.
 func (p *Provider) Targets(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget,
 ) (*provisionrv1.BalancerReport, error) {
@@ -55,11 +56,12 @@ func targetState(state types.TargetHealthStateEnum) provisionrv1.Membership_Stat
 	case types.TargetHealthStateEnumDraining:
 		return provisionrv1.Membership_STATE_DRAINING
 	}
-	// That includes unhealthy.draining: such a target is still registered, and gets requests again once it recovers.
+	// The remaining states include unhealthy.draining: such a target is still registered, and gets requests again once it recovers.
 	return provisionrv1.Membership_STATE_UNHEALTHY
 }
 
-// ChangeTarget implements provider.Balancer. Deregistering drains, and no call cuts that short.
+// ChangeTarget implements provider.Balancer. It registers the machine in the target group for TARGET_CHANGE_ADD, and deregisters it for
+// any other change. Deregistering always drains connections, because ELB has no call that removes a target at once.
 func (p *Provider) ChangeTarget(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machine *provisionrv1.BalancerTarget, change provisionrv1.TargetChange,
 ) error {
@@ -102,7 +104,8 @@ func (p *connected) targetGroup(ctx context.Context, group *provisionrv1.LoadBal
 		return nil, 0, provider.Errorf(provider.Unknown, "cannot read target group %s: the answer has %d groups", name, len(out.TargetGroups))
 	}
 	found := out.TargetGroups[0]
-	// A target of the type ip does not say whose it is, so that of a deleted machine could not be told from its address's next owner.
+	// A target of type ip does not identify its instance, so a deleted machine's target could not be distinguished from the target of
+	// the next machine that gets the same address.
 	if found.TargetType != types.TargetTypeEnumInstance {
 		return nil, 0, provider.Errorf(provider.Invalid,
 			"target group %s has the target type %s: name one of the type instance", name, found.TargetType)

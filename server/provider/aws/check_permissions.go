@@ -20,10 +20,11 @@ import (
 type probe struct {
 	action string
 	send   func(context.Context) error
-	// standIn says that the request names a resource that does not exist, because the cluster has none of its kind.
-	standIn bool
+	// usesPlaceholder is true if the request names a resource that does not exist, because the cluster has no resource of that type.
+	usesPlaceholder bool
 }
 
+// probeOf returns a probe that tests an IAM action by sending the input to an SDK method.
 func probeOf[In, Out, Options any](action string, call func(context.Context, *In, ...func(*Options)) (Out, error), in *In) probe {
 	return probe{action: action, send: func(ctx context.Context) error {
 		_, err := call(ctx, in)
@@ -31,37 +32,39 @@ func probeOf[In, Out, Options any](action string, call func(context.Context, *In
 	}}
 }
 
-// on records the resources that the request names.
-func (p probe) on(ids ...string) probe {
-	p.standIn = slices.ContainsFunc(ids, isStandIn)
+// withResources returns the probe with usesPlaceholder set from the IDs of the resources that its request names.
+func (p probe) withResources(ids ...string) probe {
+	p.usesPlaceholder = slices.ContainsFunc(ids, isPlaceholder)
 	return p
 }
 
-// refusedAction finds the action in an UnauthorizedOperation's message. It may be one that the request's own depends on.
+// refusedAction extracts the denied action from an UnauthorizedOperation message. It may differ from the request's own action: for
+// example, RunInstances can be denied for lack of iam:PassRole.
 var refusedAction = regexp.MustCompile(`not authorized to perform: ([a-z0-9]+:[A-Za-z]+)`)
 
-// permissions reports each action of the policy.
-func (c *checkup) permissions(ctx context.Context) {
-	probes := c.reads()
-	if c.foreign {
+// checkPermissions sends a probe for each IAM action that the provider uses, and records whether the action is allowed.
+func (c *accountCheck) checkPermissions(ctx context.Context) {
+	probes := c.readProbes()
+	if c.thirdParty {
 		c.findings.Unknown(provider.Permission, "actions that change something",
 			"they were not tried, because a server that is not AWS's may ignore DryRun")
 	} else {
-		probes = append(probes, c.changes(ctx)...)
+		probes = append(probes, c.writeProbes(ctx)...)
 	}
-	answers, refusals := make([]error, len(probes)), map[string]bool{}
+	results := make([]error, len(probes))
+	refusals := map[string]bool{}
 	for i, p := range probes {
-		answers[i] = p.send(ctx)
-		if hasCode(answers[i], "UnauthorizedOperation", "AccessDeniedException") {
+		results[i] = p.send(ctx)
+		if hasCode(results[i], "UnauthorizedOperation", "AccessDeniedException") {
 			refused := p.action
-			if named := refusedAction.FindStringSubmatch(answers[i].Error()); named != nil {
+			if named := refusedAction.FindStringSubmatch(results[i].Error()); named != nil {
 				refused = named[1]
 			}
 			refusals[refused] = true
 		}
 	}
 	for i, p := range probes {
-		c.judge(ctx, p, answers[i], refusals[p.action])
+		c.recordProbeResult(ctx, p, results[i], refusals[p.action])
 	}
 	if iam.DiskKeys.UsedBy(c.wish) {
 		c.findings.Unknown(provider.Permission, "kms:*", "EC2 tries a disk's key only after it has launched the instance")
@@ -74,38 +77,42 @@ func (c *checkup) permissions(ctx context.Context) {
 	}
 }
 
-// needs reports whether the wish's machines cannot do without a feature.
-func (c *checkup) needs(f *iam.Feature) bool {
+// needsFeature reports whether the pool being checked requires a feature, and therefore its group of IAM actions.
+func (c *accountCheck) needsFeature(f *iam.Feature) bool {
 	if f != iam.ImageParameter {
 		return f.UsedBy(c.wish)
 	}
 	image := c.wish.GetImage()
+	if image.GetParameter() != "" {
+		return true
+	}
+	// Where Debian's account is not known, its default image can only be found through the Parameter Store.
 	defaultDebian := image.GetId()+image.GetName()+image.GetOwner() == "" && c.wish.GetOs().GetDistribution() == "debian"
-	return image.GetParameter() != "" || defaultDebian && publishers["debian"].ownerIn(c.config.Spec.GetRegion()) == ""
+	return defaultDebian && publishers["debian"].ownerIn(c.config.Spec.GetRegion()) == ""
 }
 
-// judge records the answer to a probe. refused says that this or another answer refused its action.
-func (c *checkup) judge(ctx context.Context, p probe, answer error, refused bool) {
+// recordProbeResult adds a finding for a probe's result. refused is true if the response to any probe denied this probe's action.
+func (c *accountCheck) recordProbeResult(ctx context.Context, p probe, result error, refused bool) {
 	remedy := "allow it in the policy of the servers' credentials"
-	if p.standIn {
+	if p.usesPlaceholder {
 		remedy += "; ignore this if it is allowed for resources tagged " + provider.TagCluster + ", since there is none to try it on"
 	}
 	switch feature := iam.AWS.FeatureOf(p.action); {
-	case refused && !c.needs(feature):
+	case refused && !c.needsFeature(feature):
 		c.findings.Warn(provider.Permission, p.action, "refused; it is needed only for "+feature.Use, remedy)
 	case refused:
 		c.findings.Missing(provider.Permission, p.action, "refused", remedy)
-	case answer == nil, hasCode(answer, "DryRunOperation", "ParameterNotFound", "NoSuchResourceException"):
+	case result == nil, hasCode(result, "DryRunOperation", "ParameterNotFound", "NoSuchResourceException"):
 		c.findings.OK(provider.Permission, p.action, "allowed")
-	case p.standIn && slices.Contains([]provider.ErrorKind{provider.NotFound, provider.Invalid}, kindOfCode(codeOf(answer))):
+	case p.usesPlaceholder && slices.Contains([]provider.ErrorKind{provider.NotFound, provider.Invalid}, kindOfCode(codeOf(result))):
 		c.findings.Unknown(provider.Permission, p.action, "EC2 tells only for a resource that exists: check again while the cluster has one")
 	default:
-		c.findings.Unknown(provider.Permission, p.action, c.classify(ctx, "try it", answer).Error())
+		c.findings.Unknown(provider.Permission, p.action, c.classify(ctx, "try it", result).Error())
 	}
 }
 
-// reads returns the probes of the actions that only read.
-func (c *checkup) reads() []probe {
+// readProbes returns the probes of the actions that only read.
+func (c *accountCheck) readProbes() []probe {
 	e, dry := c.ec2, awssdk.Bool(true)
 	probes := []probe{
 		probeOf("ec2:DescribeImages", e.DescribeImages, &ec2.DescribeImagesInput{DryRun: dry, Owners: []string{"self"}}),
@@ -130,28 +137,35 @@ func (c *checkup) reads() []probe {
 		name := cmp.Or(image.GetParameter(), debianParameter(cmp.Or(os.GetRelease(), "12"), provider.Architecture(c.wish.GetHardware())))
 		probes = append(probes, probeOf("ssm:GetParameter", c.ssm.GetParameter, &ssm.GetParameterInput{Name: &name}))
 	}
-	if !c.foreign {
+	if !c.thirdParty {
 		probes = append(probes, probe{action: "servicequotas:GetServiceQuota", send: func(ctx context.Context) error {
-			_, err := c.quota(ctx, onDemandVCPUs.code)
+			_, err := c.fetchQuota(ctx, onDemandVCPUs.code)
 			return err
 		}})
 	}
 	return probes
 }
 
-// standInID ends the id of a resource that does not exist.
-const standInID = "-ffffffff"
+// placeholderSuffix ends the ID of a resource that does not exist, such as "i-ffffffff".
+const placeholderSuffix = "-ffffffff"
 
-var isStandIn = regexp.MustCompile(`^[a-z]+` + standInID + `$`).MatchString
+var isPlaceholder = regexp.MustCompile(`^[a-z]+` + placeholderSuffix + `$`).MatchString
 
-// samples are resources of the cluster for dry runs to name, or stand-ins.
-type samples struct{ instance, volume, nic, group, address string }
+// sampleResources contains the IDs that dry runs refer to. Each is a real resource or a placeholder.
+type sampleResources struct{ instance, volume, nic, group, address string }
 
-// findSamples prefers real resources, because EC2 may look for them before it looks at the policy, which may also depend on their tags.
-// A failed search leaves the stand-in; its own probe tells why.
-func (c *checkup) findSamples(ctx context.Context) samples {
-	s := samples{"i" + standInID, "vol" + standInID, "eni" + standInID, "sg" + standInID, "eipalloc" + standInID}
-	instances, _ := c.describe(ctx, "")
+// findSamples returns one resource of each type for the dry runs. It prefers real resources, because EC2 may check that a resource
+// exists before it evaluates the policy, and the policy may depend on the resource's tags. If a lookup fails, the placeholder is used;
+// the probe of the lookup's own action reports the reason.
+func (c *accountCheck) findSamples(ctx context.Context) sampleResources {
+	s := sampleResources{
+		instance: "i" + placeholderSuffix,
+		volume:   "vol" + placeholderSuffix,
+		nic:      "eni" + placeholderSuffix,
+		group:    "sg" + placeholderSuffix,
+		address:  "eipalloc" + placeholderSuffix,
+	}
+	instances, _ := c.clusterInstances(ctx, "")
 	if at := slices.IndexFunc(instances, alive); at >= 0 {
 		i := instances[at]
 		s.instance = awssdk.ToString(i.InstanceId)
@@ -174,9 +188,9 @@ func (c *checkup) findSamples(ctx context.Context) samples {
 	return s
 }
 
-// changes returns dry runs of the other actions. EC2 answers DryRunOperation if it would have acted ("Common query parameters", EC2 API
-// Reference).
-func (c *checkup) changes(ctx context.Context) []probe {
+// writeProbes returns dry runs of the actions that readProbes does not cover. EC2 responds with DryRunOperation if the request would
+// have succeeded ("Common query parameters", EC2 API Reference).
+func (c *accountCheck) writeProbes(ctx context.Context) []probe {
 	e, dry, s := c.ec2, awssdk.Bool(true), c.findSamples(ctx)
 	rules := permissions([]rule{{protocol: "tcp", from: 9, to: 9, cidr: "192.0.2.1/32"}})
 	tags := tagsOf(c.groupTags(cmp.Or(c.wish.GetPool(), "check"), nil))
@@ -189,47 +203,51 @@ func (c *checkup) changes(ctx context.Context) []probe {
 		group.VpcId, zone = &n.id, cmp.Or(c.choice.GetZone(), n.subnets[0].zone)
 	}
 	tagging := probeOf("ec2:CreateTags", e.CreateTags, &ec2.CreateTagsInput{DryRun: dry, Resources: []string{s.group}, Tags: tags})
-	if isStandIn(s.group) {
-		tagging = probeOf("ec2:CreateTags", e.CreateSecurityGroup, group) // its tags need the action as well
+	if isPlaceholder(s.group) {
+		tagging = probeOf("ec2:CreateTags", e.CreateSecurityGroup, group) // creating a group with tags also requires CreateTags
 	}
-	return append(slices.Concat(c.launches(), c.bakes(s.instance)), tagging,
+	return append(slices.Concat(c.launchProbes(), c.imageProbes(s.instance)), tagging,
 		probeOf("ec2:RebootInstances", e.RebootInstances,
-			&ec2.RebootInstancesInput{DryRun: dry, InstanceIds: []string{s.instance}}).on(s.instance),
+			&ec2.RebootInstancesInput{DryRun: dry, InstanceIds: []string{s.instance}}).withResources(s.instance),
 		probeOf("ec2:StartInstances", e.StartInstances,
-			&ec2.StartInstancesInput{DryRun: dry, InstanceIds: []string{s.instance}}).on(s.instance),
+			&ec2.StartInstancesInput{DryRun: dry, InstanceIds: []string{s.instance}}).withResources(s.instance),
 		probeOf("ec2:TerminateInstances", e.TerminateInstances,
-			&ec2.TerminateInstancesInput{DryRun: dry, InstanceIds: []string{s.instance}}).on(s.instance),
-		probeOf("ec2:GetConsoleOutput", e.GetConsoleOutput, &ec2.GetConsoleOutputInput{DryRun: dry, InstanceId: &s.instance}).on(s.instance),
+			&ec2.TerminateInstancesInput{DryRun: dry, InstanceIds: []string{s.instance}}).withResources(s.instance),
+		probeOf("ec2:GetConsoleOutput", e.GetConsoleOutput,
+			&ec2.GetConsoleOutputInput{DryRun: dry, InstanceId: &s.instance}).withResources(s.instance),
 		probeOf("ec2:CreateSecurityGroup", e.CreateSecurityGroup, group),
-		probeOf("ec2:DeleteSecurityGroup", e.DeleteSecurityGroup, &ec2.DeleteSecurityGroupInput{DryRun: dry, GroupId: &s.group}).on(s.group),
+		probeOf("ec2:DeleteSecurityGroup", e.DeleteSecurityGroup,
+			&ec2.DeleteSecurityGroupInput{DryRun: dry, GroupId: &s.group}).withResources(s.group),
 		probeOf("ec2:AuthorizeSecurityGroupIngress", e.AuthorizeSecurityGroupIngress,
-			&ec2.AuthorizeSecurityGroupIngressInput{DryRun: dry, GroupId: &s.group, IpPermissions: rules}).on(s.group),
+			&ec2.AuthorizeSecurityGroupIngressInput{DryRun: dry, GroupId: &s.group, IpPermissions: rules}).withResources(s.group),
 		probeOf("ec2:AuthorizeSecurityGroupEgress", e.AuthorizeSecurityGroupEgress,
-			&ec2.AuthorizeSecurityGroupEgressInput{DryRun: dry, GroupId: &s.group, IpPermissions: rules}).on(s.group),
+			&ec2.AuthorizeSecurityGroupEgressInput{DryRun: dry, GroupId: &s.group, IpPermissions: rules}).withResources(s.group),
 		probeOf("ec2:RevokeSecurityGroupIngress", e.RevokeSecurityGroupIngress,
-			&ec2.RevokeSecurityGroupIngressInput{DryRun: dry, GroupId: &s.group, IpPermissions: rules}).on(s.group),
+			&ec2.RevokeSecurityGroupIngressInput{DryRun: dry, GroupId: &s.group, IpPermissions: rules}).withResources(s.group),
 		probeOf("ec2:CreateVolume", e.CreateVolume, &ec2.CreateVolumeInput{
 			DryRun: dry, AvailabilityZone: &zone, Size: awssdk.Int32(1), VolumeType: defaultVolume, Encrypted: awssdk.Bool(true),
 			TagSpecifications: []types.TagSpecification{{ResourceType: types.ResourceTypeVolume, Tags: tags}},
 		}),
 		probeOf("ec2:AttachVolume", e.AttachVolume,
-			&ec2.AttachVolumeInput{DryRun: dry, VolumeId: &s.volume, InstanceId: &s.instance, Device: awssdk.String(deviceName(0))}).on(s.volume),
+			&ec2.AttachVolumeInput{DryRun: dry, VolumeId: &s.volume, InstanceId: &s.instance, Device: awssdk.String(deviceName(0))}).
+			withResources(s.volume),
 		probeOf("ec2:ModifyVolume", e.ModifyVolume,
-			&ec2.ModifyVolumeInput{DryRun: dry, VolumeId: &s.volume, Size: awssdk.Int32(1024)}).on(s.volume),
-		probeOf("ec2:DeleteVolume", e.DeleteVolume, &ec2.DeleteVolumeInput{DryRun: dry, VolumeId: &s.volume}).on(s.volume),
+			&ec2.ModifyVolumeInput{DryRun: dry, VolumeId: &s.volume, Size: awssdk.Int32(1024)}).withResources(s.volume),
+		probeOf("ec2:DeleteVolume", e.DeleteVolume, &ec2.DeleteVolumeInput{DryRun: dry, VolumeId: &s.volume}).withResources(s.volume),
 		probeOf("ec2:DeleteNetworkInterface", e.DeleteNetworkInterface,
-			&ec2.DeleteNetworkInterfaceInput{DryRun: dry, NetworkInterfaceId: &s.nic}).on(s.nic),
+			&ec2.DeleteNetworkInterfaceInput{DryRun: dry, NetworkInterfaceId: &s.nic}).withResources(s.nic),
 		probeOf("ec2:ModifyNetworkInterfaceAttribute", e.ModifyNetworkInterfaceAttribute,
 			&ec2.ModifyNetworkInterfaceAttributeInput{DryRun: dry, NetworkInterfaceId: &s.nic, Groups: []string{s.group}}).
-			on(s.nic, s.group),
+			withResources(s.nic, s.group),
 		probeOf("ec2:AssociateAddress", e.AssociateAddress,
 			&ec2.AssociateAddressInput{DryRun: dry, AllocationId: &s.address, InstanceId: &s.instance}).
-			on(s.address, s.instance),
+			withResources(s.address, s.instance),
 	)
 }
 
-// launches returns dry runs of the request that the wish's machines would send: without their identity, and with it if they have one.
-func (c *checkup) launches() []probe {
+// launchProbes returns dry runs of the RunInstances request for the pool's machines. The first has no instance profile. If the pool has
+// a profile, a second includes it, to test iam:PassRole separately.
+func (c *accountCheck) launchProbes() []probe {
 	in, err := runInput(&provisionrv1.LaunchRequest{
 		MachineId: "check", ClusterId: c.config.ClusterID, Pool: c.wish.GetPool(), Slot: "check",
 		Hardware: c.wish.GetHardware(), Placement: c.wish.GetPlacement(), Choice: c.choice,
@@ -239,26 +257,27 @@ func (c *checkup) launches() []probe {
 		return nil
 	}
 	in.DryRun, in.ClientToken = awssdk.Bool(true), nil
-	bare := *in
-	bare.IamInstanceProfile = nil
+	withoutProfile := *in
+	withoutProfile.IamInstanceProfile = nil
 	if in.IamInstanceProfile == nil {
 		return []probe{probeOf("ec2:RunInstances", c.ec2.RunInstances, in)}
 	}
-	return []probe{probeOf("ec2:RunInstances", c.ec2.RunInstances, &bare), probeOf("iam:PassRole", c.ec2.RunInstances, in)}
+	return []probe{probeOf("ec2:RunInstances", c.ec2.RunInstances, &withoutProfile), probeOf("iam:PassRole", c.ec2.RunInstances, in)}
 }
 
-// bakes returns dry runs of the actions for images, if the wish needs them.
-func (c *checkup) bakes(instance string) []probe {
+// imageProbes returns dry runs of the actions that create and delete AMIs, if the pool bakes its own images.
+func (c *accountCheck) imageProbes(instance string) []probe {
 	if !c.wish.GetBakes() {
 		return nil
 	}
-	e, dry, image, snapshot := c.ec2, awssdk.Bool(true), "ami"+standInID, "snap"+standInID
+	e, dry := c.ec2, awssdk.Bool(true)
+	image, snapshot := "ami"+placeholderSuffix, "snap"+placeholderSuffix
 	create := c.imageInput(instance, provider.Capture{MachineID: "check", Key: "0"})
 	create.DryRun = dry
 	return []probe{
-		probeOf("ec2:CreateImage", e.CreateImage, create).on(instance),
+		probeOf("ec2:CreateImage", e.CreateImage, create).withResources(instance),
 		probeOf("ec2:DescribeSnapshots", e.DescribeSnapshots, &ec2.DescribeSnapshotsInput{DryRun: dry, OwnerIds: []string{"self"}}),
-		probeOf("ec2:DeregisterImage", e.DeregisterImage, &ec2.DeregisterImageInput{DryRun: dry, ImageId: &image}).on(image),
-		probeOf("ec2:DeleteSnapshot", e.DeleteSnapshot, &ec2.DeleteSnapshotInput{DryRun: dry, SnapshotId: &snapshot}).on(snapshot),
+		probeOf("ec2:DeregisterImage", e.DeregisterImage, &ec2.DeregisterImageInput{DryRun: dry, ImageId: &image}).withResources(image),
+		probeOf("ec2:DeleteSnapshot", e.DeleteSnapshot, &ec2.DeleteSnapshotInput{DryRun: dry, SnapshotId: &snapshot}).withResources(snapshot),
 	}
 }

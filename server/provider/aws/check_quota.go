@@ -25,23 +25,25 @@ import (
 const (
 	// quotaTimeout is short, because a private network may have no route to Service Quotas.
 	quotaTimeout = 5 * time.Second
-	// maxQuotaAnswer in bytes; real ones have about one KiB.
-	maxQuotaAnswer = 64 << 10
+	// maxQuotaResponse limits the size of a GetServiceQuota response, in bytes. Real responses are about 1 KiB.
+	maxQuotaResponse = 64 << 10
 )
 
 // vCPUQuota has the code and the name of a quota of EC2 in Service Quotas.
 type vCPUQuota struct{ code, name string }
 
-// "Amazon EC2 instance type quotas", Amazon EC2 Instance Types.
+// The vCPU quotas of the standard instance families ("Amazon EC2 instance type quotas", Amazon EC2 Instance Types).
 var (
 	onDemandVCPUs = vCPUQuota{"L-1216C47A", "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances"}
 	spotVCPUs     = vCPUQuota{"L-34B43A08", "All Standard (A, C, D, H, I, M, R, T, Z) Spot Instance Requests"}
-	// isStandard matches the types that count for them. Families such as inf, trn, hpc, dl and mac have their own quotas.
+	// isStandard reports whether an instance type counts against these quotas. Families such as inf, trn, hpc, dl and mac have their
+	// own.
 	isStandard = regexp.MustCompile(`^([acdhimrtz]|im|is)[0-9]`).MatchString
 )
 
-// vCPUs checks that the quota of the first choice has room for more machines, beside all that run in the account.
-func (c *checkup) vCPUs(ctx context.Context, running []types.Instance, more int) {
+// checkVCPUQuota records whether the vCPU quota of the pool's preferred instance type has room for the new machines, in addition to all
+// instances that are running in the account.
+func (c *accountCheck) checkVCPUQuota(ctx context.Context, running []types.Instance, newMachines int) {
 	const console = "Service Quotas > Amazon EC2 in the AWS console"
 	quota := onDemandVCPUs
 	if c.choice.GetSpot() {
@@ -51,19 +53,19 @@ func (c *checkup) vCPUs(ctx context.Context, running []types.Instance, more int)
 	case c.choice == nil:
 		c.findings.Unknown(provider.Quota, "vCPUs", "no type was found")
 		return
-	case c.foreign:
+	case c.thirdParty:
 		c.findings.Unknown(provider.Quota, "vCPUs", "a server that is not AWS's has no Service Quotas")
 		return
 	case !isStandard(c.choice.GetType()):
 		c.findings.Unknown(provider.Quota, "vCPUs", "the family of "+c.choice.GetType()+" has its own quota, which may be 0: see "+console)
 		return
 	}
-	limit, err := c.quota(ctx, quota.code)
+	limit, err := c.fetchQuota(ctx, quota.code)
 	if err != nil {
 		c.findings.Unknown(provider.Quota, quota.name, c.classify(ctx, "read the quota", err).Error()+"; see "+console)
 		return
 	}
-	all, err := c.types(ctx)
+	all, err := c.instanceTypes(ctx)
 	if err != nil {
 		c.findings.Unknown(provider.Quota, quota.name, err.Error())
 		return
@@ -74,11 +76,13 @@ func (c *checkup) vCPUs(ctx context.Context, running []types.Instance, more int)
 	}
 	var used int64
 	for _, i := range running {
-		if isStandard(string(i.InstanceType)) && (i.InstanceLifecycle == types.InstanceLifecycleTypeSpot) == c.choice.GetSpot() {
+		isSpot := i.InstanceLifecycle == types.InstanceLifecycleTypeSpot
+		if isStandard(string(i.InstanceType)) && isSpot == c.choice.GetSpot() {
 			used += cpus[i.InstanceType]
 		}
 	}
-	needed, remedy := int64(more)*int64(c.choice.GetCpus()), "request more vCPUs under "+console+", quota "+quota.code
+	needed := int64(newMachines) * int64(c.choice.GetCpus())
+	remedy := "request more vCPUs under " + console + ", quota " + quota.code
 	if used+needed > limit && c.wish.GetSpot().GetFallback() {
 		detail := fmt.Sprintf("%d of %d in use, %d needed: the rest would run on demand", used, limit, needed)
 		c.findings.Warn(provider.Quota, quota.name, detail, remedy)
@@ -87,8 +91,9 @@ func (c *checkup) vCPUs(ctx context.Context, running []types.Instance, more int)
 	c.findings.Room(quota.name, used, limit, needed, remedy)
 }
 
-// quota calls GetServiceQuota (Service Quotas API Reference). One request does not justify another module of the SDK.
-func (p *connected) quota(ctx context.Context, code string) (int64, error) {
+// fetchQuota returns the value of an EC2 quota from GetServiceQuota (Service Quotas API Reference). It builds and signs the request by
+// hand, because one request does not justify a dependency on another SDK module.
+func (p *connected) fetchQuota(ctx context.Context, code string) (int64, error) {
 	if err := p.limiter.Wait(ctx, "servicequotas:GetServiceQuota"); err != nil {
 		return 0, err
 	}
@@ -99,14 +104,14 @@ func (p *connected) quota(ctx context.Context, code string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// Both services are in the domain of the region's partition.
-	at, err := options.EndpointResolverV2.ResolveEndpoint(ctx, ec2.EndpointParameters{Region: awssdk.String(options.Region)})
+	// Derive the host of Service Quotas from EC2's, because both are in the domain of the region's partition.
+	ec2Endpoint, err := options.EndpointResolverV2.ResolveEndpoint(ctx, ec2.EndpointParameters{Region: awssdk.String(options.Region)})
 	if err != nil {
 		return 0, err
 	}
 	body := fmt.Appendf(nil, `{"ServiceCode":"ec2","QuotaCode":%q}`, code)
 	const service = "servicequotas"
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+service+strings.TrimPrefix(at.URI.Host, "ec2")+"/",
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+service+strings.TrimPrefix(ec2Endpoint.URI.Host, "ec2")+"/",
 		bytes.NewReader(body))
 	if err != nil {
 		return 0, err
@@ -122,19 +127,19 @@ func (p *connected) quota(ctx context.Context, code string) (int64, error) {
 		return 0, err
 	}
 	defer response.Body.Close()
-	return readQuota(io.LimitReader(response.Body, maxQuotaAnswer))
+	return readQuota(io.LimitReader(response.Body, maxQuotaResponse))
 }
 
 // readQuota returns a quota's value, or AWS's error without its message, which may quote the signed request.
 func readQuota(body io.Reader) (int64, error) {
-	var answer struct {
+	var response struct {
 		Quota struct{ Value *float64 }
 		Type  string `json:"__type"`
 	}
-	err := json.NewDecoder(body).Decode(&answer)
-	switch value := answer.Quota.Value; {
-	case answer.Type != "":
-		return 0, &smithy.GenericAPIError{Code: answer.Type[strings.LastIndex(answer.Type, "#")+1:]}
+	err := json.NewDecoder(body).Decode(&response)
+	switch value := response.Quota.Value; {
+	case response.Type != "":
+		return 0, &smithy.GenericAPIError{Code: response.Type[strings.LastIndex(response.Type, "#")+1:]}
 	case err != nil || value == nil || *value < 0:
 		return 0, provider.Errorf(provider.Unknown, "the answer has no value")
 	default:

@@ -73,15 +73,16 @@ func httpClients(c Config) (map[service]httpClient, error) {
 	return clients, nil
 }
 
-// connected is a Provider with the clients of its account. Every method that calls AWS belongs to it.
+// connected is a Provider together with the SDK clients for its account. Provider.api returns it. The methods that call AWS are defined
+// on this type.
 type connected struct {
 	*Provider
 	ec2 *ec2.Client
 	elb *elb.Client
 	sts *sts.Client
-	ssm *ssm.Client // nil for a foreign EC2 without an SSM endpoint
-	// foreign is true for an EC2-compatible server not run by AWS, which may lack features such as client tokens.
-	foreign bool
+	ssm *ssm.Client // nil for a third-party EC2 without an SSM endpoint
+	// thirdParty is true for an EC2-compatible server not run by AWS, which may lack features such as client tokens.
+	thirdParty bool
 }
 
 // api returns the clients, creating them on first use. Failures are not cached, so credentials can be fixed without a restart.
@@ -91,71 +92,71 @@ func (p *Provider) api(ctx context.Context) (*connected, error) {
 	if p.clients != nil {
 		return p.clients, nil
 	}
-	c, err := p.load(ctx)
+	c, err := p.loadSDKConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
-	compute := func() *ec2.Client {
+	newEC2 := func() *ec2.Client {
 		return ec2.NewFromConfig(c, func(o *ec2.Options) {
-			o.BaseEndpoint, o.HTTPClient = p.configured(serviceEC2, o.BaseEndpoint, o.HTTPClient)
+			o.BaseEndpoint, o.HTTPClient = p.endpointAndClient(serviceEC2, o.BaseEndpoint, o.HTTPClient)
 		})
 	}
 	// The environment may name the endpoint as well (AWS_ENDPOINT_URL), so read it from the client.
-	address := compute().Options().BaseEndpoint
-	all := &connected{Provider: p, foreign: foreign(awssdk.ToString(address))}
-	security := func() *sts.Client {
+	address := newEC2().Options().BaseEndpoint
+	clients := &connected{Provider: p, thirdParty: isThirdParty(awssdk.ToString(address))}
+	newSTS := func() *sts.Client {
 		return sts.NewFromConfig(c, func(o *sts.Options) {
-			at := serviceSTS
-			if all.foreign && p.config.Spec.GetSts().GetUrl() == "" {
-				// AWS would reject these credentials, and such servers serve all APIs at one address.
-				at, o.BaseEndpoint = serviceEC2, cmp.Or(o.BaseEndpoint, address)
+			endpointOf := serviceSTS
+			if clients.thirdParty && p.config.Spec.GetSts().GetUrl() == "" {
+				// Use EC2's endpoint: AWS would reject these credentials, and third-party servers serve all APIs at one address.
+				endpointOf, o.BaseEndpoint = serviceEC2, cmp.Or(o.BaseEndpoint, address)
 			}
-			o.BaseEndpoint, o.HTTPClient = p.configured(at, o.BaseEndpoint, o.HTTPClient)
+			o.BaseEndpoint, o.HTTPClient = p.endpointAndClient(endpointOf, o.BaseEndpoint, o.HTTPClient)
 		})
 	}
 	if arn := p.config.Spec.GetRoleArn(); arn != "" {
-		role := stscreds.NewAssumeRoleProvider(security(), arn, func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = "provisionr" })
+		role := stscreds.NewAssumeRoleProvider(newSTS(), arn, func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = "provisionr" })
 		c.Credentials = awssdk.NewCredentialsCache(role, func(o *awssdk.CredentialsCacheOptions) { o.ExpiryWindow = 5 * time.Minute })
 	}
-	all.ec2, all.sts = compute(), security()
-	all.elb = elb.NewFromConfig(c, func(o *elb.Options) {
-		at := serviceELB
-		if all.foreign && o.BaseEndpoint == nil {
-			at, o.BaseEndpoint = serviceEC2, address
+	clients.ec2, clients.sts = newEC2(), newSTS()
+	clients.elb = elb.NewFromConfig(c, func(o *elb.Options) {
+		endpointOf := serviceELB
+		if clients.thirdParty && o.BaseEndpoint == nil {
+			endpointOf, o.BaseEndpoint = serviceEC2, address
 		}
-		o.BaseEndpoint, o.HTTPClient = p.configured(at, o.BaseEndpoint, o.HTTPClient)
+		o.BaseEndpoint, o.HTTPClient = p.endpointAndClient(endpointOf, o.BaseEndpoint, o.HTTPClient)
 	})
-	parameters := ssm.NewFromConfig(c, func(o *ssm.Options) {
-		o.BaseEndpoint, o.HTTPClient = p.configured(serviceSSM, o.BaseEndpoint, o.HTTPClient)
+	ssmClient := ssm.NewFromConfig(c, func(o *ssm.Options) {
+		o.BaseEndpoint, o.HTTPClient = p.endpointAndClient(serviceSSM, o.BaseEndpoint, o.HTTPClient)
 	})
-	if !all.foreign || parameters.Options().BaseEndpoint != nil {
-		all.ssm = parameters
+	if !clients.thirdParty || ssmClient.Options().BaseEndpoint != nil {
+		clients.ssm = ssmClient
 	}
-	p.clients = all
+	p.clients = clients
 	return p.clients, nil
 }
 
-// foreign reports whether an endpoint is outside AWS. An empty endpoint is the region's default.
-func foreign(endpoint string) bool {
-	at, err := url.Parse(endpoint)
-	if err != nil || at.Hostname() == "" {
+// isThirdParty reports whether an endpoint is outside AWS. An empty endpoint is the region's default.
+func isThirdParty(endpoint string) bool {
+	parsed, err := url.Parse(endpoint)
+	if err != nil || parsed.Hostname() == "" {
 		return false
 	}
 	for _, domain := range []string{".amazonaws.com", ".amazonaws.com.cn", ".api.aws", ".api.amazonwebservices.com.cn", ".amazonaws.eu"} {
-		if strings.HasSuffix(at.Hostname(), domain) {
+		if strings.HasSuffix(parsed.Hostname(), domain) {
 			return false
 		}
 	}
 	return true
 }
 
-// load reads the shared configuration and sets up the credential chain, whose failures become *credentialsError.
-func (p *Provider) load(ctx context.Context) (awssdk.Config, error) {
+// loadSDKConfig reads the shared configuration and sets up the credential chain, whose failures become *credentialsError.
+func (p *Provider) loadSDKConfig(ctx context.Context) (awssdk.Config, error) {
 	spec := p.config.Spec
 	options := []func(*config.LoadOptions) error{
 		config.WithRegion(spec.GetRegion()),
 		config.WithRetryer(func() awssdk.Retryer { return awssdk.NopRetryer{} }),
-		config.WithAPIOptions([]func(*middleware.Stack) error{p.limit}),
+		config.WithAPIOptions([]func(*middleware.Stack) error{p.addRateLimit}),
 		config.WithLogger(logging.LoggerFunc(p.logSDK)),
 	}
 	if spec.GetProfile() != "" {
@@ -174,7 +175,7 @@ func (p *Provider) load(ctx context.Context) (awssdk.Config, error) {
 	if c.Credentials == nil {
 		return c, p.unauthorized("there are no credentials")
 	}
-	c.Credentials = awssdk.NewCredentialsCache(chain{c.Credentials})
+	c.Credentials = awssdk.NewCredentialsCache(credentialChain{c.Credentials})
 	return c, nil
 }
 
@@ -184,19 +185,19 @@ func (p *Provider) logSDK(level logging.Classification, format string, values ..
 	p.log.Debug("aws sdk message", "level", string(level), "message", fmt.Sprintf(format, values...))
 }
 
-// configured returns the endpoint and HTTP client of a service: the configured ones, or else the given ones.
-func (p *Provider) configured(s service, base *string, client httpClient) (*string, httpClient) {
+// endpointAndClient returns the endpoint and HTTP client of a service. The provider's configuration overrides the given defaults.
+func (p *Provider) endpointAndClient(s service, base *string, client httpClient) (*string, httpClient) {
 	if own := p.http[s]; own != nil {
 		client = own
 	}
-	return cmp.Or(optional(endpoint(p.config.Spec, s).GetUrl()), base), inMemory{client}
+	return cmp.Or(optional(endpoint(p.config.Spec, s).GetUrl()), base), bufferingClient{client}
 }
 
-// inMemory buffers request bodies. The SDK closes a body as soon as the response arrives. If net/http has not yet read the body's
+// bufferingClient buffers request bodies. The SDK closes a body as soon as the response arrives. If net/http has not yet read the body's
 // EOF, it treats that as an error and closes the connection, so a successful call to a nearby server would appear to fail.
-type inMemory struct{ next httpClient }
+type bufferingClient struct{ next httpClient }
 
-func (c inMemory) Do(r *http.Request) (*http.Response, error) {
+func (c bufferingClient) Do(r *http.Request) (*http.Response, error) {
 	if r.Body == nil || r.Body == http.NoBody {
 		return c.next.Do(r)
 	}
@@ -209,10 +210,10 @@ func (c inMemory) Do(r *http.Request) (*http.Response, error) {
 	return c.next.Do(sent)
 }
 
-// chain wraps failures of the default credential chain, to distinguish them from API errors.
-type chain struct{ next awssdk.CredentialsProvider }
+// credentialChain wraps failures of the default credential chain, to distinguish them from API errors.
+type credentialChain struct{ next awssdk.CredentialsProvider }
 
-func (c chain) Retrieve(ctx context.Context) (awssdk.Credentials, error) {
+func (c credentialChain) Retrieve(ctx context.Context) (awssdk.Credentials, error) {
 	credentials, err := c.next.Retrieve(ctx)
 	if err != nil {
 		return credentials, &credentialsError{err}

@@ -23,23 +23,26 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// noQuota is why the suite's case about the quota at Resolve is left out.
+// noQuota is the reason for skipping the conformance case that expects Resolve to check the quota.
 const noQuota = "EC2's API does not tell the quota of vCPUs (Service Quotas does): a launch finds out"
 
+// TestConforms runs the conformance suite that all providers share against the fake EC2 server.
 func TestConforms(t *testing.T) {
-	c := suite(t, startCloud(t, ec2test.Config{Seed: 1, TerminatedFor: time.Second}))
+	c := suiteConfig(t, startFakeEC2(t, ec2test.Config{Seed: 1, TerminatedFor: time.Second}))
 	if !depth.Full() {
 		c.Many = 20 // TestConformsSlowly covers lists of several pages.
 	}
 	providertest.Run(t, c)
 }
 
-// TestConformsSlowly runs the suite against instances that take their time, short pages, and tokens that replay the dead.
+// TestConformsSlowly runs the suite in virtual time against a fake EC2 whose state changes take time, whose pages are short, and which
+// responds to a repeated client token with the original instance even after it was terminated.
 func TestConformsSlowly(t *testing.T) { providertest.RunVirtual(t, slowSuite) }
 
 func slowSuite(t *testing.T) providertest.Config {
-	c := suite(t, startVirtualCloud(t, ec2test.Config{
-		Seed: 2, ShortPages: true, BootTime: 50 * time.Millisecond, ShutdownTime: 100 * time.Millisecond, VolumeTime: 20 * time.Millisecond, ReplayTerminated: true,
+	c := suiteConfig(t, startInMemoryEC2(t, ec2test.Config{
+		Seed: 2, ShortPages: true, ReplayTerminated: true,
+		BootTime: 50 * time.Millisecond, ShutdownTime: 100 * time.Millisecond, VolumeTime: 20 * time.Millisecond,
 	}))
 	c.Many = 100
 	c.Without[providertest.Pagination] = "the case counts the calls for full pages"
@@ -47,11 +50,11 @@ func slowSuite(t *testing.T) providertest.Config {
 	return c
 }
 
-// suite is the configuration of the suite for a cloud.
-func suite(t *testing.T, c *cloud) providertest.Config {
-	profiles(t)
-	c.Enforce(ec2test.Documented(t, "image-parameter", "bake")) // the first for a typo
-	c.Expect("AuthFailure")                                     // the cases about credentials
+// suiteConfig returns the conformance suite's configuration, with the hooks through which it controls and inspects the fake EC2.
+func suiteConfig(t *testing.T, c *fakeEC2) providertest.Config {
+	writeWrongProfile(t)
+	c.Enforce(ec2test.Documented(t, "image-parameter", "bake")) // the misspelled parameter below needs image-parameter
+	c.Expect("AuthFailure")                                     // caused by the cases with wrong credentials
 	return providertest.Config{
 		Name: "aws", Public: true,
 		New: func(t *testing.T, cluster string) provider.Provider { return c.provider(t, cluster, nil) },
@@ -85,7 +88,7 @@ func suite(t *testing.T, c *cloud) providertest.Config {
 				t.Cleanup(func() { c.SetCapacity("", "", -1) })
 			},
 			Quota: func(t *testing.T, more int) {
-				const cpus, plenty = 2, 100000 // of each type of the default wish
+				const cpus, plenty = 2, 100000 // every instance type chosen by default has 2 vCPUs
 				c.SetQuota(more * cpus)
 				t.Cleanup(func() { c.SetQuota(plenty) })
 			},
@@ -94,13 +97,13 @@ func suite(t *testing.T, c *cloud) providertest.Config {
 			Fail: func(_ *testing.T, skip, calls int) {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				c.skip, c.fails = skip, calls
+				c.callsBeforeFailure, c.callsToFail = skip, calls
 			},
 			Watch: func(_ *testing.T, f func()) func() {
 				set := func(f func()) {
 					c.mu.Lock()
 					defer c.mu.Unlock()
-					c.watch = f
+					c.onCall = f
 				}
 				set(f)
 				return func() { set(nil) }
@@ -112,19 +115,19 @@ func suite(t *testing.T, c *cloud) providertest.Config {
 				return n
 			},
 			Limited:   func(p provider.Provider) uint64 { return p.(*Provider).limiter.Calls() },
-			Fill:      c.fill,
-			Duplicate: func(t *testing.T, cluster, machineID string) { c.run(t, cluster)(machineID) },
+			Fill:      c.launchMany,
+			Duplicate: func(t *testing.T, cluster, machineID string) { c.directLauncher(t, cluster)(machineID) },
 			Stored:    func() int { return len(c.Stored()) },
 			PowerOff: func(t *testing.T, _, machineID string) {
 				if err := c.PowerOff(c.instancesOf(machineID)[0].ID); err != nil {
 					t.Fatal(err)
 				}
 			},
-			Leftover: c.leftover,
-			Twin:     c.twin,
+			Leftover: c.createLeftover,
+			Twin:     c.duplicateDisk,
 			Sent:     c.sentChoice,
 			Restarts: func(machineID string) int { return c.instancesOf(machineID)[0].Reboots },
-			Rules:    c.rules,
+			Rules:    c.inboundRules,
 			AddRule:  c.addRule,
 			NoCredentials: func(t *testing.T, cluster string) provider.Provider {
 				return c.provider(t, cluster, func(c *Config) { c.Spec.Profile = "nobody" })
@@ -137,10 +140,11 @@ func suite(t *testing.T, c *cloud) providertest.Config {
 	}
 }
 
-func (c *cloud) twin(t *testing.T, cluster string, of *provisionrv1.KeptDisk) string {
-	tags := diskTags(&provisionrv1.LaunchRequest{ClusterId: cluster, Slot: of.Slot}, of.Number)
+// duplicateDisk creates a second volume with the same slot and number as a kept disk, and returns its ID.
+func (c *fakeEC2) duplicateDisk(t *testing.T, cluster string, original *provisionrv1.KeptDisk) string {
+	tags := diskTags(&provisionrv1.LaunchRequest{ClusterId: cluster, Slot: original.Slot}, original.Number)
 	out, err := c.client(t).CreateVolume(t.Context(), &ec2.CreateVolumeInput{
-		AvailabilityZone: &of.Zone, Size: new(int32(of.SizeGib)),
+		AvailabilityZone: &original.Zone, Size: new(int32(original.SizeGib)),
 		TagSpecifications: []types.TagSpecification{{ResourceType: types.ResourceTypeVolume, Tags: tags}},
 	})
 	if err != nil {
@@ -151,8 +155,8 @@ func (c *cloud) twin(t *testing.T, cluster string, of *provisionrv1.KeptDisk) st
 
 const wrongSecret = "not/the/secret+of+this+key000000000000000"
 
-// profiles writes a shared configuration with a profile whose credentials are refused.
-func profiles(t *testing.T) {
+// writeWrongProfile sets up a shared credentials file with the profile "wrong", whose credentials the fake EC2 rejects.
+func writeWrongProfile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "credentials")
 	text := "[wrong]\naws_access_key_id = AKIAWRONGWRONGWRONG0\naws_secret_access_key = " + wrongSecret + "\n"
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -161,17 +165,22 @@ func profiles(t *testing.T) {
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", path)
 }
 
-func (c *cloud) loseResponse(_ *testing.T, op providertest.Op) {
+// loseResponse makes the fake EC2 carry out the operation's next call but drop the response.
+func (c *fakeEC2) loseResponse(_ *testing.T, op providertest.Op) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lose[map[providertest.Op]string{
-		providertest.LaunchOp: "RunInstances", providertest.TerminateOp: "TerminateInstances", providertest.FirewallOp: "AuthorizeSecurityGroupIngress",
-		providertest.CaptureOp: "CreateImage", providertest.DeleteImageOp: "DeregisterImage",
-	}[op]] = true
+	actions := map[providertest.Op]string{
+		providertest.LaunchOp:      "RunInstances",
+		providertest.TerminateOp:   "TerminateInstances",
+		providertest.FirewallOp:    "AuthorizeSecurityGroupIngress",
+		providertest.CaptureOp:     "CreateImage",
+		providertest.DeleteImageOp: "DeregisterImage",
+	}
+	c.dropResponse[actions[op]] = true
 }
 
-// run returns what launches instances with the tags of a machine, as nobody of ours does, and returns their ids.
-func (c *cloud) run(t *testing.T, cluster string) func(machineID string) string {
+// directLauncher returns a function that launches an instance with a machine's tags, bypassing the provider, and returns its ID.
+func (c *fakeEC2) directLauncher(t *testing.T, cluster string) func(machineID string) string {
 	t.Helper()
 	p := c.provider(t, cluster, nil)
 	image, err := connect(t, p).findImage(t.Context(), debian(), nil, "amd64")
@@ -195,11 +204,11 @@ func (c *cloud) run(t *testing.T, cluster string) func(machineID string) string 
 	}
 }
 
-// fill launches many instances at once and gives each the tags of its machine.
-func (c *cloud) fill(t *testing.T, cluster string, n int) (machines []string, empty func()) {
+// launchMany launches instances for n machines concurrently. It returns the machine IDs and a function that terminates the instances.
+func (c *fakeEC2) launchMany(t *testing.T, cluster string, n int) (machines []string, terminateAll func()) {
 	t.Helper()
 	var wait sync.WaitGroup
-	run := c.run(t, cluster)
+	run := c.directLauncher(t, cluster)
 	ids := make([]string, n)
 	machines = make([]string, n)
 	for worker := range 8 {
@@ -214,19 +223,19 @@ func (c *cloud) fill(t *testing.T, cluster string, n int) (machines []string, em
 	return machines, func() {
 		ctx, client := context.WithoutCancel(t.Context()), c.client(t)
 		for len(ids) > 0 {
-			some := ids[:min(100, len(ids))]
-			ids = ids[len(some):]
-			if _, err := client.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: some}); err != nil {
+			batch := ids[:min(100, len(ids))]
+			ids = ids[len(batch):]
+			if _, err := client.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: batch}); err != nil {
 				t.Error(err)
 			}
 		}
 	}
 }
 
-// leftover makes a volume that outlives its instance, and is not marked as one to be kept.
-func (c *cloud) leftover(t *testing.T, cluster, machineID string) {
+// createLeftover creates a volume that outlives its instance without being tagged as a kept disk.
+func (c *fakeEC2) createLeftover(t *testing.T, cluster, machineID string) {
 	t.Helper()
-	offer, err := c.provider(t, cluster, nil).Resolve(t.Context(), &provisionrv1.Wish{Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})
+	offer, err := c.provider(t, cluster, nil).Resolve(t.Context(), &provisionrv1.Wish{Os: debian()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -249,8 +258,8 @@ func (c *cloud) leftover(t *testing.T, cluster, machineID string) {
 	}
 }
 
-// sentChoice reads what a machine was made of.
-func (c *cloud) sentChoice(t *testing.T, machineID string) *provisionrv1.Choice {
+// sentChoice returns the launch parameters that the fake EC2 recorded for a machine's latest instance.
+func (c *fakeEC2) sentChoice(t *testing.T, machineID string) *provisionrv1.Choice {
 	t.Helper()
 	all := c.instancesOf(machineID)
 	if len(all) == 0 {
@@ -260,8 +269,9 @@ func (c *cloud) sentChoice(t *testing.T, machineID string) *provisionrv1.Choice 
 	return &provisionrv1.Choice{Image: i.Image, Type: i.Type, Zone: i.Zone, Network: i.VPC, Subnet: i.Subnet, Groups: i.Groups, Spot: i.Spot}
 }
 
-// rules reads the rules of a pool's group from the server's own words.
-func (c *cloud) rules(t *testing.T, cluster, pool string) ([]provider.FirewallRule, bool) {
+// inboundRules returns the inbound rules of a pool's group, and whether the group exists. It parses the fake EC2's own text form, such
+// as "in tcp 22-22 10.0.0.0/8".
+func (c *fakeEC2) inboundRules(t *testing.T, cluster, pool string) ([]provider.FirewallRule, bool) {
 	t.Helper()
 	group := c.group(cluster, pool)
 	if group == nil {
@@ -304,14 +314,14 @@ func (c *cloud) rules(t *testing.T, cluster, pool string) ([]provider.FirewallRu
 	return all, true
 }
 
-func (c *cloud) addRule(t *testing.T, cluster, pool string, r provider.FirewallRule) {
+func (c *fakeEC2) addRule(t *testing.T, cluster, pool string, r provider.FirewallRule) {
 	t.Helper()
-	ours, err := ruleOf(r, nil)
+	ec2Rule, err := ruleOf(r, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = c.client(t).AuthorizeSecurityGroupIngress(t.Context(), &ec2.AuthorizeSecurityGroupIngressInput{
-		GroupId: pointer(c.group(cluster, pool).ID), IpPermissions: permissions([]rule{ours}),
+		GroupId: pointer(c.group(cluster, pool).ID), IpPermissions: permissions([]rule{ec2Rule}),
 	})
 	if err != nil {
 		t.Fatal(err)

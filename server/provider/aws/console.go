@@ -13,19 +13,20 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// ReadConsole is empty until the instance writes. If EC2 terminated it or failed to start it, the last line gives the reason.
+// ReadConsole implements driver.InstanceAPI. It returns the instance's console output, which is empty until the instance writes to it.
+// If EC2 terminated the instance or failed to start it, the last line gives the reason.
 func (p *connected) ReadConsole(ctx context.Context, i types.Instance) (string, error) {
-	text, err := p.output(ctx, tag(i.Tags, provider.TagMachine), i)
+	text, err := p.consoleOutput(ctx, tag(i.Tags, provider.TagMachine), i)
 	if alive(i) {
 		return text, err
 	}
 	// The error does not matter: EC2 soon discards the console of a terminated instance.
-	end := fmt.Sprintf("instance %s is %s%s\n", awssdk.ToString(i.InstanceId), i.State.Name, reason(i))
-	return strings.TrimLeft(strings.TrimRight(text, "\n")+"\n"+end, "\n"), nil
+	stateLine := fmt.Sprintf("instance %s is %s%s\n", awssdk.ToString(i.InstanceId), i.State.Name, terminationReason(i))
+	return strings.TrimLeft(strings.TrimRight(text, "\n")+"\n"+stateLine, "\n"), nil
 }
 
-// output returns an instance's console output.
-func (p *connected) output(ctx context.Context, machineID string, i types.Instance) (string, error) {
+// consoleOutput returns an instance's console output.
+func (p *connected) consoleOutput(ctx context.Context, machineID string, i types.Instance) (string, error) {
 	// Only Nitro instances support Latest. The others return the output saved at their last state change.
 	out, err := p.ec2.GetConsoleOutput(ctx, &ec2.GetConsoleOutputInput{InstanceId: i.InstanceId, Latest: awssdk.Bool(true)})
 	if hasCode(err, "UnsupportedOperation", "InvalidParameterCombination", "InvalidParameterValue") {

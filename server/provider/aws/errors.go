@@ -14,9 +14,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// kindOf maps error codes to kinds ("Error codes for the Amazon EC2 API", Amazon EC2 Developer Guide; "Common errors" of Systems
+// kindByCode maps error codes to kinds ("Error codes for the Amazon EC2 API", Amazon EC2 Developer Guide; "Common errors" of Systems
 // Manager and STS). Codes not listed here are classified by pattern in kindOfCode.
-var kindOf = map[string]provider.ErrorKind{
+var kindByCode = map[string]provider.ErrorKind{
 	// Capacity is lacking for now or in this zone; another choice may succeed.
 	codeNoSpotRole:                         provider.NoCapacity,
 	"InsufficientAddressCapacity":          provider.NoCapacity,
@@ -124,7 +124,7 @@ const codeNoSpotRole = "AuthFailure.ServiceLinkedRoleCreationNotPermitted"
 
 // kindOfCode classifies an AWS error code. status is the HTTP status, or 0 if unknown.
 func kindOfCode(code string, status int) provider.ErrorKind {
-	if kind, ok := kindOf[code]; ok {
+	if kind, ok := kindByCode[code]; ok {
 		return kind
 	}
 	switch {
@@ -155,15 +155,15 @@ func codeOf(err error) (code string, status int) {
 	return code, status
 }
 
-// hasCode reports whether err is an answer of AWS with one of the codes.
+// hasCode reports whether err is an AWS error response with one of the codes.
 func hasCode(err error, codes ...string) bool {
 	got, _ := codeOf(err)
 	return slices.Contains(codes, got)
 }
 
-// unimplemented reports whether err means that the server does not implement the action, as is possible with a foreign EC2. It logs each
-// fallback once.
-func (p *Provider) unimplemented(ctx context.Context, err error, without string) bool {
+// unimplemented reports whether err means that the server does not implement the action, as is possible with a third-party
+// EC2-compatible server. If so, it logs a warning, once, with the consequence: the caller's description of its fallback.
+func (p *Provider) unimplemented(ctx context.Context, err error, consequence string) bool {
 	code, status := codeOf(err)
 	switch code {
 	case "InvalidAction", "UnknownAction", "UnknownOperationException", "UnsupportedAction", "NotImplemented", "NotImplementedException":
@@ -173,7 +173,7 @@ func (p *Provider) unimplemented(ctx context.Context, err error, without string)
 			return false
 		}
 	}
-	p.warnOnce(ctx, "the server lacks an action: "+without, "answer", code, "status", status)
+	p.warnOnce(ctx, "the server lacks an action: "+consequence, "answer", code, "status", status)
 	return true
 }
 
@@ -184,60 +184,63 @@ func (p *Provider) warnOnce(ctx context.Context, text string, args ...any) {
 	}
 }
 
-// classify converts an SDK error to a provider error. doing names the operation, such as "list instances".
-func (p *Provider) classify(ctx context.Context, doing string, err error) error {
-	var own *provider.Error
-	var missing *credentialsError
+// classify converts an SDK error to a provider error. operation describes the failed call, such as "list instances".
+func (p *Provider) classify(ctx context.Context, operation string, err error) error {
+	var providerErr *provider.Error
+	var credentialsErr *credentialsError
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return provider.Errorf(provider.Unknown, "cannot %s: the call was cut off: %w", doing, ctx.Err())
-	case errors.As(err, &own):
-		return &provider.Error{Kind: own.Kind, Message: "cannot " + doing + ": " + own.Message, After: own.After, Err: own}
-	case errors.As(err, &missing):
+		return provider.Errorf(provider.Unknown, "cannot %s: the call was cut off: %w", operation, ctx.Err())
+	case errors.As(err, &providerErr):
+		return &provider.Error{
+			Kind: providerErr.Kind, Message: "cannot " + operation + ": " + providerErr.Message, After: providerErr.After, Err: providerErr,
+		}
+	case errors.As(err, &credentialsErr):
 		return p.unauthorized("there are no usable credentials")
 	}
 	code, status := codeOf(err)
 	if code == "" && status < http.StatusBadRequest {
-		return provider.Errorf(provider.Unknown, "cannot %s: %w", doing, transport{err})
+		return provider.Errorf(provider.Unknown, "cannot %s: %w", operation, transportError{err})
 	}
 	switch kind := kindOfCode(code, status); kind {
 	case provider.Unauthorized:
-		return p.accessError(doing, err, code, status)
+		return p.accessError(operation, err, code, status)
 	case provider.RateLimited:
-		return &provider.Error{Kind: kind, Message: fmt.Sprintf("cannot %s: too many calls (%s)", doing, code), After: p.pause.last(), Err: err}
+		text := fmt.Sprintf("cannot %s: too many calls (%s)", operation, code)
+		return &provider.Error{Kind: kind, Message: text, After: p.throttleBackoff.last(), Err: err}
 	default:
-		return &provider.Error{Kind: kind, Message: fmt.Sprintf("cannot %s: %s", doing, message(err, code, status)), Err: err}
+		return &provider.Error{Kind: kind, Message: fmt.Sprintf("cannot %s: %s", operation, errorMessage(err, code, status)), Err: err}
 	}
 }
 
 // accessError distinguishes invalid credentials, missing permissions and account restrictions ("Error codes for the Amazon EC2 API",
 // Amazon EC2 Developer Guide). It quotes only messages that cannot contain a signed request.
-func (p *Provider) accessError(doing string, err error, code string, status int) error {
-	said := message(err, code, status)
+func (p *Provider) accessError(operation string, err error, code string, status int) error {
+	awsMessage := errorMessage(err, code, status)
 	switch code {
 	case "UnauthorizedOperation", "AccessDenied", "AccessDeniedException":
 		return provider.Errorf(provider.Unauthorized, "cannot %s: the credentials are valid, but may not do that: %s; "+
-			"allow it in their policy: the documentation of provider aws names all permissions", doing, said)
+			"allow it in their policy: the documentation of provider aws names all permissions", operation, awsMessage)
 	case "OptInRequired", "PendingVerification", "Blocked", "AccountDisabled", "RegionDisabledException":
 		return provider.Errorf(provider.Unauthorized, "cannot %s: the credentials are valid, but the account has no access to that: %s; "+
-			"its owner must subscribe to the image or service, or complete the account, in the AWS console", doing, said)
+			"its owner must subscribe to the image or service, or complete the account, in the AWS console", operation, awsMessage)
 	case "AuthFailure":
-		if strings.Contains(said, "Not authorized for") {
-			return provider.Errorf(provider.Invalid, "cannot %s: %s: it belongs to another account, which must share it", doing, said)
+		if strings.Contains(awsMessage, "Not authorized for") {
+			return provider.Errorf(provider.Invalid, "cannot %s: %s: it belongs to another account, which must share it", operation, awsMessage)
 		}
 	}
 	return p.unauthorized("they are refused: " + code)
 }
 
-// transport is a failure without a usable response. It shows only the innermost cause, because the SDK's message quotes the whole
+// transportError is a failure without a usable response. It shows only the innermost cause, because the SDK's message quotes the whole
 // request.
-type transport struct{ err error }
+type transportError struct{ err error }
 
-func (t transport) Unwrap() error { return t.err }
+func (t transportError) Unwrap() error { return t.err }
 
-func (t transport) Error() string {
+func (t transportError) Error() string {
 	if send, ok := errors.AsType[*smithyhttp.RequestSendError](t.err); ok {
 		return "no answer: " + send.Err.Error()
 	}
@@ -250,17 +253,17 @@ func (t transport) Error() string {
 	return t.err.Error()
 }
 
-// message returns AWS's error message, shortened and without the encoded authorization message, which is kilobytes of opaque text.
-func message(err error, code string, status int) string {
+// errorMessage returns AWS's error message, shortened and without the encoded authorization message, which is kilobytes of opaque text.
+func errorMessage(err error, code string, status int) string {
 	var api smithy.APIError
 	if !errors.As(err, &api) {
 		return fmt.Sprintf("answer %d could not be read", status)
 	}
 	text, _, _ := strings.Cut(api.ErrorMessage(), "Encoded authorization failure message")
 	text = strings.TrimRight(strings.TrimSpace(text), ".")
-	const most = 300
-	if len(text) > most {
-		text = strings.ToValidUTF8(text[:most], "") + "..."
+	const maxLength = 300
+	if len(text) > maxLength {
+		text = strings.ToValidUTF8(text[:maxLength], "") + "..."
 	}
 	if text == "" {
 		return code
@@ -268,8 +271,8 @@ func message(err error, code string, status int) string {
 	return code + ": " + text
 }
 
-// unauthorized is the one error of missing or refused credentials. AWS's own text is left out: for a wrong signature it
-// quotes the signed request, with the session token.
+// unauthorized returns the error for missing or rejected credentials, which lists where credentials were looked for. It omits AWS's own
+// message, because for a wrong signature that message quotes the signed request, including the session token.
 func (p *Provider) unauthorized(problem string) error {
 	spec := p.config.Spec
 	profile := "of AWS_PROFILE or default"

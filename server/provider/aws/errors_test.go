@@ -15,8 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// answered is an error as the SDK returns it for an answer of AWS.
-func answered(code string, status int, text string) error {
+// sdkError builds the error that the SDK returns for an AWS error response.
+func sdkError(code string, status int, text string) error {
 	return &smithy.OperationError{ServiceID: "EC2", OperationName: "RunInstances", Err: &smithyhttp.ResponseError{
 		Response: &smithyhttp.Response{Response: &http.Response{StatusCode: status}},
 		Err:      &smithy.GenericAPIError{Code: code, Message: text},
@@ -78,72 +78,76 @@ func TestClassify(t *testing.T) {
 		{"InvalidParameterValue", 500, provider.Unknown},
 		{"SomethingNew", 400, provider.Unknown},
 	} {
-		err := p.classify(t.Context(), "launch machine m-1", answered(test.code, test.status, "the reason"))
+		err := p.classify(t.Context(), "launch machine m-1", sdkError(test.code, test.status, "the reason"))
 		if kind := provider.KindOf(err); kind != test.kind {
 			t.Errorf("%s with status %d is %s, want %s", test.code, test.status, kind, test.kind)
 		}
 		if !strings.Contains(err.Error(), test.code) {
 			t.Errorf("%q does not name %s", err, test.code)
 		}
-		if test.kind == provider.RateLimited && provider.AfterOf(err) < firstPause {
+		if test.kind == provider.RateLimited && provider.AfterOf(err) < minPause {
 			t.Errorf("%s does not say how long to wait", test.code)
 		}
 	}
 }
 
-func TestClassifyWithoutAnswer(t *testing.T) {
+func TestErrorsWithoutResponseAreUnknown(t *testing.T) {
 	p := newTestProvider(t, nil)
 	for _, cause := range []error{io.ErrUnexpectedEOF, context.DeadlineExceeded, &smithy.DeserializationError{Err: io.EOF}} {
 		err := p.classify(t.Context(), "list instances", &smithy.OperationError{ServiceID: "EC2", OperationName: "DescribeInstances", Err: cause})
 		if provider.KindOf(err) != provider.Unknown || !errors.Is(err, cause) {
-			t.Errorf("%v became %s: %v", cause, provider.KindOf(err), err)
+			t.Errorf("%v became %s: %v; want an Unknown error that wraps it", cause, provider.KindOf(err), err)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	// Whatever came of a call that was cut off: its caller has given up.
-	err := p.classify(ctx, "launch machine m-1", answered("InvalidParameterValue", 400, ""))
+	// Once the context is cancelled, the result is Unknown whatever AWS responded.
+	err := p.classify(ctx, "launch machine m-1", sdkError("InvalidParameterValue", 400, ""))
 	if provider.KindOf(err) != provider.Unknown || !errors.Is(err, context.Canceled) {
-		t.Errorf("a cancelled call is %v", err)
+		t.Errorf("cancelled call: got %v, want an Unknown error that wraps context.Canceled", err)
 	}
-	own := provider.Errorf(provider.Unknown, "waiting: %w", context.DeadlineExceeded)
-	if err := p.classify(t.Context(), "list", &smithy.OperationError{Err: own}); !errors.Is(err, context.DeadlineExceeded) || provider.KindOf(err) != provider.Unknown {
-		t.Errorf("an error of our own became %v", err)
+	providerErr := provider.Errorf(provider.Unknown, "waiting: %w", context.DeadlineExceeded)
+	err = p.classify(t.Context(), "list", &smithy.OperationError{Err: providerErr})
+	if !errors.Is(err, context.DeadlineExceeded) || provider.KindOf(err) != provider.Unknown {
+		t.Errorf("wrapped provider error: got %v, want its kind and cause preserved", err)
 	}
 }
 
-func TestUnauthorizedKeepsSecrets(t *testing.T) {
+func TestUnauthorizedErrorLeaksNoSecret(t *testing.T) {
 	const secret = "FwoGZXIvYXdzEJr-session-token"
 	p := newTestProvider(t, func(c *Config) { c.Spec.Profile, c.Spec.RoleArn = "ops", "arn:aws:iam::123456789012:role/launcher" })
 	for _, cause := range []error{
-		answered("SignatureDoesNotMatch", 403, "the canonical string should have been x-amz-security-token:"+secret),
+		sdkError("SignatureDoesNotMatch", 403, "the canonical string should have been x-amz-security-token:"+secret),
 		&smithy.OperationError{Err: &credentialsError{errors.New("process printed " + secret)}},
 	} {
 		err := p.classify(t.Context(), "list instances", cause)
 		if provider.KindOf(err) != provider.Unauthorized {
-			t.Fatalf("%v is %s", err, provider.KindOf(err))
+			t.Fatalf("%v is %s, want Unauthorized", err, provider.KindOf(err))
 		}
-		for _, part := range []string{"provider aws", "eu-central-1", "environment", `profile "ops"`, "container", "instance metadata", "role/launcher", "give the servers credentials"} {
+		for _, part := range []string{
+			"provider aws", "eu-central-1", "environment", `profile "ops"`, "container", "instance metadata", "role/launcher",
+			"give the servers credentials",
+		} {
 			if !strings.Contains(err.Error(), part) {
 				t.Errorf("%q lacks %q", err, part)
 			}
 		}
 		for e := err; e != nil; e = errors.Unwrap(e) {
 			if strings.Contains(e.Error(), secret) {
-				t.Errorf("%q holds a secret", e)
+				t.Errorf("%q contains a secret", e)
 			}
 		}
 	}
 }
 
 func TestMessageIsShort(t *testing.T) {
-	text := message(answered("InvalidParameterValue", 400, strings.Repeat("é", 4000)), "InvalidParameterValue", 400)
+	text := errorMessage(sdkError("InvalidParameterValue", 400, strings.Repeat("é", 4000)), "InvalidParameterValue", 400)
 	if len(text) > 400 || !strings.HasSuffix(text, "...") {
-		t.Errorf("message of %d bytes: %q", len(text), text)
+		t.Errorf("message of %d bytes: %q; want at most 400, ending in an ellipsis", len(text), text)
 	}
-	text = message(answered("Client.X", 400, "You may not. Encoded authorization failure message: abcdef"), "Client.X", 400)
+	text = errorMessage(sdkError("Client.X", 400, "You may not. Encoded authorization failure message: abcdef"), "Client.X", 400)
 	if text != "Client.X: You may not" {
-		t.Errorf("message is %q", text)
+		t.Errorf("message = %q, want it without the encoded part", text)
 	}
 }
 
@@ -154,7 +158,7 @@ func TestLaunchErrors(t *testing.T) {
 		"InvalidGroup.NotFound": provider.Unknown, "IdempotentParameterMismatch": provider.Unknown,
 		"IdempotentInstanceTerminated": provider.Unknown, "VcpuLimitExceeded": provider.QuotaExceeded,
 	} {
-		if err := p.launchError(t.Context(), "launch machine m-1", answered(code, 400, "text")); provider.KindOf(err) != kind {
+		if err := p.launchError(t.Context(), "launch machine m-1", sdkError(code, 400, "text")); provider.KindOf(err) != kind {
 			t.Errorf("%s is %s, want %s", code, provider.KindOf(err), kind)
 		}
 	}
@@ -162,16 +166,16 @@ func TestLaunchErrors(t *testing.T) {
 
 func TestBackoff(t *testing.T) {
 	var b backoff
-	throttle := answered("RequestLimitExceeded", 503, "")
+	throttle := sdkError("RequestLimitExceeded", 503, "")
 	for _, want := range []int{1, 2, 4, 8, 16, 30, 30} {
 		if got := b.next(throttle); got.Seconds() != float64(want) {
 			t.Errorf("the pause is %s, want %ds", got, want)
 		}
 	}
-	if got := b.next(answered("InternalError", 500, "")); got != 0 {
-		t.Errorf("a server error pauses for %s", got)
+	if got := b.next(sdkError("InternalError", 500, "")); got != 0 {
+		t.Errorf("a server error pauses for %s, want no pause", got)
 	}
-	if b.next(nil); b.next(throttle) != firstPause {
+	if b.next(nil); b.next(throttle) != minPause {
 		t.Error("success does not reset the pause")
 	}
 }

@@ -15,11 +15,12 @@ import (
 
 type groupRule = driver.GroupRule[rule]
 
-// groupAPI implements driver.GroupAPI. A rule's handle is the ID of its group.
+// groupAPI implements driver.GroupAPI with EC2 security groups, for the duration of one operation. Each pool has a primary group, and
+// overflow groups for the rules that do not fit in it. The Handle of a rule is the ID of the group that contains it.
 type groupAPI struct {
 	*connected
 	vpc network
-	// known are the groups that were listed or created.
+	// known contains the groups that this operation has listed or created.
 	known []types.SecurityGroup
 }
 
@@ -28,6 +29,7 @@ func (p *Provider) openGroups(ctx context.Context) (driver.GroupAPI[rule], error
 	return &groupAPI{connected: api}, err
 }
 
+// Network looks up the firewall's VPC, stores it for Create and Write, and returns its ID.
 func (a *groupAPI) Network(ctx context.Context, f provider.Firewall) (_ string, err error) {
 	a.vpc, err = a.findNetwork(ctx, f.Network)
 	return a.vpc.id, err
@@ -43,7 +45,8 @@ func groupOf(g types.SecurityGroup) driver.Group[rule] {
 
 func (a *groupAPI) List(ctx context.Context) (all []driver.Group[rule], err error) {
 	a.known, err = a.allGroups(ctx, "")
-	// If a user has copied a group with its tags, machines are in the last one.
+	// List in reverse, because the driver uses the first of a pool's groups. If a user has copied a group with its tags, the machines
+	// are in the group that EC2 lists last.
 	for _, g := range slices.Backward(a.known) {
 		all = append(all, groupOf(g))
 	}
@@ -56,47 +59,49 @@ func (a *groupAPI) Create(ctx context.Context, pool string, labels map[string]st
 	return groupOf(g), err
 }
 
+// Pack converts firewall rules to EC2 rules. ids contains the group ID of each pool that the rules name.
 func (*groupAPI) Pack(rules []provider.FirewallRule, ids map[string]string) (all []rule, _ error) {
 	for _, r := range rules {
-		one, err := ruleOf(r, ids)
+		converted, err := ruleOf(r, ids)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, one)
+		all = append(all, converted)
 	}
 	return all, nil
 }
 
-// Write creates overflow groups only if removals cannot make room, because they need a further permission.
+// Write updates the tags and the egress rules of a pool's groups, and applies the rule change. It creates overflow groups only if
+// removing old rules cannot make enough room, because overflow groups need an additional IAM permission.
 func (a *groupAPI) Write(ctx context.Context, f provider.Firewall, id string, c *driver.RuleChange[groupRule]) error {
-	own := poolGroups(a.known, a.vpc.id, f.Pool)
-	for _, group := range own {
+	groups := poolGroups(a.known, a.vpc.id, f.Pool) // the primary group comes first
+	for _, group := range groups {
 		if err := a.tagGroup(ctx, group, f.Labels); err != nil {
 			return err
 		}
 	}
-	if err := a.ensureEgress(ctx, a.vpc, own[0]); err != nil {
+	if err := a.ensureEgress(ctx, a.vpc, groups[0]); err != nil {
 		return err
 	}
 	if len(c.Add)+len(c.Remove) > 0 {
 		a.log.InfoContext(ctx, "changing security group", "pool", f.Pool, "group", id, "allowed", len(c.Add), "removed", len(c.Remove))
 	}
-	add := func(rules []groupRule) ([]groupRule, error) { return a.fillGroups(ctx, f.Pool, own, rules) }
+	add := func(rules []groupRule) ([]groupRule, error) { return a.fillGroups(ctx, f.Pool, groups, rules) }
 	c.Batched = true
 	err := c.AddAll(add, func(rules []groupRule) error { return a.Remove(ctx, rules) })
-	for provider.KindOf(err) == provider.QuotaExceeded && len(own) < groupsLimit {
-		part, failed := a.createGroup(ctx, a.vpc, f.Pool, a.overflowTags(f.Pool, len(own)+1, f.Labels))
-		if failed != nil {
-			return failed
+	for provider.KindOf(err) == provider.QuotaExceeded && len(groups) < groupsLimit {
+		overflow, createErr := a.createGroup(ctx, a.vpc, f.Pool, a.overflowTags(f.Pool, len(groups)+1, f.Labels))
+		if createErr != nil {
+			return createErr
 		}
-		own = append(own, part)
-		c.Add, err = a.fillGroups(ctx, f.Pool, own[len(own)-1:], c.Add)
+		groups = append(groups, overflow)
+		c.Add, err = a.fillGroups(ctx, f.Pool, groups[len(groups)-1:], c.Add)
 	}
-	unjoined := a.joinOverflowGroups(ctx, own[0], own[1:])
+	joinErr := a.joinOverflowGroups(ctx, groups[0], groups[1:])
 	if err == nil {
 		err = a.Remove(ctx, c.Remove)
 	}
-	return cmp.Or(err, unjoined)
+	return cmp.Or(err, joinErr)
 }
 
 func (a *groupAPI) Remove(ctx context.Context, rules []groupRule) error {
@@ -112,6 +117,7 @@ func (a *groupAPI) Remove(ctx context.Context, rules []groupRule) error {
 	return nil
 }
 
+// Users returns the number of network interfaces in a group.
 func (a *groupAPI) Users(ctx context.Context, id string) (int, error) {
 	users, err := a.interfacesOf(ctx, id)
 	return len(users), a.classify(ctx, "find the machines of security group "+id, err)
@@ -125,7 +131,7 @@ func (a *groupAPI) Delete(ctx context.Context, id string) error {
 	return a.classify(ctx, "delete security group "+id, err)
 }
 
-// interfacesOf returns the network interfaces in a group. The error is not classified.
+// interfacesOf returns the network interfaces in a group. It returns the SDK's error as is, for the caller to classify.
 func (p *connected) interfacesOf(ctx context.Context, group string) (users []types.NetworkInterface, err error) {
 	pages := ec2.NewDescribeNetworkInterfacesPaginator(p.ec2, &ec2.DescribeNetworkInterfacesInput{
 		Filters: []types.Filter{filter("group-id", group)}, MaxResults: awssdk.Int32(pageSize),

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// allGroups returns the security groups of the cluster's pools in a network, or in all for "".
+// allGroups returns the security groups of the cluster's pools in a VPC, or in all VPCs if vpc is "".
 func (p *connected) allGroups(ctx context.Context, vpc string) ([]types.SecurityGroup, error) {
 	filters := []types.Filter{p.clusterFilter()}
 	if vpc != "" {
@@ -22,8 +22,8 @@ func (p *connected) allGroups(ctx context.Context, vpc string) ([]types.Security
 	}
 	all, err := p.describeGroups(ctx, filters...)
 	return slices.DeleteFunc(all, func(g types.SecurityGroup) bool {
-		elsewhere := vpc != "" && awssdk.ToString(g.VpcId) != vpc
-		return elsewhere || poolOf(g) == "" || !p.belongs(g.Tags, "")
+		inOtherVPC := vpc != "" && awssdk.ToString(g.VpcId) != vpc
+		return inOtherVPC || poolOf(g) == "" || !p.ownsTagged(g.Tags, "")
 	}), err
 }
 
@@ -39,13 +39,13 @@ func (p *connected) describeGroups(ctx context.Context, by ...types.Filter) (all
 	return all, nil
 }
 
-// poolOf returns the pool that owns a group.
+// poolOf returns the pool that owns a group, whether it is the pool's primary group or an overflow group for additional rules.
 func poolOf(g types.SecurityGroup) string {
-	return cmp.Or(tag(g.Tags, provider.TagPool), tag(g.Tags, tagMore))
+	return cmp.Or(tag(g.Tags, provider.TagPool), tag(g.Tags, tagOverflowPool))
 }
 
-// groupsOf returns the ids of a pool's groups; none if it has none yet.
-func (p *connected) groupsOf(ctx context.Context, vpc, pool string) (ids []string, err error) {
+// poolGroupIDs returns the IDs of a pool's security groups, or nil if they have not been created yet.
+func (p *connected) poolGroupIDs(ctx context.Context, vpc, pool string) (ids []string, err error) {
 	if pool == "" {
 		return nil, nil
 	}
@@ -67,14 +67,14 @@ func (p *connected) createGroup(ctx context.Context, n network, pool string, tag
 	if err == nil {
 		p.log.InfoContext(ctx, "security group created", "pool", pool, "group", awssdk.ToString(out.GroupId))
 		group := types.SecurityGroup{GroupId: out.GroupId, GroupName: awssdk.String(name), VpcId: awssdk.String(n.id), Tags: tagsOf(tags)}
-		group.IpPermissionsEgress = permissions(egress(n)) // EC2's default for a new group
+		group.IpPermissionsEgress = permissions(allowAllEgress(n)) // EC2's default for a new group
 		return group, nil
 	}
 	if !hasCode(err, "InvalidGroup.Duplicate") {
 		return types.SecurityGroup{}, p.classify(ctx, "create security group "+name, err)
 	}
 	found, err := p.ec2.DescribeSecurityGroups(ctx, &ec2.DescribeSecurityGroupsInput{
-		Filters: []types.Filter{filter("vpc-id", n.id), filter("group-name", escaped(name))},
+		Filters: []types.Filter{filter("vpc-id", n.id), filter("group-name", escapeWildcards(name))},
 	})
 	if err != nil {
 		return types.SecurityGroup{}, p.classify(ctx, "find security group "+name, err)
@@ -83,8 +83,9 @@ func (p *connected) createGroup(ctx context.Context, n network, pool string, tag
 		switch {
 		case awssdk.ToString(g.GroupName) != name || awssdk.ToString(g.VpcId) != n.id:
 			continue
-		case !p.belongs(g.Tags, "") || poolOf(g) != pool || tag(g.Tags, provider.TagPool) != tags[provider.TagPool]:
-			return types.SecurityGroup{}, provider.Errorf(provider.Invalid, "there is a security group %s that does not have this cluster's tags: delete or rename it", name)
+		case !p.ownsTagged(g.Tags, "") || poolOf(g) != pool || tag(g.Tags, provider.TagPool) != tags[provider.TagPool]:
+			return types.SecurityGroup{}, provider.Errorf(provider.Invalid,
+				"there is a security group %s that does not have this cluster's tags: delete or rename it", name)
 		}
 		return g, nil
 	}
@@ -95,8 +96,9 @@ func (p *connected) createGroup(ctx context.Context, n network, pool string, tag
 func (p *connected) tagGroup(ctx context.Context, group types.SecurityGroup, labels map[string]string) error {
 	missing := usableLabels(labels)
 	maps.DeleteFunc(missing, func(key, value string) bool {
-		return key == tagName || strings.HasPrefix(key, tagPrefix) ||
-			slices.ContainsFunc(group.Tags, func(t types.Tag) bool { return awssdk.ToString(t.Key) == key && awssdk.ToString(t.Value) == value })
+		isReserved := key == tagName || strings.HasPrefix(key, tagPrefix)
+		isSameTag := func(t types.Tag) bool { return awssdk.ToString(t.Key) == key && awssdk.ToString(t.Value) == value }
+		return isReserved || slices.ContainsFunc(group.Tags, isSameTag)
 	})
 	if len(missing) == 0 {
 		return nil
@@ -106,7 +108,8 @@ func (p *connected) tagGroup(ctx context.Context, group types.SecurityGroup, lab
 	return p.classify(ctx, "tag security group "+id, err)
 }
 
-// extraGroups finds the account's additional security groups for machines, by id, name or tag.
+// extraGroups returns the sorted IDs of the existing security groups that a pool's machines join in addition to the pool's own. Each
+// name selects groups by ID, name or tag, and must match at least one.
 func (p *connected) extraGroups(ctx context.Context, vpc string, names []string) ([]string, error) {
 	if len(names) == 0 {
 		return nil, nil
@@ -121,11 +124,11 @@ func (p *connected) extraGroups(ctx context.Context, vpc string, names []string)
 	for _, name := range names {
 		before := len(found)
 		for _, g := range all {
-			names := append(selectorsOf(awssdk.ToString(g.GroupId), g.Tags), awssdk.ToString(g.GroupName))
-			if slices.Contains(names, name) {
+			selectors := append(selectorsOf(awssdk.ToString(g.GroupId), g.Tags), awssdk.ToString(g.GroupName))
+			if slices.Contains(selectors, name) {
 				found = append(found, awssdk.ToString(g.GroupId))
 			}
-			known = append(known, names...)
+			known = append(known, selectors...)
 		}
 		if len(found) == before {
 			return nil, unknownName("security group", name, known)
@@ -135,8 +138,8 @@ func (p *connected) extraGroups(ctx context.Context, vpc string, names []string)
 	return slices.Compact(found), nil
 }
 
-// egress returns the rules that allow all outbound traffic.
-func egress(n network) []rule {
+// allowAllEgress returns the rules that allow all outbound traffic.
+func allowAllEgress(n network) []rule {
 	all := []rule{{protocol: "-1", from: noPort, to: noPort, cidr: "0.0.0.0/0"}}
 	if n.ipv6 {
 		all = append(all, rule{protocol: "-1", from: noPort, to: noPort, cidr: "::/0"})
@@ -147,9 +150,11 @@ func egress(n network) []rule {
 // ensureEgress adds outbound rules that were removed by hand, or are missing because the network got IPv6 later.
 func (p *connected) ensureEgress(ctx context.Context, n network, group types.SecurityGroup) error {
 	present := rulesOf(group.IpPermissionsEgress, awssdk.ToString(group.OwnerId))
-	add := slices.DeleteFunc(egress(n), func(r rule) bool { return slices.Contains(present, r) })
+	add := slices.DeleteFunc(allowAllEgress(n), func(r rule) bool { return slices.Contains(present, r) })
 	return p.changeRules(ctx, "add outbound rules to group "+awssdk.ToString(group.GroupId), add, func(rules []rule) error {
-		_, err := p.ec2.AuthorizeSecurityGroupEgress(ctx, &ec2.AuthorizeSecurityGroupEgressInput{GroupId: group.GroupId, IpPermissions: permissions(rules)})
+		_, err := p.ec2.AuthorizeSecurityGroupEgress(ctx, &ec2.AuthorizeSecurityGroupEgressInput{
+			GroupId: group.GroupId, IpPermissions: permissions(rules),
+		})
 		if p.unimplemented(ctx, err, "security groups keep the server's default outbound rules") {
 			return nil
 		}
@@ -160,38 +165,42 @@ func (p *connected) ensureEgress(ctx context.Context, n network, group types.Sec
 // authorize adds rules to a group, ignoring those that exist already.
 func (p *connected) authorize(ctx context.Context, group string, rules []rule) error {
 	err := p.changeRules(ctx, "add inbound rules to group "+group, rules, func(rules []rule) error {
-		_, err := p.ec2.AuthorizeSecurityGroupIngress(ctx, &ec2.AuthorizeSecurityGroupIngressInput{GroupId: awssdk.String(group), IpPermissions: permissions(rules)})
+		_, err := p.ec2.AuthorizeSecurityGroupIngress(ctx, &ec2.AuthorizeSecurityGroupIngressInput{
+			GroupId: awssdk.String(group), IpPermissions: permissions(rules),
+		})
 		return err
 	}, "InvalidPermission.Duplicate")
-	// A new group may not be visible everywhere yet.
+	// Convert NotFound to Unknown, because a new group may not be visible everywhere yet.
 	return provider.Reclassify(err, provider.Unknown, provider.NotFound)
 }
 
 // revoke removes rules from a group, ignoring a missing rule or group.
 func (p *connected) revoke(ctx context.Context, group string, rules []rule) error {
 	return p.changeRules(ctx, "remove rules from group "+group, rules, func(rules []rule) error {
-		_, err := p.ec2.RevokeSecurityGroupIngress(ctx, &ec2.RevokeSecurityGroupIngressInput{GroupId: awssdk.String(group), IpPermissions: permissions(rules)})
+		_, err := p.ec2.RevokeSecurityGroupIngress(ctx, &ec2.RevokeSecurityGroupIngressInput{
+			GroupId: awssdk.String(group), IpPermissions: permissions(rules),
+		})
 		return err
 	}, "InvalidPermission.NotFound", "InvalidGroup.NotFound")
 }
 
-// rulesPerCall bounds the rules of one call, far below the 1000 that a group can have at all.
+// rulesPerCall is the batch size for rule changes. It is far below a group's hard limit of 1000 rules.
 const rulesPerCall = 200
 
 // changeRules calls change with batches of rules. EC2 rejects a whole batch if one rule is a duplicate or missing, so after a harmless
 // error code the rules are retried one by one and such codes are ignored.
-func (p *Provider) changeRules(ctx context.Context, doing string, rules []rule, change func([]rule) error, harmless ...string) error {
-	for some := range slices.Chunk(rules, rulesPerCall) {
-		err := change(some)
-		if len(some) > 1 && hasCode(err, harmless...) {
-			for _, r := range some {
+func (p *Provider) changeRules(ctx context.Context, operation string, rules []rule, change func([]rule) error, harmless ...string) error {
+	for batch := range slices.Chunk(rules, rulesPerCall) {
+		err := change(batch)
+		if len(batch) > 1 && hasCode(err, harmless...) {
+			for _, r := range batch {
 				if err = change([]rule{r}); err != nil && !hasCode(err, harmless...) {
 					break
 				}
 			}
 		}
 		if err != nil && !hasCode(err, harmless...) {
-			return p.classify(ctx, doing, err)
+			return p.classify(ctx, operation, err)
 		}
 	}
 	return nil

@@ -14,13 +14,15 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// imagePoll is how often an unfinished image is worth asking about. One takes minutes.
+// imagePoll is the polling interval for an image that is being created, which takes minutes.
 const imagePoll = 15 * time.Second
 
-// imageAPI implements driver.ImageAPI.
+// imageAPI implements driver.ImageAPI. It creates, lists and deletes baked images: AMIs that the cluster captures from its own
+// machines.
 //
-// CreateImage has no client token, but an image's name is unique in a region, and is derived from its machine. The same call tags the
-// image and its snapshots. An image is deregistered before its snapshots can be deleted; in between, those are listed by themselves.
+// CreateImage has no client token, but it is safe to retry because the image's name is derived from the machine ID and must be unique
+// in the region. The same call tags the image and its snapshots. An image must be deregistered before its snapshots can be deleted.
+// Between the two steps, each snapshot is listed as an image of its own, so that an interrupted deletion can be completed.
 type imageAPI struct{ *connected }
 
 func (p *Provider) openImages(ctx context.Context) (driver.ImageAPI, error) {
@@ -39,56 +41,61 @@ func (p *Provider) imageInput(instanceID string, request provider.Capture) *ec2.
 	}
 }
 
+// Begin starts creating an AMI from a stopped instance, unless an earlier call has done so. It always returns the zero Image, because
+// an AMI is never ready at once.
 func (a imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
-	found, err := a.describe(ctx, request.MachineID)
+	found, err := a.clusterInstances(ctx, request.MachineID)
 	if err != nil {
 		return none, err
 	}
-	if !slices.ContainsFunc(found, func(i types.Instance) bool {
+	isStoppedSource := func(i types.Instance) bool {
 		return awssdk.ToString(i.InstanceId) == request.ProviderID && i.State != nil && i.State.Name == types.InstanceStateNameStopped
-	}) {
+	}
+	if !slices.ContainsFunc(found, isStoppedSource) {
 		return none, driver.ErrNotOff
 	}
 	in := a.imageInput(request.ProviderID, request)
 	if _, err = a.ec2.CreateImage(ctx, in); hasCode(err, "InvalidAMIName.Duplicate") {
 		return none, nil
 	}
-	// This call may not see the instance yet.
+	// Convert NotFound to Unknown, because the instance may not be visible to CreateImage yet.
 	return none, provider.Reclassify(a.classify(ctx, "create image "+*in.Name, err), provider.Unknown, provider.NotFound)
 }
 
-// List returns the images. If no machine is named, it adds the snapshots of machines that have none.
+// List returns the image captured from a machine. If machineID is "", it returns all of the cluster's images, and the orphaned
+// snapshots whose image does not exist.
 func (a imageAPI) List(ctx context.Context, machineID string) ([]driver.Image, error) {
 	if machineID != "" {
-		return a.images(ctx, a.clusterFilter(), filter("name", provider.ImageName(machineID)))
+		return a.listImages(ctx, a.clusterFilter(), filter("name", provider.ImageName(machineID)))
 	}
-	// Snapshots come first, so that those of an image that is begun meanwhile do not look lost.
-	snapshots, err := a.snapshots(ctx, a.clusterFilter())
+	// List snapshots first, so that the snapshots of an image created between the two calls do not look orphaned.
+	snapshots, err := a.listSnapshots(ctx, a.clusterFilter())
 	if err != nil {
 		return nil, err
 	}
-	images, err := a.images(ctx, a.clusterFilter())
+	images, err := a.listImages(ctx, a.clusterFilter())
 	if err != nil {
 		return nil, err
 	}
 	all := slices.Clone(images)
 	for _, snapshot := range snapshots {
-		lost := a.partOf(snapshot)
-		if !slices.ContainsFunc(images, func(i driver.Image) bool { return i.Name == lost.Name }) {
-			all = append(all, lost)
+		candidate := a.snapshotAsImage(snapshot)
+		if !slices.ContainsFunc(images, func(i driver.Image) bool { return i.Name == candidate.Name }) {
+			all = append(all, candidate)
 		}
 	}
 	return all, nil
 }
 
-// Get returns an image, a snapshot that List has shown, or one that a deregistered image has left.
+// Get returns the image or snapshot with the given ID. For the ID of a deregistered image, it returns one of that image's remaining
+// snapshots.
 func (a imageAPI) Get(ctx context.Context, id string) (none driver.Image, _ error) {
-	by := filter("snapshot-id", id)
+	snapshotFilter := filter("snapshot-id", id)
 	if !isSnapshot(id) {
-		// Without an owner, so that another account's image is refused and does not count as absent.
+		// Do not filter by owner, so that the caller rejects another account's image instead of treating it as absent.
 		out, err := a.ec2.DescribeImages(ctx, &ec2.DescribeImagesInput{ImageIds: []string{id}})
 		if err == nil {
-			for _, i := range registered(out.Images) {
+			for _, i := range registeredImages(out.Images) {
 				if i.ID == id {
 					return i, nil
 				}
@@ -96,25 +103,27 @@ func (a imageAPI) Get(ctx context.Context, id string) (none driver.Image, _ erro
 		} else if !hasCode(err, "InvalidAMIID.NotFound", "InvalidAMIID.Unavailable") {
 			return none, provider.Uncertain(a.classify(ctx, "find image "+id, err))
 		}
-		by = a.clusterFilter()
+		snapshotFilter = a.clusterFilter()
 	}
-	snapshots, err := a.snapshots(ctx, by)
+	snapshots, err := a.listSnapshots(ctx, snapshotFilter)
 	if err != nil {
 		return none, err
 	}
 	for _, snapshot := range snapshots {
-		// Only "Created by CreateImage(INSTANCE) for IMAGE" still names a deregistered image.
-		part, describes := a.partOf(snapshot), slices.Contains(strings.Fields(awssdk.ToString(snapshot.Description)), id)
-		if part.ID == id || part.Name != "" && describes {
-			return part, nil
+		candidate := a.snapshotAsImage(snapshot)
+		// A snapshot's description, "Created by CreateImage(INSTANCE) for IMAGE", is its only link to a deregistered image's ID.
+		mentionsID := slices.Contains(strings.Fields(awssdk.ToString(snapshot.Description)), id)
+		leftByImage := candidate.Name != "" && mentionsID
+		if candidate.ID == id || leftByImage {
+			return candidate, nil
 		}
 	}
 	return none, provider.Errorf(provider.NotFound, "there is no image %s", id)
 }
 
-// Delete deletes an image and all snapshots of its machine.
+// Delete deletes an image or an orphaned snapshot, and all other snapshots that were captured from the same machine.
 func (a imageAPI) Delete(ctx context.Context, image driver.Image) error {
-	snapshots, err := a.snapshots(ctx, a.clusterFilter())
+	snapshots, err := a.listSnapshots(ctx, a.clusterFilter())
 	if err != nil {
 		return err
 	}
@@ -124,8 +133,8 @@ func (a imageAPI) Delete(ctx context.Context, image driver.Image) error {
 		err = a.deregister(ctx, image.ID)
 	}
 	for _, snapshot := range snapshots {
-		if part := a.partOf(snapshot); err == nil && part.Name == image.Name && part.ID != image.ID {
-			err = a.deleteSnapshot(ctx, part.ID)
+		if other := a.snapshotAsImage(snapshot); err == nil && other.Name == image.Name && other.ID != image.ID {
+			err = a.deleteSnapshot(ctx, other.ID)
 		}
 	}
 	return err
@@ -152,8 +161,8 @@ func (a imageAPI) deleteSnapshot(ctx context.Context, id string) error {
 	}
 }
 
-// registered describes the images that are not deregistered.
-func registered(images []types.Image) (all []driver.Image) {
+// registeredImages converts AMIs to driver.Image values, skipping deregistered AMIs.
+func registeredImages(images []types.Image) (all []driver.Image) {
 	for _, i := range images {
 		image := driver.Image{
 			ID: awssdk.ToString(i.ImageId), Name: awssdk.ToString(i.Name), Tags: tagMap(i.Tags), Status: string(i.State),
@@ -175,33 +184,34 @@ func registered(images []types.Image) (all []driver.Image) {
 	return all
 }
 
-// partOf describes a snapshot. If it was made for an image of the cluster, it has that image's name.
-func (a imageAPI) partOf(snapshot types.Snapshot) driver.Image {
-	part := driver.Image{
+// snapshotAsImage converts a snapshot to a driver.Image. If the snapshot was created for one of the cluster's images, Name is that
+// image's name; otherwise it is empty.
+func (a imageAPI) snapshotAsImage(snapshot types.Snapshot) driver.Image {
+	converted := driver.Image{
 		ID: awssdk.ToString(snapshot.SnapshotId), Tags: tagMap(snapshot.Tags),
 		Created: awssdk.ToTime(snapshot.StartTime), Bytes: int64(awssdk.ToInt32(snapshot.VolumeSize)) << 30,
 	}
-	// A user's copy may have the tags.
+	// A copy that a user made may have the same tags, but does not belong to the image.
 	copied := strings.HasPrefix(awssdk.ToString(snapshot.Description), "[Copied")
-	if machine := part.Tags[provider.TagBaker]; machine != "" && part.Tags[provider.TagCluster] == a.config.ClusterID && !copied {
-		part.Name = provider.ImageName(machine)
+	if machine := converted.Tags[provider.TagBaker]; machine != "" && converted.Tags[provider.TagCluster] == a.config.ClusterID && !copied {
+		converted.Name = provider.ImageName(machine)
 	}
-	return part
+	return converted
 }
 
-func (a imageAPI) images(ctx context.Context, by ...types.Filter) (all []driver.Image, _ error) {
+func (a imageAPI) listImages(ctx context.Context, by ...types.Filter) (all []driver.Image, _ error) {
 	in := &ec2.DescribeImagesInput{Owners: []string{"self"}, Filters: by, MaxResults: new(int32(pageSize))}
 	for pages := ec2.NewDescribeImagesPaginator(a.ec2, in); pages.HasMorePages(); {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
 			return nil, provider.Uncertain(a.classify(ctx, "list baked images", err))
 		}
-		all = append(all, registered(page.Images)...)
+		all = append(all, registeredImages(page.Images)...)
 	}
 	return all, nil
 }
 
-func (a imageAPI) snapshots(ctx context.Context, by types.Filter) (all []types.Snapshot, _ error) {
+func (a imageAPI) listSnapshots(ctx context.Context, by types.Filter) (all []types.Snapshot, _ error) {
 	in := &ec2.DescribeSnapshotsInput{OwnerIds: []string{"self"}, Filters: []types.Filter{by}, MaxResults: new(int32(pageSize))}
 	for pages := ec2.NewDescribeSnapshotsPaginator(a.ec2, in); pages.HasMorePages(); {
 		page, err := pages.NextPage(ctx)

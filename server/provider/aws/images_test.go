@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// poweredOff launches a machine for an image, and powers it off.
-func poweredOff(t *testing.T, c *cloud, p *Provider) provider.Capture {
+// launchAndPowerOff launches a machine, powers it off, and returns the request to capture an image from it.
+func launchAndPowerOff(t *testing.T, c *fakeEC2, p *Provider) provider.Capture {
 	t.Helper()
 	request := requestFor(t, p, "b-1", &provisionrv1.Wish{Bakes: true})
 	request.Request.ForImage = true
@@ -27,9 +27,10 @@ func poweredOff(t *testing.T, c *cloud, p *Provider) provider.Capture {
 	return provider.Capture{MachineID: "b-1", ProviderID: made.ProviderID, Key: "abc"}
 }
 
-// bake makes and deletes an image on a server without delays.
-func bake(t *testing.T, c *cloud, p *Provider) error {
-	request := poweredOff(t, c, p)
+// captureAndDeleteImage creates an AMI from a new machine and deletes it. It expects a fake EC2 without delays, where the first Capture
+// returns Held (retry later) and the second returns the image.
+func captureAndDeleteImage(t *testing.T, c *fakeEC2, p *Provider) error {
+	request := launchAndPowerOff(t, c, p)
 	if _, err := p.Capture(t.Context(), request); provider.KindOf(err) != provider.Held {
 		return err
 	}
@@ -41,32 +42,35 @@ func bake(t *testing.T, c *cloud, p *Provider) error {
 }
 
 func TestSnapshotThatLostItsImageIsListedAndDeleted(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	c.Enforce(ec2test.Documented(t, "bake"))
 	c.Deny("DeleteSnapshot", true)
 	p := c.provider(t, "c1", nil)
-	if err := bake(t, c, p); provider.KindOf(err) != provider.Unauthorized {
+	if err := captureAndDeleteImage(t, c, p); provider.KindOf(err) != provider.Unauthorized {
 		t.Fatalf("got %v, want a refusal to delete the snapshot", err)
 	}
 	c.Deny("DeleteSnapshot", false)
 	left, err := p.Images(t.Context())
-	if err != nil || len(left) != 1 || !strings.HasPrefix(left[0].GetId(), "snap-") || left[0].GetReady() || left[0].GetMachine() != "b-1" {
-		t.Fatalf("got %v, %v; want the snapshot alone", left, err)
+	if err != nil || len(left) != 1 {
+		t.Fatalf("Images = %v, %v; want only the snapshot", left, err)
+	}
+	if !strings.HasPrefix(left[0].GetId(), "snap-") || left[0].GetReady() || left[0].GetMachine() != "b-1" {
+		t.Fatalf("got %v, want a snapshot of machine b-1 that is not ready", left[0])
 	}
 	if err := c.provider(t, "c2", nil).DeleteImage(t.Context(), left[0].GetId()); provider.KindOf(err) != provider.Invalid {
 		t.Errorf("another cluster's deletion: got %v, want Invalid", err)
 	}
 	if err := p.DeleteImage(t.Context(), left[0].GetId()); err != nil || len(c.Stored()) > 0 {
-		t.Errorf("got %v, and %v is left", err, c.Stored())
+		t.Errorf("DeleteImage = %v, and %v is left; want nothing left", err, c.Stored())
 	}
 }
 
 func TestFailedImageIsInvalidAndListed(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	c.Enforce(ec2test.Documented(t, "bake"))
 	c.FailImages(true)
 	p := c.provider(t, "c1", nil)
-	if err := bake(t, c, p); provider.KindOf(err) != provider.Invalid {
+	if err := captureAndDeleteImage(t, c, p); provider.KindOf(err) != provider.Invalid {
 		t.Errorf("got %v, want Invalid", err)
 	}
 	if left, err := p.Images(t.Context()); err != nil || len(left) != 1 || left[0].GetReady() {
@@ -74,24 +78,27 @@ func TestFailedImageIsInvalidAndListed(t *testing.T) {
 	}
 }
 
+// TestCheckOfAPoolThatBakes checks that, for a pool that builds (bakes) its own images, Check reports exactly the image actions that
+// the policy lacks.
 func TestCheckOfAPoolThatBakes(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
-	probed(t, c)
+	c := startFakeEC2(t, ec2test.Config{})
+	allowProbedActions(t, c)
 	p := c.provider(t, "c1", nil)
-	poweredOff(t, c, p)
-	got := checker(t, c, p, &provisionrv1.Wish{Bakes: true})().with(provider.Permission, lacking)
+	launchAndPowerOff(t, c, p)
+	got := newCheckFunc(t, c, p, &provisionrv1.Wish{Bakes: true})().subjects(provider.Permission, outcomeMissing)
 	want := slices.DeleteFunc(ec2test.Documented(t, "bake"), func(a string) bool { return slices.Contains(ec2test.Documented(t), a) })
 	slices.Sort(got)
 	if slices.Sort(want); len(want) == 0 || !slices.Equal(got, want) {
-		t.Errorf("missing are %q, want %q", got, want)
+		t.Errorf("missing permissions = %q, want %q", got, want)
 	}
 }
 
-// TestImagesWhileReadsLag runs the suite's cases about images on servers whose every answer may be seconds old.
+// TestImagesWhileReadsLag runs the conformance suite's ImageFaults case against fake EC2 servers whose responses may be stale.
 func TestImagesWhileReadsLag(t *testing.T) {
 	for seed := range uint64(3) {
 		providertest.RunVirtual(t, func(t *testing.T) providertest.Config {
-			c := suite(t, startVirtualCloud(t, ec2test.Config{Seed: seed, Lag: 300 * time.Millisecond, BootTime: time.Second, ShortPages: true}))
+			fake := startInMemoryEC2(t, ec2test.Config{Seed: seed, Lag: 300 * time.Millisecond, BootTime: time.Second, ShortPages: true})
+			c := suiteConfig(t, fake)
 			for _, other := range providertest.Cases() {
 				if other != providertest.ImageFaults {
 					c.Without[other] = "it expects that what was listed once stays listed"

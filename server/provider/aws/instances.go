@@ -14,35 +14,41 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
+// FindInstances implements driver.InstanceAPI. It returns the cluster's instances of a machine. EC2's reads are eventually consistent,
+// so the result includes, as Unconfirmed, instances that this process launched recently and EC2 does not list yet.
 func (p *connected) FindInstances(ctx context.Context, machineID, providerID string) (all []driver.Instance[types.Instance], err error) {
-	found, err := p.describe(ctx, machineID)
+	found, err := p.clusterInstances(ctx, machineID)
 	if err != nil {
 		return nil, err
 	}
-	shown := func(id string) bool {
+	isListed := func(id string) bool {
 		return slices.ContainsFunc(found, func(i types.Instance) bool { return awssdk.ToString(i.InstanceId) == id })
 	}
-	if strings.HasPrefix(providerID, "i-") && !shown(providerID) {
+	if strings.HasPrefix(providerID, "i-") && !isListed(providerID) {
 		// The tag search may be stale, so also look up the id. Check the tags, because the id may belong to another cluster.
-		more, err := p.describeIDs(ctx, providerID)
+		byID, err := p.instancesByID(ctx, providerID)
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, slices.DeleteFunc(more, func(i types.Instance) bool { return !p.belongs(i.Tags, machineID) })...)
+		found = append(found, slices.DeleteFunc(byID, func(i types.Instance) bool { return !p.ownsTagged(i.Tags, machineID) })...)
 	}
 	for _, i := range found {
 		all = append(all, driver.Instance[types.Instance]{ID: awssdk.ToString(i.InstanceId), Ending: !alive(i), Raw: i})
 		if !alive(i) {
-			p.recent.ended(awssdk.ToString(i.InstanceId))
+			p.recent.forget(awssdk.ToString(i.InstanceId))
 		}
 	}
-	for _, id := range slices.DeleteFunc(p.recent.of(machineID, time.Now()), shown) {
+	for _, id := range slices.DeleteFunc(p.recent.instanceIDs(machineID, time.Now()), isListed) {
 		all = append(all, driver.Instance[types.Instance]{ID: id, Unconfirmed: true, Raw: types.Instance{InstanceId: &id}})
 	}
 	return all, nil
 }
 
-// DeleteInstance leaves the shutdown to EC2 (API reference, TerminateInstances). NotFound may only mean that EC2 does not see the id yet.
+// DeleteInstance terminates an instance. EC2 shuts the guest down itself (API reference, TerminateInstances). A NotFound error may only
+// mean that the ID is not visible in EC2 yet.
+//
+// Volumes that outlive the instance but lack a disk number tag get that tag first, so that the replacement machine can attach them.
+// This is skipped for a duplicate instance of a machine, whose disks must not be inherited.
 func (p *connected) DeleteInstance(ctx context.Context, i types.Instance, duplicate bool) error {
 	if !duplicate {
 		if err := p.tagLegacyDisks(ctx, i); err != nil {
@@ -53,46 +59,50 @@ func (p *connected) DeleteInstance(ctx context.Context, i types.Instance, duplic
 	if _, err := p.ec2.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: []string{id}}); err != nil {
 		return p.classify(ctx, "terminate instance "+id, err)
 	}
-	p.recent.ended(id)
+	p.recent.forget(id)
 	p.log.InfoContext(ctx, "instance terminated", "machine", tag(i.Tags, provider.TagMachine), "instance", id)
 	return nil
 }
 
-// RestartInstance resets an instance that does not shut down within a few minutes (API reference, RebootInstances).
+// RestartInstance reboots an instance. EC2 forces a reset if it does not shut down within a few minutes (API reference,
+// RebootInstances).
 func (p *connected) RestartInstance(ctx context.Context, i types.Instance) error {
 	id := awssdk.ToString(i.InstanceId)
 	_, err := p.ec2.RebootInstances(ctx, &ec2.RebootInstancesInput{InstanceIds: []string{id}})
 	return p.classify(ctx, "restart instance "+id, err)
 }
 
-// StartInstance always asks EC2, because the state that was read may be stale. EC2 leaves a pending or running instance alone, and
-// refuses one that is still stopping.
+// StartInstance starts an instance. It calls EC2 whatever the state of i, because that state may be stale. EC2 ignores the call for a
+// pending or running instance, and rejects it for an instance that is still stopping.
 func (p *connected) StartInstance(ctx context.Context, i types.Instance) error {
 	id := awssdk.ToString(i.InstanceId)
 	_, err := p.ec2.StartInstances(ctx, &ec2.StartInstancesInput{InstanceIds: []string{id}})
 	return p.classify(ctx, "start instance "+id, err)
 }
 
-// unattached returns the unattached volumes and interfaces of a machine, or of all machines for "".
-func (p *connected) unattached(ctx context.Context, machineID string) ([]provider.Instance, error) {
+// findLeftovers returns the unattached volumes and network interfaces of a machine, or of all machines if machineID is "". It skips
+// volumes that are meant to outlive their machine. Each resource is returned as an Instance with the resource's ID as ProviderID.
+func (p *connected) findLeftovers(ctx context.Context, machineID string) ([]provider.Instance, error) {
 	filters := p.ownFilters(provider.TagMachine, machineID, filter("status", "available"))
 	var all []provider.Instance
 	volumes := ec2.NewDescribeVolumesPaginator(p.ec2, &ec2.DescribeVolumesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
 	for volumes.HasMorePages() {
 		page, err := volumes.NextPage(ctx)
-		if p.unimplemented(ctx, err, noVolumes) {
+		if p.unimplemented(ctx, err, noVolumesWarning) {
 			break
 		}
 		if err != nil {
 			return nil, p.classify(ctx, "list volumes", err)
 		}
 		for _, v := range page.Volumes {
-			if v.State == types.VolumeStateAvailable && tag(v.Tags, tagKeep) == "" && p.belongs(v.Tags, machineID) {
+			if v.State == types.VolumeStateAvailable && tag(v.Tags, tagKeep) == "" && p.ownsTagged(v.Tags, machineID) {
 				all = append(all, provider.Instance{MachineID: tag(v.Tags, provider.TagMachine), ProviderID: awssdk.ToString(v.VolumeId)})
 			}
 		}
 	}
-	interfaces := ec2.NewDescribeNetworkInterfacesPaginator(p.ec2, &ec2.DescribeNetworkInterfacesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
+	interfaces := ec2.NewDescribeNetworkInterfacesPaginator(p.ec2, &ec2.DescribeNetworkInterfacesInput{
+		Filters: filters, MaxResults: awssdk.Int32(pageSize),
+	})
 	for interfaces.HasMorePages() {
 		page, err := interfaces.NextPage(ctx)
 		if p.unimplemented(ctx, err, "network interfaces that outlive their machine are not found") {
@@ -102,8 +112,10 @@ func (p *connected) unattached(ctx context.Context, machineID string) ([]provide
 			return nil, p.classify(ctx, "list network interfaces", err)
 		}
 		for _, n := range page.NetworkInterfaces {
-			if n.Status == types.NetworkInterfaceStatusAvailable && p.belongs(n.TagSet, machineID) {
-				all = append(all, provider.Instance{MachineID: tag(n.TagSet, provider.TagMachine), ProviderID: awssdk.ToString(n.NetworkInterfaceId)})
+			if n.Status == types.NetworkInterfaceStatusAvailable && p.ownsTagged(n.TagSet, machineID) {
+				all = append(all, provider.Instance{
+					MachineID: tag(n.TagSet, provider.TagMachine), ProviderID: awssdk.ToString(n.NetworkInterfaceId),
+				})
 			}
 		}
 	}
@@ -112,11 +124,11 @@ func (p *connected) unattached(ctx context.Context, machineID string) ([]provide
 
 // DeleteLeftovers deletes a machine's unattached volumes and interfaces, ignoring those that are already gone.
 func (p *connected) DeleteLeftovers(ctx context.Context, machineID string) error {
-	left, err := p.unattached(ctx, machineID)
+	leftovers, err := p.findLeftovers(ctx, machineID)
 	if err != nil {
 		return err
 	}
-	for _, l := range left {
+	for _, l := range leftovers {
 		if strings.HasPrefix(l.ProviderID, "vol-") {
 			_, err = p.ec2.DeleteVolume(ctx, &ec2.DeleteVolumeInput{VolumeId: awssdk.String(l.ProviderID)})
 		} else {

@@ -16,19 +16,29 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// filterValues is how many values the filters of one call may have ("List and filter your resources", EC2 User Guide).
-const filterValues = 200
+// maxFilterValues is how many values the filters of one call may have ("List and filter your resources", EC2 User Guide).
+const maxFilterValues = 200
 
-// noVolumes describes the fallback for a server that cannot list volumes.
-const noVolumes = "volumes that outlive their machine are not found"
+// noVolumesWarning is logged if a third-party EC2 server cannot list volumes.
+const noVolumesWarning = "volumes that outlive their machine are not found"
 
+// keptDisk is an EBS volume that outlives its machine. It belongs to a slot, the machine's stable identity in its pool (such as web-1),
+// and is attached to each machine that fills the slot. Tags give its slot, its number among the slot's disks (from 1), and its set: a
+// slot can have several sets of disks, of which a launch attaches one.
+//
+// A legacy disk was created for one machine, before disks belonged to slots. It has a machine tag and may lack the number tag.
 type keptDisk = driver.Disk[types.Volume]
 
 func (p *Provider) diskOf(v types.Volume) keptDisk {
 	d := keptDisk{
-		ID: awssdk.ToString(v.VolumeId), Slot: tag(v.Tags, provider.TagSlot), Zone: awssdk.ToString(v.AvailabilityZone),
-		GiB: uint32(max(0, awssdk.ToInt32(v.Size))), Kept: p.belongs(v.Tags, "") && tag(v.Tags, tagKeep) != "",
-		Legacy: tag(v.Tags, provider.TagMachine) != "", LastUse: awssdk.ToTime(v.CreateTime), Raw: v,
+		ID:      awssdk.ToString(v.VolumeId),
+		Slot:    tag(v.Tags, provider.TagSlot),
+		Zone:    awssdk.ToString(v.AvailabilityZone),
+		GiB:     uint32(max(0, awssdk.ToInt32(v.Size))),
+		Kept:    p.ownsTagged(v.Tags, "") && tag(v.Tags, tagKeep) != "",
+		Legacy:  tag(v.Tags, provider.TagMachine) != "",
+		LastUse: awssdk.ToTime(v.CreateTime),
+		Raw:     v,
 	}
 	d.Number, d.Set = diskNumber(v)
 	if a := attachment(v); a != nil {
@@ -47,8 +57,8 @@ func attachment(v types.Volume) *types.VolumeAttachment {
 	return nil
 }
 
-// diskNumber returns a volume's position among its slot's disks, or 0 if unknown, and its set. Legacy volumes, created before disks
-// belonged to slots, have no tag for it and are identified by their device name.
+// diskNumber returns a volume's number among its slot's disks, or 0 if unknown, and its set. For a legacy volume without the tag, the
+// number is derived from the device name.
 func diskNumber(v types.Volume) (number, set uint32) {
 	if text := tag(v.Tags, provider.TagDisk); text != "" {
 		return provider.ParseDiskName(text)
@@ -63,7 +73,7 @@ func diskNumber(v types.Volume) (number, set uint32) {
 	return 0, 0
 }
 
-// listKept returns the volumes that outlive their machines, those of a slot or all for "".
+// listKept returns the kept disks of a slot, or of all slots if slot is "".
 func (p *connected) listKept(ctx context.Context, slot string) ([]keptDisk, error) {
 	filters := p.ownFilters(provider.TagSlot, slot, filter("tag-key", tagKeep))
 	var all []keptDisk
@@ -76,11 +86,12 @@ func (p *connected) listKept(ctx context.Context, slot string) ([]keptDisk, erro
 		for _, v := range page.Volumes {
 			d := p.diskOf(v)
 			a := attachment(v)
+			inOtherSlot := slot != "" && d.Slot != slot
 			switch {
-			case !d.Kept || slot != "" && d.Slot != slot:
+			case !d.Kept || inOtherSlot:
 			case v.State == types.VolumeStateDeleting || v.State == types.VolumeStateDeleted:
 			case a != nil && tag(v.Tags, provider.TagDisk) == "" && awssdk.ToBool(a.DeleteOnTermination):
-				// Not kept: it only shares the launch's tags with disks that are.
+				// Not a kept disk. It has the keep tag only because RunInstances gives all of its volumes the same tags.
 			default:
 				all = append(all, d)
 			}
@@ -105,7 +116,7 @@ func (p *connected) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest
 		return nil, err
 	}
 	if instance == "" {
-		if err := p.nameMachines(ctx, all); err != nil {
+		if err := p.fillMachineIDs(ctx, all); err != nil {
 			return nil, err
 		}
 	}
@@ -115,27 +126,28 @@ func (p *connected) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest
 // numberLegacyDisk numbers the single legacy volume of a slot whose machine ended before the volume was tagged. If the assignment is ambiguous
 // an operator must decide, so that an empty disk never takes the place of the data.
 func (p *connected) numberLegacyDisk(ctx context.Context, r *provisionrv1.LaunchRequest, all []keptDisk) error {
-	var left []int
+	var unnumbered []int
 	for i, d := range all {
 		if d.Number != 0 {
 			return nil
 		}
-		if awssdk.ToString(d.Raw.SnapshotId) == "" && tag(d.Raw.Tags, provider.TagDisk) == "" { // root disks are made of snapshots
-			left = append(left, i)
+		if awssdk.ToString(d.Raw.SnapshotId) == "" && tag(d.Raw.Tags, provider.TagDisk) == "" { // a volume from a snapshot is a root disk
+			unnumbered = append(unnumbered, i)
 		}
 	}
 	switch {
-	case len(left) == 0:
+	case len(unnumbered) == 0:
 		return nil
-	case len(left) == 1 && len(r.GetKeptDisks()) == 1:
-		all[left[0]].Number = r.GetKeptDisks()[0]
-		return p.tagDiskNumber(ctx, all[left[0]])
+	case len(unnumbered) == 1 && len(r.GetKeptDisks()) == 1:
+		all[unnumbered[0]].Number = r.GetKeptDisks()[0]
+		return p.tagDiskNumber(ctx, all[unnumbered[0]])
 	}
 	var ids []string
-	for _, i := range left {
+	for _, i := range unnumbered {
 		ids = append(ids, all[i].ID)
 	}
-	return provider.Errorf(provider.Invalid, "cannot determine the disk numbers of %s for volumes %s: give each kept disk the tag %s=<number>, and the others %s=0",
+	return provider.Errorf(provider.Invalid,
+		"cannot determine the disk numbers of %s for volumes %s: give each kept disk the tag %s=<number>, and the others %s=0",
 		r.GetSlot(), strings.Join(ids, ", "), provider.TagDisk, provider.TagDisk)
 }
 
@@ -154,11 +166,11 @@ func (p *connected) tagDiskNumber(ctx context.Context, d keptDisk) error {
 // If a slot has two machines, the disks of the surviving one take precedence.
 func (p *connected) tagLegacyDisks(ctx context.Context, i types.Instance) error {
 	slot := tag(i.Tags, provider.TagSlot)
-	if slot == "" || !slices.ContainsFunc(i.BlockDeviceMappings, outlives) {
+	if slot == "" || !slices.ContainsFunc(i.BlockDeviceMappings, outlivesInstance) {
 		return nil
 	}
 	all, err := p.listKept(ctx, slot)
-	if p.unimplemented(ctx, err, noVolumes) {
+	if p.unimplemented(ctx, err, noVolumesWarning) {
 		return nil
 	}
 	if err != nil {
@@ -168,11 +180,11 @@ func (p *connected) tagLegacyDisks(ctx context.Context, i types.Instance) error 
 		if d.Holder != awssdk.ToString(i.InstanceId) || d.Number == 0 || tag(d.Raw.Tags, provider.TagDisk) != "" {
 			continue
 		}
-		other := func(o keptDisk) bool {
+		sameDiskOnOtherInstance := func(o keptDisk) bool {
 			number, set := diskNumber(o.Raw)
 			return o.Holder != "" && o.Holder != d.Holder && number == d.Number && set == d.Set
 		}
-		if slices.ContainsFunc(all, other) {
+		if slices.ContainsFunc(all, sameDiskOnOtherInstance) {
 			continue
 		}
 		if err := p.tagDiskNumber(ctx, d); err != nil {
@@ -182,48 +194,48 @@ func (p *connected) tagLegacyDisks(ctx context.Context, i types.Instance) error 
 	return nil
 }
 
-func outlives(m types.InstanceBlockDeviceMapping) bool {
+func outlivesInstance(m types.InstanceBlockDeviceMapping) bool {
 	return m.Ebs != nil && m.Ebs.DeleteOnTermination != nil && !*m.Ebs.DeleteOnTermination
 }
 
-// nameMachines fills in the machines that have the disks.
-func (p *connected) nameMachines(ctx context.Context, all []keptDisk) error {
-	machines := map[string]string{}
+// fillMachineIDs sets the Machine field of each attached disk, from the tags of the instance that it is attached to.
+func (p *connected) fillMachineIDs(ctx context.Context, all []keptDisk) error {
+	machineByInstance := map[string]string{}
 	for _, d := range all {
 		if d.Holder != "" {
-			machines[d.Holder] = ""
+			machineByInstance[d.Holder] = ""
 		}
 	}
-	for some := range slices.Chunk(slices.Sorted(maps.Keys(machines)), filterValues) {
-		shown, err := p.describeIDs(ctx, some...)
+	for batch := range slices.Chunk(slices.Sorted(maps.Keys(machineByInstance)), maxFilterValues) {
+		instances, err := p.instancesByID(ctx, batch...)
 		if err != nil {
 			return err
 		}
-		for _, i := range shown {
-			if p.belongs(i.Tags, "") {
-				machines[awssdk.ToString(i.InstanceId)] = tag(i.Tags, provider.TagMachine)
+		for _, i := range instances {
+			if p.ownsTagged(i.Tags, "") {
+				machineByInstance[awssdk.ToString(i.InstanceId)] = tag(i.Tags, provider.TagMachine)
 			}
 		}
 	}
 	for n, d := range all {
-		all[n].Machine = machines[d.Holder]
+		all[n].Machine = machineByInstance[d.Holder]
 	}
 	return nil
 }
 
 func (p *connected) ListDisks(ctx context.Context, slot string) ([]keptDisk, error) {
 	all, err := p.listKept(ctx, slot)
-	if err != nil && !p.unimplemented(ctx, err, noVolumes) {
+	if err != nil && !p.unimplemented(ctx, err, noVolumesWarning) {
 		return nil, err
 	}
-	return all, p.nameMachines(ctx, all)
+	return all, p.fillMachineIDs(ctx, all)
 }
 
 func (p *connected) GetDisk(ctx context.Context, id string) (keptDisk, error) {
 	if !strings.HasPrefix(id, "vol-") {
 		return keptDisk{}, provider.Errorf(provider.Invalid, "%q is not the id of a volume", id)
 	}
-	out, err := p.ec2.DescribeVolumes(ctx, &ec2.DescribeVolumesInput{Filters: []types.Filter{filter("volume-id", escaped(id))}})
+	out, err := p.ec2.DescribeVolumes(ctx, &ec2.DescribeVolumesInput{Filters: []types.Filter{filter("volume-id", escapeWildcards(id))}})
 	if err != nil {
 		return keptDisk{}, p.classify(ctx, "look at disk "+id, err)
 	}
@@ -234,8 +246,8 @@ func (p *connected) GetDisk(ctx context.Context, id string) (keptDisk, error) {
 	return p.diskOf(out.Volumes[at]), nil
 }
 
-// GrowDisk returns Held while EC2 allows no further modification (API reference, ModifyVolume). It does not wait while EC2 optimizes the
-// volume, which has its new size by then.
+// GrowDisk enlarges a volume and waits until it has the new size, but not until EC2 has finished optimizing it. It returns a Held
+// (retry later) error while EC2 allows no further modification (API reference, ModifyVolume).
 func (p *connected) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
 	_, err := p.ec2.ModifyVolume(ctx, &ec2.ModifyVolumeInput{VolumeId: &d.ID, Size: new(int32(gib))})
 	if err = p.classify(ctx, "grow disk "+d.ID, err); hasCode(err, "IncorrectModificationState", "VolumeModificationRateExceeded") {
@@ -245,8 +257,8 @@ func (p *connected) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error 
 		return err
 	}
 	return provider.Await(ctx, minPoll, maxPoll, func() (bool, error) {
-		now, err := p.GetDisk(ctx, d.ID)
-		return now.GiB >= gib, err
+		latest, err := p.GetDisk(ctx, d.ID)
+		return latest.GiB >= gib, err
 	})
 }
 

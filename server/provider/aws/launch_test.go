@@ -14,21 +14,22 @@ import (
 
 const machine = "m-aaaabbbbccccdddd"
 
-// TestOneInstanceWhateverHappens repeats a launch after everything that hides what it did, by a process that has crashed.
+// TestOneInstanceWhateverHappens injects a fault before or after the fake EC2 executes the first RunInstances call. A new provider, as
+// after a crash, then retries the launch. There must be exactly one instance.
 func TestOneInstanceWhateverHappens(t *testing.T) {
 	for name, fault := range map[string]ec2test.Fault{
-		"no answer":             {After: ec2test.Dropped()},
-		"throttled after it":    {After: ec2test.Throttled()},
-		"unavailable after it":  {After: ec2test.Unavailable()},
-		"a gateway's page":      {After: ec2test.BadGateway()},
-		"half of the answer":    {Truncate: true},
-		"no answer, did not":    {Before: ec2test.Dropped()},
-		"throttled":             {Before: ec2test.Throttled()},
-		"internal error, not":   {Before: ec2test.Internal()},
-		"internal error, after": {After: ec2test.Internal()},
+		"dropped after launch":         {After: ec2test.Dropped()},
+		"throttled after launch":       {After: ec2test.Throttled()},
+		"unavailable after launch":     {After: ec2test.Unavailable()},
+		"bad gateway after launch":     {After: ec2test.BadGateway()},
+		"truncated response":           {Truncate: true},
+		"dropped before launch":        {Before: ec2test.Dropped()},
+		"throttled before launch":      {Before: ec2test.Throttled()},
+		"internal error before launch": {Before: ec2test.Internal()},
+		"internal error after launch":  {After: ec2test.Internal()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := startCloud(t, ec2test.Config{})
+			c := startFakeEC2(t, ec2test.Config{})
 			request := requestFor(t, c.provider(t, "c1", nil), machine, &provisionrv1.Wish{})
 			c.Inject(func(call ec2test.Call) ec2test.Fault {
 				if call.Action == "RunInstances" && call.N == 1 {
@@ -38,26 +39,26 @@ func TestOneInstanceWhateverHappens(t *testing.T) {
 			})
 			_, err := c.provider(t, "c1", nil).Launch(t.Context(), request)
 			if kind := provider.KindOf(err); kind != provider.Unknown && kind != provider.RateLimited {
-				t.Errorf("the first call: %v", err)
+				t.Errorf("first Launch: got %v, want Unknown or RateLimited", err)
 			}
-			again := c.provider(t, "c1", nil) // the process is another one
-			first, err := again.Launch(t.Context(), request)
+			restarted := c.provider(t, "c1", nil) // has no memory of the first call
+			first, err := restarted.Launch(t.Context(), request)
 			if err != nil {
 				t.Fatal(err)
 			}
-			second, err := again.Launch(t.Context(), request)
+			second, err := restarted.Launch(t.Context(), request)
 			if err != nil || second.ProviderID != first.ProviderID {
-				t.Errorf("a third call made %v, %v", second, err)
+				t.Errorf("third Launch = %v, %v; want instance %s", second, err, first.ProviderID)
 			}
 			if all := c.Instances(); len(all) != 1 || all[0].ID != first.ProviderID || all[0].Token != machine {
-				t.Errorf("there are %v", all)
+				t.Errorf("instances = %v, want only %s, with the machine ID as client token", all, first.ProviderID)
 			}
 		})
 	}
 }
 
 func TestChangedParametersAreRefused(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	request := requestFor(t, p, machine, &provisionrv1.Wish{})
 	before := proto.CloneOf(request.Request)
@@ -65,22 +66,23 @@ func TestChangedParametersAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !proto.Equal(before, request.Request) {
-		t.Errorf("the request, which others hold, became %v", request.Request)
+		t.Errorf("Launch modified the caller's request: %v", request.Request)
 	}
 	request.UserData = []byte("#cloud-config\n{a: b}\n")
 	_, err := p.Launch(t.Context(), request)
 	if provider.KindOf(err) != provider.Unknown || !strings.Contains(err.Error(), "other parameters") {
-		t.Errorf("other user-data with the same token: %v", err)
+		t.Errorf("other user-data with the same token: got %v, want an Unknown error about other parameters", err)
 	}
 	if len(c.Instances()) != 1 {
-		t.Errorf("there are %v", c.Instances())
+		t.Errorf("instances = %v, want 1", c.Instances())
 	}
 }
 
-// TestTerminatedIsNotReplayed launches late, as a deposed leader does, on both kinds of EC2.
+// TestTerminatedIsNotReplayed repeats a launch after the machine was terminated, as a deposed leader might. The launch must fail,
+// whether EC2 rejects the used client token or replays its original response.
 func TestTerminatedIsNotReplayed(t *testing.T) {
 	for _, replay := range []bool{false, true} {
-		c := startCloud(t, ec2test.Config{ReplayTerminated: replay})
+		c := startFakeEC2(t, ec2test.Config{ReplayTerminated: replay})
 		p := c.provider(t, "c1", nil)
 		request := requestFor(t, p, machine, &provisionrv1.Wish{})
 		i, err := p.Launch(t.Context(), request)
@@ -92,17 +94,18 @@ func TestTerminatedIsNotReplayed(t *testing.T) {
 		}
 		late, err := c.provider(t, "c1", nil).Launch(t.Context(), request)
 		if provider.KindOf(err) != provider.Unknown || !strings.Contains(err.Error(), "terminated") {
-			t.Errorf("replay %t: a late launch is %v, %v", replay, late, err)
+			t.Errorf("replay %t: late Launch = %v, %v; want an Unknown error that says terminated", replay, late, err)
 		}
-		if len(c.Instances()) != 1 || len(listed(t, p)) != 0 {
-			t.Errorf("replay %t: there are %v", replay, c.Instances())
+		if len(c.Instances()) != 1 || len(listByMachine(t, p)) != 0 {
+			t.Errorf("replay %t: instances = %v, want only the terminated instance, and none listed", replay, c.Instances())
 		}
 	}
 }
 
-// TestNextChoice takes the next choice as another attempt, and adopts what that made.
+// TestNextChoice tries the choices of type, zone and market from Resolve in order, one per attempt, until one has capacity. A further
+// attempt must return the existing instance.
 func TestNextChoice(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	wish := &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{Types: []string{"m7i.large", "m5.large"}}, Spot: &provisionrv1.Spot{Fallback: true}}
 	request := requestFor(t, p, machine, wish)
@@ -112,7 +115,7 @@ func TestNextChoice(t *testing.T) {
 	}
 	c.SetSpotCapacity("", "", 0)
 	c.SetCapacity("m7i.large", "", 0)
-	attempts := 0
+	failedAttempts := 0
 	var made provider.Instance
 	for n, choice := range offer.GetChoices() {
 		request.Request.Attempt, request.Request.Choice = uint32(n+1), choice
@@ -122,24 +125,24 @@ func TestNextChoice(t *testing.T) {
 		if provider.KindOf(err) != provider.NoCapacity {
 			t.Fatalf("choice %d: %v", n, err)
 		}
-		attempts++
+		failedAttempts++
 	}
-	if want := 3*2 + 3; attempts != want { // spot and on demand of the first type in three zones, spot of the second
-		t.Errorf("%d choices had no capacity, want %d", attempts, want)
+	if want := 3*2 + 3; failedAttempts != want { // spot and on demand of the first type in three zones, spot of the second
+		t.Errorf("%d choices had no capacity, want %d", failedAttempts, want)
 	}
 	all := c.Instances()
 	if len(all) != 1 || all[0].Type != "m5.large" || all[0].Spot {
-		t.Fatalf("there are %+v", all)
+		t.Fatalf("instances = %+v, want one on-demand m5.large", all)
 	}
 	request.Request.Attempt++
 	if again, err := c.provider(t, "c1", nil).Launch(t.Context(), request); err != nil || again.ProviderID != made.ProviderID {
-		t.Errorf("a further attempt made %v, %v", again, err)
+		t.Errorf("further attempt = %v, %v; want instance %s", again, err, made.ProviderID)
 	}
 }
 
-// TestEverything launches with all that a pool can say, and looks at what EC2 made of it.
-func TestEverything(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+// TestLaunchAppliesPoolSettings launches a machine with disk, placement, spot and label settings, and checks the resources in EC2.
+func TestLaunchAppliesPoolSettings(t *testing.T) {
+	c := startFakeEC2(t, ec2test.Config{})
 	c.Enforce(ec2test.Documented(t, "identity"))
 	p := c.provider(t, "c1", nil)
 	request := requestFor(t, p, machine, &provisionrv1.Wish{
@@ -156,48 +159,64 @@ func TestEverything(t *testing.T) {
 		t.Fatal(err)
 	}
 	i := c.Instances()[0]
-	if i.Zone != "eu-central-1b" || !i.Spot || i.KeyName != "ops" || !strings.HasSuffix(i.Profile, "machines") || i.HTTPTokens != "required" ||
-		!i.Public.IsValid() || i.Address != made.Address || i.Tags["team"] != "search" || i.Tags[provider.TagSlot] != "zk-1" || string(i.UserData) != string(request.UserData) {
-		t.Errorf("the instance is %+v, launched as %+v", i, made)
+	for want, ok := range map[string]bool{
+		"zone eu-central-1b":        i.Zone == "eu-central-1b",
+		"a spot instance":           i.Spot,
+		"key pair ops":              i.KeyName == "ops",
+		"instance profile machines": strings.HasSuffix(i.Profile, "machines"),
+		"IMDSv2 required":           i.HTTPTokens == "required",
+		"a public address":          i.Public.IsValid(),
+		"the address from Launch":   i.Address == made.Address,
+		"the tag team=search":       i.Tags["team"] == "search",
+		"the slot tag zk-1":         i.Tags[provider.TagSlot] == "zk-1",
+		"the request's user-data":   string(i.UserData) == string(request.UserData),
+	} {
+		if !ok {
+			t.Errorf("instance = %+v, launched as %+v; want %s", i, made, want)
+		}
 	}
 	if group := c.group("c1", "zk"); len(i.Groups) != 1 || i.Groups[0] != group.ID {
-		t.Errorf("its groups are %v", i.Groups)
+		t.Errorf("security groups = %v, want only the pool's group", i.Groups)
 	}
-	sizes := map[int]ec2test.Volume{}
+	bySize := map[int]ec2test.Volume{}
 	for _, v := range c.Volumes() {
 		if v.Tags[provider.TagMachine] != machine || v.Tags[provider.TagCluster] != "c1" {
-			t.Errorf("volume %s has the tags %v", v.ID, v.Tags)
+			t.Errorf("volume %s has the tags %v, want the machine and cluster tags", v.ID, v.Tags)
 		}
-		sizes[v.Size] = v
+		bySize[v.Size] = v
 	}
-	if root := sizes[20]; root.Type != "gp3" || root.IOPS != 4000 || !root.Encrypted || !root.DeleteOnTermination {
-		t.Errorf("the root disk is %+v", root)
+	if root := bySize[20]; root.Type != "gp3" || root.IOPS != 4000 || !root.Encrypted || !root.DeleteOnTermination {
+		t.Errorf("root disk = %+v, want encrypted gp3 with 4000 IOPS, deleted on termination", root)
 	}
-	if sizes[100].DeleteOnTermination || sizes[100].Device != "/dev/sdf" || sizes[50].Type != "io2" || sizes[50].IOPS != 1000 {
-		t.Errorf("the disks are %+v", sizes)
+	if kept := bySize[100]; kept.DeleteOnTermination || kept.Device != "/dev/sdf" {
+		t.Errorf("first data disk = %+v, want /dev/sdf, not deleted on termination", kept)
+	}
+	if second := bySize[50]; second.Type != "io2" || second.IOPS != 1000 {
+		t.Errorf("second data disk = %+v, want io2 with 1000 IOPS", second)
 	}
 	for _, n := range c.Interfaces() {
 		if n.Tags[provider.TagMachine] != machine {
-			t.Errorf("interface %s has the tags %v", n.ID, n.Tags)
+			t.Errorf("interface %s has the tags %v, want the machine tag", n.ID, n.Tags)
 		}
 	}
-	// What is to be kept stays, and is no leftover.
+	// The disk with Keep survives both the termination and the second call, which deletes leftover resources.
 	for range 2 {
 		if err := p.Terminate(t.Context(), machine, made.ProviderID); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if all := c.Volumes(); len(all) != 1 || all[0].Size != 100 || len(c.Interfaces()) != 0 {
-		t.Errorf("left are %+v and %+v", all, c.Interfaces())
+		t.Errorf("volumes = %+v, interfaces = %+v; want only the 100 GiB volume", all, c.Interfaces())
 	}
-	if all := listed(t, p); len(all) != 0 {
-		t.Errorf("listed are %v", all)
+	if all := listByMachine(t, p); len(all) != 0 {
+		t.Errorf("List = %v, want nothing", all)
 	}
 }
 
-// TestListShowsWhatWasLaunched: reads that are late do not deny what this process has made, nor show what it has ended.
+// TestListShowsWhatWasLaunched checks that, while DescribeInstances returns nothing, List includes an instance that this provider
+// launched, until the provider terminates it.
 func TestListShowsWhatWasLaunched(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	request := requestFor(t, p, machine, &provisionrv1.Wish{})
 	c.Inject(func(call ec2test.Call) ec2test.Fault {
@@ -207,41 +226,41 @@ func TestListShowsWhatWasLaunched(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := listed(t, p)[machine]; got.ProviderID != made.ProviderID || got.State != provider.Starting || got.Address != made.Address {
-		t.Errorf("launched %+v, listed %+v", made, got)
+	if got := listByMachine(t, p)[machine]; got.ProviderID != made.ProviderID || got.State != provider.Starting || got.Address != made.Address {
+		t.Errorf("launched %+v, listed %+v; want the same instance, starting", made, got)
 	}
-	if all := listed(t, c.provider(t, "c1", nil)); len(all) != 0 {
-		t.Errorf("another process knows of %v", all)
+	if all := listByMachine(t, c.provider(t, "c1", nil)); len(all) != 0 {
+		t.Errorf("another provider lists %v, want nothing", all)
 	}
-	// It is ended by what this process knows of it.
+	// Terminate finds the instance in the provider's record of recent launches.
 	if err := p.Terminate(t.Context(), machine, ""); err != nil {
 		t.Fatal(err)
 	}
-	if all := c.Instances(); all[0].Alive() || len(listed(t, p)) != 0 {
-		t.Errorf("after its end there is %+v, listed %v", all[0], listed(t, p))
+	if all := c.Instances(); all[0].Alive() || len(listByMachine(t, p)) != 0 {
+		t.Errorf("after Terminate, instance = %+v and List = %v; want it terminated and not listed", all[0], listByMachine(t, p))
 	}
 }
 
-func TestRecentForgets(t *testing.T) {
-	var r recent
+func TestRecentLaunchesExpire(t *testing.T) {
+	var r recentLaunches
 	now := time.Now()
-	r.launched(provider.Instance{MachineID: "m-1", ProviderID: "i-1"}, now)
-	r.launched(provider.Instance{MachineID: "m-1", ProviderID: "i-1"}, now.Add(consistencyWindow)) // repeated: no younger
-	if got := r.of("m-1", now.Add(consistencyWindow)); len(got) != 1 {
-		t.Errorf("within the window: %v", got)
+	r.add(provider.Instance{MachineID: "m-1", ProviderID: "i-1"}, now)
+	r.add(provider.Instance{MachineID: "m-1", ProviderID: "i-1"}, now.Add(consistencyWindow)) // does not extend the expiry
+	if got := r.instanceIDs("m-1", now.Add(consistencyWindow)); len(got) != 1 {
+		t.Errorf("within the window: got %v, want i-1", got)
 	}
 	if got := r.unseen(nil, now.Add(consistencyWindow+1)); len(got) != 0 {
-		t.Errorf("after the window: %v", got)
+		t.Errorf("after the window: got %v, want nothing", got)
 	}
-	r.launched(provider.Instance{MachineID: "m-2", ProviderID: "i-2"}, now.Add(2*consistencyWindow))
-	if len(r.made) != 1 {
-		t.Errorf("kept are %v", r.made)
+	r.add(provider.Instance{MachineID: "m-2", ProviderID: "i-2"}, now.Add(2*consistencyWindow))
+	if len(r.byID) != 1 {
+		t.Errorf("stored launches = %v, want only i-2", r.byID)
 	}
 }
 
-// TestTerminateIsOurs: an id that another cluster's instance has ends nothing.
-func TestTerminateIsOurs(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+// TestTerminateChecksOwnership checks that an instance is not terminated when its ID is passed for another cluster or machine.
+func TestTerminateChecksOwnership(t *testing.T) {
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	request := requestFor(t, p, machine, &provisionrv1.Wish{})
 	made, err := p.Launch(t.Context(), request)
@@ -254,18 +273,18 @@ func TestTerminateIsOurs(t *testing.T) {
 		}
 	}
 	if err := p.Terminate(t.Context(), "", made.ProviderID); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("Terminate of no machine: %v", err)
+		t.Errorf("Terminate without a machine ID: got %v, want Invalid", err)
 	}
 	if !c.Instances()[0].Alive() {
-		t.Error("it was terminated")
+		t.Error("the instance was terminated, want it alive")
 	}
 	if err := p.Prune(t.Context(), machine, "i-0123456789abcdef0"); provider.KindOf(err) != provider.Unknown || !c.Instances()[0].Alive() {
-		t.Errorf("Prune of all: %v", err)
+		t.Errorf("Prune that keeps a nonexistent instance: got %v, want Unknown and the real instance alive", err)
 	}
 }
 
 func TestConsole(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	made, err := p.Launch(t.Context(), requestFor(t, p, machine, &provisionrv1.Wish{}))
 	if err != nil {
@@ -275,6 +294,6 @@ func TestConsole(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := p.Console(t.Context(), machine, made.ProviderID); err != nil || text != "booting\nLinux\n" {
-		t.Errorf("the console is %q, %v", text, err)
+		t.Errorf("Console = %q, %v; want the output without the invalid byte", text, err)
 	}
 }

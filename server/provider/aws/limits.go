@@ -12,37 +12,37 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// pageSize is the most that EC2 returns in one page of instances, volumes, interfaces and groups.
+// pageSize is EC2's maximum page size for instances, volumes, network interfaces and security groups.
 const pageSize = 1000
 
-// callTimeout bounds one call, without the wait for the Limiter.
+// callTimeout bounds one API call, excluding the time spent waiting for the rate limiter.
 const callTimeout = time.Minute
 
-// The token buckets that EC2 documents for each account and region, each action on its own ("Request throttling for the
-// Amazon EC2 API", Amazon EC2 Developer Guide). All our reads are filtered or paginated, which the larger bucket of the
-// non-mutating actions asks for. RunInstances has a second bucket of 1000 instances with a refill of 2 a second: at one
-// instance a request, the bucket of requests is always the smaller one.
+// The token buckets of the client-side rate limiter. EC2 throttles each action separately, per account and region ("Request throttling
+// for the Amazon EC2 API", Amazon EC2 Developer Guide). All reads of this package are filtered or paginated, which qualifies them for
+// the larger bucket of non-mutating actions. RunInstances also has a bucket of 1000 instances that refills at 2 a second. It is omitted
+// here: each request launches one instance, so the request bucket always runs out first.
 var (
-	reading   = published(100, 20)                  // non-mutating actions
-	mutating  = published(50, 5)                    // mutating and resource-intensive actions
-	running   = published(5, 2)                     // RunInstances and StartInstances
-	ending    = published(100, 5)                   // TerminateInstances
-	parameter = provider.Bucket{Size: 10, Rate: 10} // below Parameter Store's 40 a second, which the account shares
-	assuming  = provider.Bucket{Size: 5, Rate: 5}   // far below the 600 a second of STS; once in an hour suffices
-	balancing = provider.Bucket{Size: 20, Rate: 4}  // all of Elastic Load Balancing: being throttled there would pause EC2's calls too
+	readBucket      = withMargin(100, 20)                 // non-mutating actions
+	mutateBucket    = withMargin(50, 5)                   // mutating and resource-intensive actions
+	launchBucket    = withMargin(5, 2)                    // RunInstances and StartInstances
+	terminateBucket = withMargin(100, 5)                  // TerminateInstances
+	ssmBucket       = provider.Bucket{Size: 10, Rate: 10} // below Parameter Store's 40 a second, which the account shares
+	stsBucket       = provider.Bucket{Size: 5, Rate: 5}   // far below the 600 a second of STS; one call an hour is enough
+	elbBucket       = provider.Bucket{Size: 20, Rate: 4}  // all of Elastic Load Balancing: being throttled there would pause EC2's calls too
 )
 
-// published returns a documented bucket with 5% less burst, as a margin for calls that arrive closer together than they were sent.
-func published(size int, rate float64) provider.Bucket {
+// withMargin returns a documented bucket with 5% less burst, as a margin for calls that arrive closer together than they were sent.
+func withMargin(size int, rate float64) provider.Bucket {
 	return provider.Bucket{Size: size - max(1, size/20), Rate: rate}
 }
 
-// newLimiter makes the buckets of an account and region: one for each action, and one for all calls together where
-// callsPerSecond is more than 0.
+// newLimiter returns the rate limiter for an account and region. It has a bucket for each action and, if callsPerSecond is positive, a
+// bucket for all calls together.
 func newLimiter(callsPerSecond float64) *provider.Limiter {
 	classes := map[string]provider.Bucket{
-		"RunInstances": running, "TerminateInstances": ending, "ssm:GetParameter": parameter, "sts:AssumeRole": assuming,
-		"StartInstances": running, string(serviceELB): balancing,
+		"RunInstances": launchBucket, "TerminateInstances": terminateBucket, "ssm:GetParameter": ssmBucket, "sts:AssumeRole": stsBucket,
+		"StartInstances": launchBucket, string(serviceELB): elbBucket,
 	}
 	for _, action := range []string{
 		"DescribeAddresses", "DescribeImages", "DescribeInstances", "DescribeInstanceStatus", "DescribeInstanceTypeOfferings",
@@ -50,39 +50,40 @@ func newLimiter(callsPerSecond float64) *provider.Limiter {
 		"DescribeRouteTables", "DescribeSecurityGroups", "DescribeSpotInstanceRequests", "DescribeSubnets", "DescribeVolumes", "DescribeVpcs",
 		"GetConsoleOutput", "DescribeSnapshots",
 	} {
-		classes[action] = reading
+		classes[action] = readBucket
 	}
 	for _, action := range []string{
-		"AssociateAddress", "AttachVolume", "AuthorizeSecurityGroupEgress", "AuthorizeSecurityGroupIngress", "CreateSecurityGroup", "CreateTags", "CreateVolume",
+		"AssociateAddress", "AttachVolume", "AuthorizeSecurityGroupEgress", "AuthorizeSecurityGroupIngress",
+		"CreateSecurityGroup", "CreateTags", "CreateVolume",
 		"DeleteNetworkInterface", "DeleteSecurityGroup", "DeleteVolume", "ModifyNetworkInterfaceAttribute", "ModifyVolume", "RebootInstances",
 		"RevokeSecurityGroupIngress", "CreateImage", "DeregisterImage", "DeleteSnapshot",
 	} {
-		classes[action] = mutating
+		classes[action] = mutateBucket
 	}
 	return provider.NewLimiter(provider.Bucket{Size: int(math.Ceil(callsPerSecond)), Rate: callsPerSecond}, classes)
 }
 
-// limit adds the step that waits for the Limiter to every operation of a client. It comes before the signature, which is
-// valid for minutes only, and before the credentials are asked for.
-func (p *Provider) limit(stack *middleware.Stack) error {
+// addRateLimit adds a middleware that waits for the rate limiter, applies callTimeout, and pauses the limiter after a throttled call.
+// It runs before credentials are retrieved and the request is signed, because a signature is valid for only a few minutes.
+func (p *Provider) addRateLimit(stack *middleware.Stack) error {
 	return stack.Finalize.Add(middleware.FinalizeMiddlewareFunc("ProvisionrLimiter", func(
 		ctx context.Context, in middleware.FinalizeInput, next middleware.FinalizeHandler,
 	) (middleware.FinalizeOutput, middleware.Metadata, error) {
-		if err := p.limiter.Wait(ctx, class(ctx)); err != nil {
+		if err := p.limiter.Wait(ctx, bucketName(ctx)); err != nil {
 			return middleware.FinalizeOutput{}, middleware.Metadata{}, err
 		}
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		out, metadata, err := next.HandleFinalize(ctx, in)
-		if after := p.pause.next(err); after > 0 {
+		if after := p.throttleBackoff.next(err); after > 0 {
 			p.limiter.Throttled(after)
 		}
 		return out, metadata, err
 	}), middleware.Before)
 }
 
-// class of a call in the Limiter: the action, with its service where that is not EC2.
-func class(ctx context.Context) string {
+// bucketName returns the name of the current call's bucket in the limiter, such as "RunInstances" or "ssm:GetParameter".
+func bucketName(ctx context.Context) string {
 	action := awsmiddleware.GetOperationName(ctx)
 	switch awsmiddleware.GetServiceID(ctx) {
 	case "EC2":
@@ -99,8 +100,8 @@ func class(ctx context.Context) string {
 
 // The range of the pause after a throttled call. EC2 recommends exponential backoff but gives no values.
 const (
-	firstPause = time.Second
-	lastPause  = 30 * time.Second
+	minPause = time.Second
+	maxPause = 30 * time.Second
 )
 
 // backoff doubles the wait with each throttled call, until one succeeds. Its zero value is ready.
@@ -120,7 +121,7 @@ func (b *backoff) next(err error) time.Duration {
 	if kindOfCode(codeOf(err)) != provider.RateLimited {
 		return 0
 	}
-	b.current = min(max(2*b.current, firstPause), lastPause)
+	b.current = min(max(2*b.current, minPause), maxPause)
 	return b.current
 }
 
@@ -128,5 +129,5 @@ func (b *backoff) next(err error) time.Duration {
 func (b *backoff) last() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return max(b.current, firstPause)
+	return max(b.current, minPause)
 }

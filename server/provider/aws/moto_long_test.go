@@ -24,10 +24,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// moto is an imitation of AWS that others have written.
+// moto is a running server of moto, an independent open-source AWS emulator, with SDK clients for it.
 type moto struct {
 	*connected
-	open func(t *testing.T, cluster string) provider.Provider
+	newProvider func(t *testing.T, cluster string) provider.Provider
 }
 
 func startMoto(t *testing.T) moto {
@@ -37,7 +37,7 @@ func startMoto(t *testing.T) moto {
 	if err != nil {
 		t.Fatal(err)
 	}
-	credentials := newCloud(t, ec2test.Config{})
+	credentials := newFakeEC2(t, ec2test.Config{})
 	port := fmt.Sprint(porttest.Reserve(t))
 	server := exec.CommandContext(t.Context(), strings.TrimSpace(string(dir))+"/moto_server", "--host", "127.0.0.1", "--port", port)
 	server.Env = []string{"AWS_EC2_METADATA_DISABLED=true", "HOME=" + t.TempDir()}
@@ -55,10 +55,10 @@ func startMoto(t *testing.T) moto {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := moto{open: func(t *testing.T, cluster string) provider.Provider {
+	m := moto{newProvider: func(t *testing.T, cluster string) provider.Provider {
 		return credentials.provider(t, cluster, func(c *Config) { c.Spec.Ec2 = &provisionrv1.Endpoint{Url: "http://127.0.0.1:" + port} })
 	}}
-	if m.connected, err = m.open(t, "none").(*Provider).api(t.Context()); err != nil {
+	if m.connected, err = m.newProvider(t, "none").(*Provider).api(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return m
@@ -79,7 +79,8 @@ func (m moto) addGroup(t *testing.T, name string, kind types.TargetTypeEnum) str
 	return *out.TargetGroups[0].TargetGroupArn
 }
 
-func (m moto) serving(t *testing.T, arn string, port int32) (n int) {
+// countServing returns the number of a group's targets that are registered on the port and not draining.
+func (m moto) countServing(t *testing.T, arn string, port int32) (n int) {
 	out, err := m.elb.DescribeTargetHealth(t.Context(), &elb.DescribeTargetHealthInput{TargetGroupArn: &arn})
 	if err != nil {
 		t.Fatal(err)
@@ -92,6 +93,7 @@ func (m moto) serving(t *testing.T, arn string, port int32) (n int) {
 	return n
 }
 
+// TestMoto runs the load balancer conformance suite against moto's implementation of ELB.
 func TestMoto(t *testing.T) {
 	m := startMoto(t)
 	linux := []ec2types.Filter{filter("name", "al2023-ami-2*x86_64")}
@@ -100,7 +102,7 @@ func TestMoto(t *testing.T) {
 		t.Fatalf("moto has no image: %v", err)
 	}
 	config := providertest.Config{
-		New: m.open, Network: &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{}},
+		New: m.newProvider, Network: &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{}},
 		Wish: &provisionrv1.Wish{
 			Image: &provisionrv1.Image{Id: *images.Images[0].ImageId}, Hardware: &provisionrv1.Hardware{Types: []string{"m5.large"}},
 		},
@@ -109,14 +111,14 @@ func TestMoto(t *testing.T) {
 	t.Run("by name", func(t *testing.T) {
 		arn := m.addGroup(t, "web", types.TargetTypeEnumInstance)
 		providertest.RunBalancer(t, config, providertest.Balancer{
-			Group: &provisionrv1.LoadBalancer{Name: "web"}, Serving: func() int { return m.serving(t, arn, 80) },
+			Group: &provisionrv1.LoadBalancer{Name: "web"}, Serving: func() int { return m.countServing(t, arn, 80) },
 			Unusable: map[string]*provisionrv1.LoadBalancer{"type instance": {Name: "addresses"}},
 		})
 	})
 	t.Run("by ARN, with a port", func(t *testing.T) {
 		arn := m.addGroup(t, "api", types.TargetTypeEnumInstance)
 		providertest.RunBalancer(t, config, providertest.Balancer{
-			Group: &provisionrv1.LoadBalancer{Name: arn, Port: 8080}, Serving: func() int { return m.serving(t, arn, 8080) },
+			Group: &provisionrv1.LoadBalancer{Name: arn, Port: 8080}, Serving: func() int { return m.countServing(t, arn, 8080) },
 		})
 	})
 }

@@ -27,22 +27,23 @@ type network struct {
 	cidrs   []netip.Prefix // the primary one first
 	ipv6    bool
 	subnets []subnet
-	// named is true if the manifest selects the subnets.
-	named bool
+	// explicitSubnets is true if the manifest selects the subnets.
+	explicitSubnets bool
 }
 
 type subnet struct {
-	id, zone  string
-	free      int  // addresses that are not in use
-	ipv6      bool // it has an IPv6 range
-	isDefault bool // it is the zone's default subnet
-	public    bool // it assigns public addresses by default
-	edge      bool // it is in a Local Zone or a Wavelength Zone, which have few types and other prices
-	special   bool // it is on an Outpost, or has no IPv4 range
-	exit      exit // set by routedNetwork
+	id, zone          string
+	free              int         // addresses that are not in use
+	ipv6              bool        // it has an IPv6 range
+	isDefault         bool        // it is the zone's default subnet
+	public            bool        // it assigns public addresses by default
+	edge              bool        // it is in a Local Zone or a Wavelength Zone, which have few types and other prices
+	outpostOrIPv6Only bool        // such a subnet is chosen automatically only as a last resort
+	defaultRoute      routeTarget // the target of its default route; set by routedNetwork
 }
 
-// EnsureNetwork implements provider.Provider. It makes nothing: the VPC and the subnets must exist.
+// EnsureNetwork implements provider.Provider. It returns the network's spec with defaults for the CIDR and the NTP servers. It creates
+// nothing: the VPC and the subnets must exist.
 func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -89,9 +90,9 @@ func (p *connected) findNetwork(ctx context.Context, n *provisionrv1.Network) (n
 		if err != nil {
 			return network{}, err
 		}
-		found := network{id: awssdk.ToString(vpc.VpcId), named: len(spec.GetSubnets()) > 0}
+		found := network{id: awssdk.ToString(vpc.VpcId), explicitSubnets: len(spec.GetSubnets()) > 0}
 		primary := awssdk.ToString(vpc.CidrBlock)
-		for _, c := range append([]string{primary}, associated(vpc)...) {
+		for _, c := range append([]string{primary}, associatedCIDRs(vpc)...) {
 			if prefix, err := netip.ParsePrefix(c); err == nil && !slices.Contains(found.cidrs, prefix) {
 				found.cidrs = append(found.cidrs, prefix)
 			}
@@ -100,15 +101,17 @@ func (p *connected) findNetwork(ctx context.Context, n *provisionrv1.Network) (n
 			return network{}, provider.Errorf(provider.Unknown, "network %s has no range", found.id)
 		}
 		for _, a := range vpc.Ipv6CidrBlockAssociationSet {
-			found.ipv6 = found.ipv6 || a.Ipv6CidrBlockState != nil && a.Ipv6CidrBlockState.State == types.VpcCidrBlockStateCodeAssociated
+			if a.Ipv6CidrBlockState != nil && a.Ipv6CidrBlockState.State == types.VpcCidrBlockStateCodeAssociated {
+				found.ipv6 = true
+			}
 		}
 		found.subnets, err = p.findSubnets(ctx, found.id, spec.GetSubnets())
 		return found, err
 	})
 }
 
-// associated returns the secondary IPv4 ranges of a VPC.
-func associated(vpc types.Vpc) []string {
+// associatedCIDRs returns the secondary IPv4 ranges of a VPC.
+func associatedCIDRs(vpc types.Vpc) []string {
 	var all []string
 	for _, a := range vpc.CidrBlockAssociationSet {
 		if a.CidrBlockState != nil && a.CidrBlockState.State == types.VpcCidrBlockStateCodeAssociated {
@@ -118,20 +121,20 @@ func associated(vpc types.Vpc) []string {
 	return all
 }
 
-// findVPC finds a VPC by id, Name or another tag; "" is the default one.
+// findVPC finds a VPC by its ID, its Name tag, or "tag:KEY=VALUE". An empty name selects the default VPC.
 func (p *connected) findVPC(ctx context.Context, name string) (types.Vpc, error) {
 	in := &ec2.DescribeVpcsInput{}
-	chosen, tagged := strings.CutPrefix(name, byTag)
+	keyValue, tagged := strings.CutPrefix(name, tagSelectorPrefix)
 	switch {
 	case tagged:
-		key, value, _ := strings.Cut(chosen, "=")
-		in.Filters = []types.Filter{filter(byTag+key, escaped(value))}
+		key, value, _ := strings.Cut(keyValue, "=")
+		in.Filters = []types.Filter{filter(tagSelectorPrefix+key, escapeWildcards(value))}
 	case name == "":
 		in.Filters = []types.Filter{filter("is-default", "true")}
 	case strings.HasPrefix(name, "vpc-"):
-		in.Filters = []types.Filter{filter("vpc-id", escaped(name))}
+		in.Filters = []types.Filter{filter("vpc-id", escapeWildcards(name))}
 	default:
-		in.Filters = []types.Filter{filter("tag:"+tagName, escaped(name))}
+		in.Filters = []types.Filter{filter("tag:"+tagName, escapeWildcards(name))}
 	}
 	out, err := p.ec2.DescribeVpcs(ctx, in)
 	if err != nil {
@@ -139,7 +142,8 @@ func (p *connected) findVPC(ctx context.Context, name string) (types.Vpc, error)
 	}
 	var found []types.Vpc
 	for _, v := range out.Vpcs {
-		if name == "" && awssdk.ToBool(v.IsDefault) || slices.Contains(selectorsOf(awssdk.ToString(v.VpcId), v.Tags), name) {
+		isWantedDefault := name == "" && awssdk.ToBool(v.IsDefault)
+		if isWantedDefault || slices.Contains(selectorsOf(awssdk.ToString(v.VpcId), v.Tags), name) {
 			found = append(found, v)
 		}
 	}
@@ -149,7 +153,8 @@ func (p *connected) findVPC(ctx context.Context, name string) (types.Vpc, error)
 	case len(found) > 1:
 		return types.Vpc{}, provider.Errorf(provider.Invalid, "there are %d networks %q: give the id of one", len(found), name)
 	case name == "":
-		return types.Vpc{}, provider.Errorf(provider.Invalid, "the account has no default network in region %s: give the id of one", p.config.Spec.GetRegion())
+		return types.Vpc{}, provider.Errorf(provider.Invalid,
+			"the account has no default network in region %s: give the id of one", p.config.Spec.GetRegion())
 	}
 	all, err := p.ec2.DescribeVpcs(ctx, &ec2.DescribeVpcsInput{MaxResults: awssdk.Int32(pageSize)}) // one page is enough for a hint
 	if err != nil {
@@ -176,22 +181,26 @@ func (p *connected) findSubnets(ctx context.Context, vpc string, names []string)
 			return nil, p.classify(ctx, "list subnets", err)
 		}
 		for _, s := range page.Subnets {
-			if awssdk.ToString(s.VpcId) != vpc || s.State != "" && s.State != types.SubnetStateAvailable {
+			unavailable := s.State != "" && s.State != types.SubnetStateAvailable
+			if awssdk.ToString(s.VpcId) != vpc || unavailable {
 				continue
 			}
-			one := subnet{
+			sub := subnet{
 				id: awssdk.ToString(s.SubnetId), zone: awssdk.ToString(s.AvailabilityZone), free: int(awssdk.ToInt32(s.AvailableIpAddressCount)),
 				isDefault: awssdk.ToBool(s.DefaultForAz), public: awssdk.ToBool(s.MapPublicIpOnLaunch),
 			}
-			// An Availability Zone is named after its region and a letter, the others as in us-west-2-lax-1a ("Regions and Zones", EC2 User Guide).
-			one.edge = strings.HasPrefix(one.zone, p.config.Spec.GetRegion()+"-")
-			one.special = awssdk.ToString(s.OutpostArn) != "" || awssdk.ToBool(s.Ipv6Native)
+			// An Availability Zone has a name like us-west-2a, and an edge zone a name like us-west-2-lax-1a ("Regions and Zones", EC2
+			// User Guide).
+			sub.edge = strings.HasPrefix(sub.zone, p.config.Spec.GetRegion()+"-")
+			sub.outpostOrIPv6Only = awssdk.ToString(s.OutpostArn) != "" || awssdk.ToBool(s.Ipv6Native)
 			for _, a := range s.Ipv6CidrBlockAssociationSet {
-				one.ipv6 = one.ipv6 || a.Ipv6CidrBlockState != nil && a.Ipv6CidrBlockState.State == types.SubnetCidrBlockStateCodeAssociated
+				if a.Ipv6CidrBlockState != nil && a.Ipv6CidrBlockState.State == types.SubnetCidrBlockStateCodeAssociated {
+					sub.ipv6 = true
+				}
 			}
-			all = append(all, one)
-			for _, name := range selectorsOf(one.id, s.Tags) {
-				byName[name] = append(byName[name], one)
+			all = append(all, sub)
+			for _, name := range selectorsOf(sub.id, s.Tags) {
+				byName[name] = append(byName[name], sub)
 				known = append(known, name)
 			}
 		}
@@ -208,24 +217,27 @@ func (p *connected) findSubnets(ctx context.Context, vpc string, names []string)
 			return nil, unknownName("subnet", name, known)
 		}
 		slices.SortFunc(byName[name], func(a, b subnet) int { return cmp.Or(cmp.Compare(a.zone, b.zone), cmp.Compare(a.id, b.id)) })
-		chosen = append(chosen, byName[name]...) // one Name tag may stand for one subnet in each zone
+		chosen = append(chosen, byName[name]...) // a Name tag may match a subnet in each zone
 	}
 	return chosen, nil
 }
 
-// subnetsFor returns the subnets for a placement. Unless the manifest selects them, it picks one per zone, since subnets of a zone
-// share its capacity. It prefers those whose routes suit the machines, and leaves out unusual ones unless there are no others.
+// subnetsFor returns the subnets for a pool's placement settings. Unless the manifest selects the subnets, it picks one per zone,
+// because the subnets of a zone share its capacity. It skips Outpost subnets, IPv6-only subnets and edge zones that the placement does
+// not name, unless no other subnet exists.
 func (n network) subnetsFor(placement *provisionrv1.Placement) []subnet {
-	if n.named {
+	if n.explicitSubnets {
 		return n.subnets
 	}
 	all := slices.DeleteFunc(slices.Clone(n.subnets), func(s subnet) bool {
-		return s.special || s.edge && !slices.Contains(placement.GetZones(), s.zone)
+		inUnwantedEdgeZone := s.edge && !slices.Contains(placement.GetZones(), s.zone)
+		return s.outpostOrIPv6Only || inUnwantedEdgeZone
 	})
 	if len(all) == 0 {
 		all = slices.Clone(n.subnets)
 	}
 	public := hasPublicAddress(placement)
+	// Within a zone, prefer IPv6 support if it is required, then a suitable route, then the default subnet, then more free addresses.
 	rank := func(s subnet) []float64 {
 		return []float64{driver.LastIf(placement.GetIpv6() && !s.ipv6), float64(s.rank(public)), driver.LastIf(!s.isDefault), -float64(s.free)}
 	}
@@ -249,6 +261,9 @@ func hasPublicAddress(placement *provisionrv1.Placement) bool {
 
 // unknownName returns the Invalid error for a name that does not exist, with suggestions.
 func unknownName(what, name string, known []string) error {
-	known = slices.DeleteFunc(slices.Clone(known), func(k string) bool { return strings.HasPrefix(k, byTag) != strings.HasPrefix(name, byTag) })
+	// Suggest tag selectors only for a tag selector, and plain names only for a plain name.
+	known = slices.DeleteFunc(slices.Clone(known), func(k string) bool {
+		return strings.HasPrefix(k, tagSelectorPrefix) != strings.HasPrefix(name, tagSelectorPrefix)
+	})
 	return provider.Errorf(provider.Invalid, "there is no %s %q%s", what, name, provider.Suggest(name, known))
 }

@@ -20,36 +20,37 @@ const (
 	// spotWarning is how long before the interruption of a spot instance its status changes ("Spot Instance interruption
 	// notices", EC2 User Guide).
 	spotWarning = 2 * time.Minute
-	// eventsTTL is how long scheduled events are used again: they are announced hours or days ahead.
+	// eventsTTL is how long scheduled events are cached. They are announced hours or days ahead.
 	eventsTTL = 5 * time.Minute
 )
 
-// interruptionCodes are those of spot requests whose instance is being reclaimed ("Spot request status codes", EC2 User Guide).
+// interruptionCodes are the status codes of spot requests whose instance is being reclaimed ("Spot request status codes", EC2 User
+// Guide).
 var interruptionCodes = []string{"marked-for-termination", "marked-for-stop", "marked-for-hibernation"}
 
-// notices caches EC2's announcements. A failed lookup keeps the previous notices and does not fail the list. The zero value is
-// ready for use.
-type notices struct {
-	mu     sync.Mutex
-	events map[string]*provisionrv1.Notice // by instance id
-	read   time.Time
-	spots  map[string]*provisionrv1.Notice // by spot request id
-	silent bool                            // the last look-up failed, and was logged
+// noticeCache caches EC2's advance notices of scheduled maintenance and spot interruptions. If a lookup fails, the previous notices
+// remain and the listing of instances still succeeds. The zero value is ready for use.
+type noticeCache struct {
+	mu            sync.Mutex
+	events        map[string]*provisionrv1.Notice // by instance id
+	eventsReadAt  time.Time
+	spots         map[string]*provisionrv1.Notice // by spot request id
+	failureLogged bool                            // the last look-up failed, and was logged
 }
 
 // annotate sets the notices of the listed instances, using at most two lookups. spot maps instance ids to spot request ids.
-func (n *notices) annotate(ctx context.Context, p *connected, all []provider.Instance, spot map[string]string) {
+func (n *noticeCache) annotate(ctx context.Context, p *connected, all []provider.Instance, spot map[string]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var err error
-	if len(all) > 0 && time.Since(n.read) > eventsTTL {
+	if len(all) > 0 && time.Since(n.eventsReadAt) > eventsTTL {
 		var events map[string]*provisionrv1.Notice
 		events, err = p.scheduledEvents(ctx)
 		if p.unimplemented(ctx, err, "maintenance is not noticed") {
 			err = nil // cache the empty result
 		}
 		if err == nil {
-			n.events, n.read = events, time.Now()
+			n.events, n.eventsReadAt = events, time.Now()
 		}
 	}
 	if len(spot) > 0 {
@@ -61,12 +62,12 @@ func (n *notices) annotate(ctx context.Context, p *connected, all []provider.Ins
 			err = spotErr
 		}
 	}
-	if err != nil && !n.silent && ctx.Err() == nil {
+	if err != nil && !n.failureLogged && ctx.Err() == nil {
 		p.log.WarnContext(ctx, "notices of interruption or maintenance cannot be read", "error", err)
 	}
-	n.silent = err != nil
+	n.failureLogged = err != nil
 	for at, i := range all {
-		// An interruption comes before any maintenance.
+		// A spot interruption takes precedence over a maintenance event.
 		all[at].Notice = n.events[i.ProviderID]
 		if request, ok := spot[i.ProviderID]; ok && n.spots[request] != nil {
 			all[at].Notice = n.spots[request]
@@ -99,11 +100,12 @@ func (p *connected) interruptions(ctx context.Context) (map[string]*provisionrv1
 	return all, nil
 }
 
-// scheduledEvents returns the notices of all instances of the account with an event to come: the call cannot filter by tag.
+// scheduledEvents returns a notice for each instance with an upcoming event, by instance ID. It covers the whole account, because
+// DescribeInstanceStatus cannot filter by tag.
 func (p *connected) scheduledEvents(ctx context.Context) (map[string]*provisionrv1.Notice, error) {
 	all := map[string]*provisionrv1.Notice{}
 	pages := ec2.NewDescribeInstanceStatusPaginator(p.ec2, &ec2.DescribeInstanceStatusInput{
-		Filters: []types.Filter{filter("event.code", texts(types.EventCode("").Values())...)}, MaxResults: awssdk.Int32(pageSize),
+		Filters: []types.Filter{filter("event.code", enumStrings(types.EventCode("").Values())...)}, MaxResults: awssdk.Int32(pageSize),
 	})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
@@ -111,7 +113,7 @@ func (p *connected) scheduledEvents(ctx context.Context) (map[string]*provisionr
 			return nil, p.classify(ctx, "list scheduled events", err)
 		}
 		for _, s := range page.InstanceStatuses {
-			if notice := firstEvent(s.Events); notice != nil {
+			if notice := mostUrgentEvent(s.Events); notice != nil {
 				all[awssdk.ToString(s.InstanceId)] = notice
 			}
 		}
@@ -119,8 +121,9 @@ func (p *connected) scheduledEvents(ctx context.Context) (map[string]*provisionr
 	return all, nil
 }
 
-// firstEvent returns the notice of the earliest event to come that takes the instance away, or else of the earliest event to come.
-func firstEvent(events []types.InstanceStatusEvent) (first *provisionrv1.Notice) {
+// mostUrgentEvent returns the notice of the earliest upcoming event that stops or retires the instance, or else of the earliest
+// upcoming event of any kind.
+func mostUrgentEvent(events []types.InstanceStatusEvent) (first *provisionrv1.Notice) {
 	for _, e := range events {
 		description := awssdk.ToString(e.Description)
 		if strings.HasPrefix(description, "[Completed]") || strings.HasPrefix(description, "[Canceled]") {
@@ -133,22 +136,23 @@ func firstEvent(events []types.InstanceStatusEvent) (first *provisionrv1.Notice)
 		if e.NotBefore != nil {
 			notice.At = timestamppb.New(*e.NotBefore)
 		}
-		if first == nil || precedes(notice, first) {
+		if first == nil || isMoreUrgent(notice, first) {
 			first = notice
 		}
 	}
 	return first
 }
 
-func precedes(a, b *provisionrv1.Notice) bool {
+func isMoreUrgent(a, b *provisionrv1.Notice) bool {
 	if provider.TakesAway(a) != provider.TakesAway(b) {
 		return provider.TakesAway(a)
 	}
 	return a.At != nil && (b.At == nil || a.At.AsTime().Before(b.At.AsTime()))
 }
 
-// kindOfEvent follows "Scheduled events for Amazon EC2 instances" in the EC2 User Guide. After instance-reboot, system-reboot and
-// system-maintenance, which cuts power or network briefly, the instance runs again.
+// kindOfEvent returns NoticeMaintenance for events that stop or retire the instance. It returns NoticeReboot for events after which the
+// instance runs again: instance-reboot, system-reboot, and system-maintenance, which briefly cuts power or network ("Scheduled events
+// for Amazon EC2 instances", EC2 User Guide).
 func kindOfEvent(code types.EventCode) string {
 	if code == types.EventCodeInstanceStop || code == types.EventCodeInstanceRetirement {
 		return provider.NoticeMaintenance

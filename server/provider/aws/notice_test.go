@@ -11,68 +11,71 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// TestSpotNotice checks that List reports an upcoming spot interruption as a notice on the instance.
 func TestSpotNotice(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	made, err := p.Launch(t.Context(), requestFor(t, p, machine, &provisionrv1.Wish{Spot: &provisionrv1.Spot{}}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := listed(t, p)[machine]; got.Notice != nil {
-		t.Errorf("a notice of nothing: %v", got.Notice)
+	if got := listByMachine(t, p)[machine]; got.Notice != nil {
+		t.Errorf("notice before the interruption = %v, want none", got.Notice)
 	}
 	at := time.Now().Add(2 * time.Minute)
 	if err := c.InterruptSpot(made.ProviderID, at); err != nil {
 		t.Fatal(err)
 	}
-	got := listed(t, p)[machine].Notice
+	got := listByMachine(t, p)[machine].Notice
 	if got.GetKind() != "spot" || got.GetAt().AsTime().Sub(at).Abs() > 2*time.Second {
 		t.Errorf("the notice is %v, want spot at %s", got, at)
 	}
-	// An error withdraws nothing.
+	// The notice remains when a later lookup fails.
 	c.Inject(func(call ec2test.Call) ec2test.Fault {
 		if call.Action == "DescribeSpotInstanceRequests" {
 			return ec2test.Fault{Before: ec2test.Internal()}
 		}
 		return ec2test.Fault{}
 	})
-	if again := listed(t, p)[machine].Notice; again.GetKind() != "spot" {
-		t.Errorf("after an error the notice is %v", again)
+	if again := listByMachine(t, p)[machine].Notice; again.GetKind() != "spot" {
+		t.Errorf("after an error the notice is %v, want spot", again)
 	}
 }
 
-// TestMaintenanceNotice also counts the calls: none about spot requests where there are none, one about events at most.
+// TestMaintenanceNotice checks that List reports a scheduled retirement, caches the events, and does not query spot requests when there
+// are no spot instances.
 func TestMaintenanceNotice(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	made, err := p.Launch(t.Context(), requestFor(t, p, machine, &provisionrv1.Wish{}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	at := time.Now().Add(24 * time.Hour)
-	listed(t, c.provider(t, "c1", nil)) // it is running now: events are shown of running instances
+	listByMachine(t, c.provider(t, "c1", nil)) // lets the instance reach running, because EC2 lists events only for running instances
 	if err := c.ScheduleMaintenance(made.ProviderID, "instance-retirement", at); err != nil {
 		t.Fatal(err)
 	}
 	before := c.Calls()
 	for range 3 {
-		got := listed(t, p)[machine].Notice
+		got := listByMachine(t, p)[machine].Notice
 		if got.GetKind() != "maintenance" || got.GetAt().AsTime().Sub(at).Abs() > 2*time.Second {
 			t.Errorf("the notice is %v, want maintenance at %s", got, at)
 		}
 	}
 	after := c.Calls()
 	if n := after["DescribeInstanceStatus"] - before["DescribeInstanceStatus"]; n != 1 || after["DescribeSpotInstanceRequests"] > 0 {
-		t.Errorf("three lists asked %d times for events and %d times for spot requests", n, after["DescribeSpotInstanceRequests"])
+		t.Errorf("three lists queried events %d times and spot requests %d times, want 1 and 0", n, after["DescribeSpotInstanceRequests"])
 	}
 }
 
-func TestFirstEvent(t *testing.T) {
+func TestMostUrgentEvent(t *testing.T) {
 	now := time.Now()
 	event := func(code types.EventCode, text string, after time.Duration) types.InstanceStatusEvent {
 		return types.InstanceStatusEvent{Code: code, Description: awssdk.String(text), NotBefore: awssdk.Time(now.Add(after))}
 	}
-	past, reboot := event(types.EventCodeInstanceStop, "[Canceled] stop", time.Minute), event(types.EventCodeSystemReboot, "host", 2*time.Hour)
+	past := event(types.EventCodeInstanceStop, "[Canceled] stop", time.Minute)
+	reboot := event(types.EventCodeSystemReboot, "host", 2*time.Hour)
 	for want, events := range map[string][]types.InstanceStatusEvent{
 		"reboot system-reboot: host":               {past, reboot},
 		"reboot instance-reboot: guest":            {event(types.EventCodeInstanceReboot, "guest", time.Hour), reboot},
@@ -80,11 +83,11 @@ func TestFirstEvent(t *testing.T) {
 		"maintenance instance-stop: stops":         {event(types.EventCodeInstanceStop, "stops", 3*time.Hour), reboot},
 		"maintenance instance-retirement: retires": {reboot, event(types.EventCodeInstanceRetirement, "retires", 3*time.Hour)},
 	} {
-		if got := firstEvent(events); got.GetKind()+" "+got.GetMessage() != want {
+		if got := mostUrgentEvent(events); got.GetKind()+" "+got.GetMessage() != want {
 			t.Errorf("got %v, want %s", got, want)
 		}
 	}
-	if got := firstEvent(nil); got != nil {
-		t.Errorf("no events are %v", got)
+	if got := mostUrgentEvent(nil); got != nil {
+		t.Errorf("without events, got %v, want nil", got)
 	}
 }

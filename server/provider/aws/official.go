@@ -13,15 +13,15 @@ import (
 // debianOwner is the account that Debian publishes its images from (wiki.debian.org, Cloud/AmazonEC2Image).
 const debianOwner = "136693071363"
 
-// publisher says where a distribution's own images are. None of them needs a Marketplace subscription.
+// publisher describes how to find a Linux distribution's official AMIs. None of them needs a Marketplace subscription.
 type publisher struct {
-	// name has RELEASE for the release, GOARCH for amd64 or arm64, and UNAME for x86_64 or aarch64.
+	// name is the pattern of AMI names, with the placeholders RELEASE, GOARCH (amd64 or arm64) and UNAME (x86_64 or aarch64).
 	name string
-	// The owners in AWS's partitions, which share no accounts. An empty one is not known.
+	// The account that owns the AMIs in each AWS partition, or "" if it is not known. Partitions do not share accounts.
 	commercial, govCloud, china string
 }
 
-// publishers are by os.distribution. Searches also filter by architecture.
+// publishers is keyed by the manifest's os.distribution. A name pattern may omit the architecture, because searches also filter by it.
 var publishers = map[string]publisher{
 	"debian": {"debian-RELEASE-GOARCH-*", debianOwner, "", ""},
 	// "Find Ubuntu images on AWS", Ubuntu's documentation.
@@ -38,54 +38,60 @@ var publishers = map[string]publisher{
 	"amzn": {"al2023-ami-RELEASE.*-kernel-6.1-*", "amazon", "amazon", "amazon"},
 }
 
-// ownerIn returns the owner in a region's partition, by the patterns of the SDK's partitions.json.
+// ownerIn returns the account that owns the images in a region's partition, or "" if it is not known. The region patterns are those of
+// the SDK's partitions.json.
 func (p publisher) ownerIn(region string) string {
+	isOtherPartition := strings.HasPrefix(region, "eusc-") || strings.Contains(region, "-iso")
 	switch {
 	case strings.HasPrefix(region, "us-gov-"):
 		return p.govCloud
 	case strings.HasPrefix(region, "cn-"):
 		return p.china
-	case p.commercial != "amazon" && (strings.HasPrefix(region, "eusc-") || strings.Contains(region, "-iso")):
+	case isOtherPartition && p.commercial != "amazon": // unlike an account ID, the alias "amazon" is valid in every partition
 		return ""
 	}
 	return p.commercial
 }
 
-// defaultImage finds a distribution's official image. Where its owner is known, that needs no permission but ec2:DescribeImages.
+// defaultImage finds a distribution's official image by trying several lookups in order. If the image's owner is known, the only
+// permission needed is ec2:DescribeImages.
 func (p *connected) defaultImage(ctx context.Context, os *provisionrv1.OperatingSystem, goarch string) (image, error) {
-	from, known := publishers[os.GetDistribution()]
-	region, release, uname := p.config.Spec.GetRegion(), os.GetRelease(), "x86_64"
+	source, known := publishers[os.GetDistribution()]
+	region, release := p.config.Spec.GetRegion(), os.GetRelease()
+	uname := "x86_64"
 	if goarch == "arm64" {
 		uname = "aarch64"
 	}
 	search := imageSearch{
-		owner: from.ownerIn(region), name: strings.NewReplacer("RELEASE", release, "GOARCH", goarch, "UNAME", uname).Replace(from.name),
+		owner: source.ownerIn(region), name: strings.NewReplacer("RELEASE", release, "GOARCH", goarch, "UNAME", uname).Replace(source.name),
 		goarch: goarch, release: release,
 	}
-	var tries []func() (image, error)
-	try := func(s imageSearch) { tries = append(tries, func() (image, error) { return p.newestImage(ctx, s) }) }
+	var lookups []func() (image, error)
+	addSearch := func(s imageSearch) { lookups = append(lookups, func() (image, error) { return p.newestImage(ctx, s) }) }
 	if search.owner != "" {
-		try(search)
+		addSearch(search)
 	}
-	if search.owner != "" && !p.foreign {
-		// EC2 hides public images after two years, which may be all of an old release ("Deprecate an Amazon EC2 AMI", EC2 User Guide).
-		old := search
-		old.deprecated = true
-		try(old)
+	if search.owner != "" && !p.thirdParty {
+		// EC2 deprecates and hides public images after two years, which may affect every image of an old release ("Deprecate an Amazon
+		// EC2 AMI", EC2 User Guide).
+		withDeprecated := search
+		withDeprecated.deprecated = true
+		addSearch(withDeprecated)
 	}
-	if os.GetDistribution() == "debian" && (search.owner == "" || p.foreign) {
-		tries = append(tries, func() (image, error) { return p.imageByParameter(ctx, debianParameter(release, goarch), goarch) })
+	if os.GetDistribution() == "debian" && (search.owner == "" || p.thirdParty) {
+		lookups = append(lookups, func() (image, error) { return p.imageByParameter(ctx, debianParameter(release, goarch), goarch) })
 	}
-	if known && p.foreign {
-		tries = append(tries, func() (image, error) {
-			// Unsafe at AWS, where anybody may publish an image of that name. A foreign server has only its operator's images.
+	if known && p.thirdParty {
+		lookups = append(lookups, func() (image, error) {
+			// This would be unsafe at AWS, where anybody may publish an image of that name. A third-party server has only its
+			// operator's images.
 			p.warnOnce(ctx, "found no official image; accepting any owner", "name", search.name)
 			search.owner = anyOwner
 			return p.newestImage(ctx, search)
 		})
 	}
-	for _, try := range tries {
-		found, err := try()
+	for _, lookup := range lookups {
+		found, err := lookup()
 		if kind := provider.KindOf(err); kind != provider.Invalid && kind != provider.NotFound {
 			return found, err
 		}

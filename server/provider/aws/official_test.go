@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-func defaultImageName(t *testing.T, c *cloud, system, goarch string) (string, error) {
+// defaultImageName returns the name of the AMI that the provider chooses for an operating system such as "debian 12".
+func defaultImageName(t *testing.T, c *fakeEC2, system, goarch string) (string, error) {
 	distribution, release, _ := strings.Cut(system, " ")
 	os := &provisionrv1.OperatingSystem{Distribution: distribution, Release: release}
 	found, err := connect(t, c.provider(t, "c1", nil)).findImage(t.Context(), os, nil, goarch)
@@ -18,10 +19,10 @@ func defaultImageName(t *testing.T, c *cloud, system, goarch string) (string, er
 }
 
 func TestDefaultImages(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	for _, test := range []struct {
 		system, owner string
-		// The first name is wanted, although the others are newer.
+		// names are the published AMIs, oldest first. The first must be chosen, although the others are newer.
 		names []string
 	}{
 		{"debian 13", debianOwner, []string{"debian-13-{go}-20260101-2300", "debian-13-backports-{go}-20260102-2301"}},
@@ -49,7 +50,8 @@ func TestDefaultImages(t *testing.T) {
 			arch := string(ec2Architecture(goarch))
 			fill := strings.NewReplacer("{go}", goarch, "{uname}", uname, "{ec2}", arch).Replace
 			for i, name := range test.names {
-				image := ec2test.Image{Name: fill(name), Owner: test.owner, Architecture: arch, Created: time.Now().Add(time.Duration(i) * time.Hour)}
+				created := time.Now().Add(time.Duration(i) * time.Hour)
+				image := ec2test.Image{Name: fill(name), Owner: test.owner, Architecture: arch, Created: created}
 				if test.system == "amzn 2023" {
 					image.Alias = "amazon"
 				}
@@ -63,25 +65,26 @@ func TestDefaultImages(t *testing.T) {
 }
 
 func TestDefaultImageOfAnOldRelease(t *testing.T) {
-	if got, err := defaultImageName(t, startCloud(t, ec2test.Config{}), "debian 10", "amd64"); got != "debian-10-amd64-20220328-962" {
+	if got, err := defaultImageName(t, startFakeEC2(t, ec2test.Config{}), "debian 10", "amd64"); got != "debian-10-amd64-20220328-962" {
 		t.Errorf("got %q, %v; want the deprecated image", got, err)
 	}
 }
 
 func TestDefaultImagesInOtherPartitions(t *testing.T) {
-	for region, canonical := range map[string]string{"us-gov-west-1": "513442679011", "cn-north-1": "837727238323"} {
-		c := startCloud(t, ec2test.Config{Region: region})
+	for region, ubuntuOwner := range map[string]string{"us-gov-west-1": "513442679011", "cn-north-1": "837727238323"} {
+		c := startFakeEC2(t, ec2test.Config{Region: region})
 		const ubuntu = "ubuntu/images/hvm-ssd/ubuntu-jammy-22.04-amd64-server-20200101"
-		c.AddImage(ec2test.Image{Name: ubuntu, Owner: canonical, Created: time.Unix(0, 0)})
+		c.AddImage(ec2test.Image{Name: ubuntu, Owner: ubuntuOwner, Created: time.Unix(0, 0)})
 		if got, err := defaultImageName(t, c, "ubuntu 22.04", "amd64"); got != ubuntu {
 			t.Errorf("%s: got %q, %v; want %q", region, got, err, ubuntu)
 		}
-		// The same number may be anybody's account here.
+		// Rocky's commercial account ID must not be trusted, because in this partition it may belong to anybody.
 		c.AddImage(ec2test.Image{Name: "Rocky-9-EC2-Base-9.6-20250531.0.x86_64", Owner: "792107900819"})
 		got, err := defaultImageName(t, c, "rocky 9", "amd64")
 		if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "spec.image") {
 			t.Errorf("%s: got %q, %v; want a refusal", region, got, err)
 		}
+		// Debian's image is found through its public SSM parameter.
 		c.Enforce(ec2test.Documented(t, "image-parameter"))
 		c.SetParameter(debianParameter("12", "amd64"), c.AddImage(ec2test.Image{Name: "theirs"}))
 		if got, err := defaultImageName(t, c, "debian 12", "amd64"); got != "theirs" {

@@ -14,41 +14,43 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// A security group holds 60 rules by default. A pool with more rules gets overflow groups, and its machines join all of them. Rules
+// A security group fits 60 rules by default. A pool with more rules gets overflow groups, and its machines join all of them. Rules
 // of other pools refer only to the primary group.
 
 const (
-	// tagMore names the pool of an overflow group. The primary group has provider.TagPool instead.
-	tagMore = "provisionr-pool-more"
-	// groupsLimit is how many groups an interface may be in, and rulesLimit how many rules they may have together, whatever quota the
-	// account has ("Amazon VPC quotas", Amazon VPC User Guide).
-	groupsLimit, rulesLimit = 5, 1000
+	// tagOverflowPool names the pool of an overflow group. The primary group has provider.TagPool instead.
+	tagOverflowPool = "provisionr-pool-more"
+	// groupsLimit is how many groups a network interface may be in ("Amazon VPC quotas", Amazon VPC User Guide).
+	groupsLimit = 5
+	// rulesLimit is how many rules an interface's groups may have together, whatever quota the account has (same source).
+	rulesLimit = 1000
 	// defaultRuleQuota is the default quota of inbound rules per group and IP version.
 	defaultRuleQuota = 60
 )
 
 // poolGroups returns a pool's primary group in a network and then its overflow groups, or none if there is no primary one.
 func poolGroups(all []types.SecurityGroup, vpc, pool string) []types.SecurityGroup {
-	var primary, parts []types.SecurityGroup
+	var primary, overflow []types.SecurityGroup
 	for _, g := range all {
 		switch {
 		case awssdk.ToString(g.VpcId) != vpc:
 		case tag(g.Tags, provider.TagPool) == pool:
 			primary = []types.SecurityGroup{g}
-		case tag(g.Tags, tagMore) == pool:
-			parts = append(parts, g)
+		case tag(g.Tags, tagOverflowPool) == pool:
+			overflow = append(overflow, g)
 		}
 	}
 	if primary == nil {
 		return nil
 	}
-	slices.SortFunc(parts, func(a, b types.SecurityGroup) int {
+	slices.SortFunc(overflow, func(a, b types.SecurityGroup) int {
 		return strings.Compare(awssdk.ToString(a.GroupName), awssdk.ToString(b.GroupName))
 	})
-	return append(primary, parts...)
+	return append(primary, overflow...)
 }
 
-// fillGroups adds rules to one group after the other. It returns QuotaExceeded with those that do not fit.
+// fillGroups adds rules to the groups in order, filling each before the next. If some rules do not fit, it returns them with a
+// QuotaExceeded error.
 func (p *connected) fillGroups(ctx context.Context, pool string, all []types.SecurityGroup, add []groupRule) (_ []groupRule, err error) {
 	var rules []rule
 	for _, r := range add {
@@ -80,30 +82,32 @@ func (p *connected) fillGroup(ctx context.Context, group string, rules []rule) (
 }
 
 // joinOverflowGroups adds all machines of a pool to its overflow groups, including machines launched before the groups existed.
-func (p *connected) joinOverflowGroups(ctx context.Context, first types.SecurityGroup, parts []types.SecurityGroup) error {
-	if len(parts) == 0 {
+func (p *connected) joinOverflowGroups(ctx context.Context, primary types.SecurityGroup, overflow []types.SecurityGroup) error {
+	if len(overflow) == 0 {
 		return nil
 	}
-	doing := "find the machines of security group " + awssdk.ToString(first.GroupId)
-	all, err := p.interfacesOf(ctx, awssdk.ToString(first.GroupId))
+	operation := "find the machines of security group " + awssdk.ToString(primary.GroupId)
+	interfaces, err := p.interfacesOf(ctx, awssdk.ToString(primary.GroupId))
 	if err != nil {
-		return p.classify(ctx, doing, err)
+		return p.classify(ctx, operation, err)
 	}
-	for _, n := range all {
+	for _, n := range interfaces {
 		var groups []string
 		for _, g := range n.Groups {
 			groups = append(groups, awssdk.ToString(g.GroupId))
 		}
-		had := len(groups)
-		for _, part := range parts {
-			if id := awssdk.ToString(part.GroupId); !slices.Contains(groups, id) {
+		countBefore := len(groups)
+		for _, group := range overflow {
+			if id := awssdk.ToString(group.GroupId); !slices.Contains(groups, id) {
 				groups = append(groups, id)
 			}
 		}
-		if len(groups) == had {
+		if len(groups) == countBefore {
 			continue
 		}
-		_, err := p.ec2.ModifyNetworkInterfaceAttribute(ctx, &ec2.ModifyNetworkInterfaceAttributeInput{NetworkInterfaceId: n.NetworkInterfaceId, Groups: groups})
+		_, err := p.ec2.ModifyNetworkInterfaceAttribute(ctx, &ec2.ModifyNetworkInterfaceAttributeInput{
+			NetworkInterfaceId: n.NetworkInterfaceId, Groups: groups,
+		})
 		err = p.classify(ctx, "add network interface "+awssdk.ToString(n.NetworkInterfaceId)+" to the additional security groups of its pool", err)
 		if err != nil && provider.KindOf(err) != provider.NotFound {
 			return err
@@ -113,9 +117,10 @@ func (p *connected) joinOverflowGroups(ctx context.Context, first types.Security
 }
 
 // checkRuleCount returns plan warnings if the rules need several groups or a higher quota, and an error if they exceed EC2's hard limit.
-func checkRuleCount(rules []provider.FirewallRule) (lines []string, err error) {
+func checkRuleCount(rules []provider.FirewallRule) (warnings []string, err error) {
 	count := map[string]int{}
 	for _, r := range rules {
+		// A rule whose source is a pool's group counts against the quotas of both IP versions.
 		if r.Pool != "" || r.From.Addr().Is4() {
 			count["IPv4"]++
 		}
@@ -129,11 +134,13 @@ func checkRuleCount(rules []provider.FirewallRule) (lines []string, err error) {
 			return nil, provider.Errorf(provider.Invalid, "the firewall needs %d rules for %s, more than the %d that EC2 allows for a machine: "+
 				"allow fewer ranges, or drop fewer: each range around a dropped one is a rule", n, version, rulesLimit)
 		case n > groupsLimit*defaultRuleQuota:
-			lines = append(lines, fmt.Sprintf("%d rules for %s, more than the %d that a machine can have unless the account's quota of rules per security group is raised: "+
-				"drop or allow fewer ranges", n, version, groupsLimit*defaultRuleQuota))
+			warnings = append(warnings, fmt.Sprintf("%d rules for %s, more than the %d that a machine can have "+
+				"unless the account's quota of rules per security group is raised: drop or allow fewer ranges",
+				n, version, groupsLimit*defaultRuleQuota))
 		case n > defaultRuleQuota:
-			lines = append(lines, fmt.Sprintf("%d rules for %s, so that machines are in up to %d security groups", n, version, (n+defaultRuleQuota-1)/defaultRuleQuota))
+			groupsNeeded := (n + defaultRuleQuota - 1) / defaultRuleQuota
+			warnings = append(warnings, fmt.Sprintf("%d rules for %s, so that machines are in up to %d security groups", n, version, groupsNeeded))
 		}
 	}
-	return lines, nil
+	return warnings, nil
 }

@@ -10,52 +10,53 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// consistencyWindow is how long after a launch the reads of EC2 may not show an instance. The documents name no bound
+// consistencyWindow is how long after a launch the reads of EC2 may not show an instance. AWS documents no upper bound
 // ("Eventual consistency in the Amazon EC2 API": "a couple of seconds" up to minutes).
 const consistencyWindow = 2 * time.Minute
 
-// recentLimit bounds the remembered launches. At two launches a second, a window holds a few hundred.
+// recentLimit bounds the number of remembered launches. At two launches a second, a few hundred fall within consistencyWindow.
 const recentLimit = 10000
 
-// recent remembers this process's recent launches, to compensate for stale reads. The zero value is ready for use.
-type recent struct {
+// recentLaunches remembers this process's recent launches, to compensate for stale reads. The zero value is ready for use.
+type recentLaunches struct {
 	mu   sync.Mutex
-	made map[string]launched // by the instance's id
+	byID map[string]launchRecord // by the instance's id
 }
 
-type launched struct {
+type launchRecord struct {
 	provider.Instance
 	at time.Time
 }
 
-func (r *recent) launched(i provider.Instance, now time.Time) {
+// add remembers a launched instance, unless recentLimit is reached, and drops expired entries.
+func (r *recentLaunches) add(i provider.Instance, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.made == nil {
-		r.made = map[string]launched{}
+	if r.byID == nil {
+		r.byID = map[string]launchRecord{}
 	}
-	maps.DeleteFunc(r.made, func(_ string, l launched) bool { return now.Sub(l.at) > consistencyWindow })
-	if before, ok := r.made[i.ProviderID]; ok {
+	maps.DeleteFunc(r.byID, func(_ string, l launchRecord) bool { return now.Sub(l.at) > consistencyWindow })
+	if before, ok := r.byID[i.ProviderID]; ok {
 		i, now = before.Instance, before.at // a repeated launch keeps the original time
 	}
-	if len(r.made) < recentLimit {
-		r.made[i.ProviderID] = launched{i, now}
+	if len(r.byID) < recentLimit {
+		r.byID[i.ProviderID] = launchRecord{i, now}
 	}
 }
 
-// ended forgets an instance that is terminated or is about to be.
-func (r *recent) ended(providerID string) {
+// forget removes an instance that is terminated or is about to be.
+func (r *recentLaunches) forget(providerID string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.made, providerID)
+	delete(r.byID, providerID)
 }
 
 // unseen returns the remembered instances that are not in seen, sorted by id.
-func (r *recent) unseen(seen map[string]bool, now time.Time) []provider.Instance {
+func (r *recentLaunches) unseen(seen map[string]bool, now time.Time) []provider.Instance {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var all []provider.Instance
-	for id, l := range r.made {
+	for id, l := range r.byID {
 		if now.Sub(l.at) <= consistencyWindow && !seen[id] {
 			all = append(all, l.Instance)
 		}
@@ -64,8 +65,8 @@ func (r *recent) unseen(seen map[string]bool, now time.Time) []provider.Instance
 	return all
 }
 
-// of returns the remembered instances of a machine.
-func (r *recent) of(machineID string, now time.Time) (ids []string) {
+// instanceIDs returns the IDs of a machine's remembered instances.
+func (r *recentLaunches) instanceIDs(machineID string, now time.Time) (ids []string) {
 	for _, i := range r.unseen(nil, now) {
 		if i.MachineID == machineID {
 			ids = append(ids, i.ProviderID)

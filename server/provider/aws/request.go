@@ -28,24 +28,24 @@ func optional[T comparable](v T) *T {
 	return &v
 }
 
-// texts converts the values of one of the SDK's enumerations.
-func texts[T ~string](values []T) (all []string) {
+// enumStrings converts the values of an SDK enumeration to strings.
+func enumStrings[T ~string](values []T) (all []string) {
 	for _, v := range values {
 		all = append(all, string(v))
 	}
 	return all
 }
 
-// token is the ClientToken of a launch attempt, at most 64 characters.
-func token(r *provisionrv1.LaunchRequest) string {
+// clientToken returns the idempotency token of a launch attempt. EC2 allows at most 64 characters.
+func clientToken(r *provisionrv1.LaunchRequest) string {
 	if r.GetAttempt() > 1 {
 		return r.GetMachineId() + "-" + strconv.FormatUint(uint64(r.GetAttempt()), 10)
 	}
 	return r.GetMachineId()
 }
 
-// runInput is the request for a machine. It is a pure function: a repeated launch must send the same bytes. Errors are
-// Invalid.
+// runInput builds the RunInstances request for a machine. It is a pure function, because a retried launch must send the same bytes. All
+// errors have the kind Invalid.
 func runInput(r *provisionrv1.LaunchRequest, userData []byte) (*ec2.RunInstancesInput, error) {
 	if err := (provider.LaunchRequest{Request: r, UserData: userData}).Check(userDataLimit); err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func runInput(r *provisionrv1.LaunchRequest, userData []byte) (*ec2.RunInstances
 		return refuse("%w", err)
 	}
 	input := &ec2.RunInstancesInput{
-		ClientToken:         awssdk.String(token(r)),
+		ClientToken:         awssdk.String(clientToken(r)),
 		MinCount:            awssdk.Int32(1),
 		MaxCount:            awssdk.Int32(1),
 		ImageId:             awssdk.String(choice.GetImage()),
@@ -90,7 +90,8 @@ func runInput(r *provisionrv1.LaunchRequest, userData []byte) (*ec2.RunInstances
 	} else if name != "" {
 		input.IamInstanceProfile = &types.IamInstanceProfileSpecification{Name: awssdk.String(name)}
 	}
-	if placement.GetGroup() != "" || choice.GetSubnet() == "" && choice.GetZone() != "" {
+	zoneWithoutSubnet := choice.GetSubnet() == "" && choice.GetZone() != ""
+	if placement.GetGroup() != "" || zoneWithoutSubnet {
 		input.Placement = &types.Placement{GroupName: optional(placement.GetGroup()), AvailabilityZone: optional(choice.GetZone())}
 	}
 	if choice.GetSpot() {
@@ -135,18 +136,20 @@ func tagSpecifications(r *provisionrv1.LaunchRequest, tags []types.Tag) []types.
 	return all
 }
 
-// keepsLaunchVolume reports whether a disk that is made with the instance outlives it.
+// keepsLaunchVolume reports whether any volume that RunInstances creates must outlive the instance.
 func keepsLaunchVolume(r *provisionrv1.LaunchRequest) bool {
 	for i, d := range r.GetHardware().GetDisks() {
-		if d.GetKeep() && !slotKeeps(r, i) {
+		if d.GetKeep() && !isSlotDisk(r, i) {
 			return true
 		}
 	}
 	return r.GetHardware().GetRootDisk().GetKeep()
 }
 
-// slotKeeps reports whether disk i belongs to the slot and so is created separately. This is never the case in legacy requests.
-func slotKeeps(r *provisionrv1.LaunchRequest, i int) bool {
+// isSlotDisk reports whether the data disk at index i belongs to the machine's slot (its stable identity in the pool) and passes from
+// one machine to the next. Such a disk is created and attached separately from the instance. Legacy requests, from before disks
+// belonged to slots, have no such disks.
+func isSlotDisk(r *provisionrv1.LaunchRequest, i int) bool {
 	return slices.Contains(r.GetKeptDisks(), uint32(i+1))
 }
 
@@ -159,7 +162,7 @@ func blockDevices(r *provisionrv1.LaunchRequest) ([]types.BlockDeviceMapping, er
 	}
 	var all []types.BlockDeviceMapping
 	if device := choice.GetRootDevice(); device != "" {
-		root := ebs(h.GetRootDisk())
+		root := ebsSettings(h.GetRootDisk())
 		if size := choice.GetExtra()[extraRootGiB]; size != "" {
 			gib, err := strconv.ParseInt(size, 10, 32)
 			if err != nil || gib <= 0 {
@@ -172,7 +175,7 @@ func blockDevices(r *provisionrv1.LaunchRequest) ([]types.BlockDeviceMapping, er
 		return nil, fmt.Errorf("the choice does not name the image's root device")
 	}
 	for i, d := range h.GetDisks() {
-		if !slotKeeps(r, i) {
+		if !isSlotDisk(r, i) {
 			all = append(all, types.BlockDeviceMapping{DeviceName: awssdk.String(deviceName(i)), Ebs: dataVolume(d)})
 		}
 	}
@@ -181,21 +184,21 @@ func blockDevices(r *provisionrv1.LaunchRequest) ([]types.BlockDeviceMapping, er
 
 // dataVolume returns the volume of a data disk.
 func dataVolume(d *provisionrv1.Disk) *types.EbsBlockDevice {
-	volume := ebs(d)
+	volume := ebsSettings(d)
 	volume.VolumeSize = awssdk.Int32(int32(d.GetSizeGib()))
 	volume.VolumeType = cmp.Or(volume.VolumeType, defaultVolume)
 	return volume
 }
 
-// ebs is a volume without its size.
-func ebs(d *provisionrv1.Disk) *types.EbsBlockDevice {
+// ebsSettings returns a disk's EBS settings, except for its size.
+func ebsSettings(d *provisionrv1.Disk) *types.EbsBlockDevice {
 	volume := &types.EbsBlockDevice{
 		DeleteOnTermination: awssdk.Bool(!d.GetKeep()),
 		VolumeType:          types.VolumeType(d.GetType()),
 		Iops:                optional(int32(d.GetIops())),
 		Throughput:          optional(int32(d.GetThroughputMibps())),
 		KmsKeyId:            optional(d.GetKey()),
-		// False is left out: it is refused for images whose snapshots are encrypted.
+		// Never send Encrypted=false, because EC2 rejects it for images whose snapshots are encrypted.
 		Encrypted: optional(d.GetEncrypted() || d.GetKey() != ""),
 	}
 	if volume.Iops != nil || volume.Throughput != nil {
@@ -214,10 +217,10 @@ func deviceName(i int) string {
 	return "/dev/xvdb" + string(rune('a'+i-recommended))
 }
 
-// disksLimit is how many names deviceName has.
+// disksLimit is the maximum number of data disks: the number of names that deviceName can return.
 const disksLimit = 11 + 26
 
-// checkDisks refuses disks that EC2 cannot make. Errors are Invalid.
+// checkDisks returns an Invalid error if there are too many disks, a data disk has no size, or a volume type is unknown.
 func checkDisks(h *provisionrv1.Hardware) error {
 	if len(h.GetDisks()) > disksLimit {
 		return provider.Errorf(provider.Invalid, "%d disks are more than %d", len(h.GetDisks()), disksLimit)
@@ -227,7 +230,7 @@ func checkDisks(h *provisionrv1.Hardware) error {
 			return provider.Errorf(provider.Invalid, "disk %d has no size", i+1)
 		}
 	}
-	known := texts(types.VolumeType("").Values())
+	known := enumStrings(types.VolumeType("").Values())
 	for _, d := range provider.AllDisks(h) {
 		if t := d.GetType(); t != "" && !slices.Contains(known, t) {
 			return provider.Errorf(provider.Invalid, "there is no volume type %q%s", t, provider.SuggestOrList(t, known))

@@ -18,8 +18,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// credentials gives the default chain credentials of nobody, and keeps it from looking anywhere else.
-func credentials(t *testing.T) {
+// setFakeCredentials puts fake credentials in the environment, and stops the SDK's default chain from looking anywhere else.
+func setFakeCredentials(t *testing.T) {
 	for key, value := range map[string]string{
 		"AWS_ACCESS_KEY_ID": "AKIATEST", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_SESSION_TOKEN": "", "AWS_PROFILE": "", "AWS_REGION": "",
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": "/dev/null", "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
@@ -28,13 +28,13 @@ func credentials(t *testing.T) {
 	}
 }
 
-// wire is an HTTP client that keeps what is sent and answers with what answer returns.
-type wire struct {
-	sent   []url.Values
-	answer func(url.Values) (int, string)
+// recordingTransport is an http.RoundTripper that records each request's form. If respond is nil, every request fails.
+type recordingTransport struct {
+	sent    []url.Values
+	respond func(url.Values) (int, string)
 }
 
-func (w *wire) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w *recordingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return nil, err
@@ -44,15 +44,17 @@ func (w *wire) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	w.sent = append(w.sent, form)
-	if w.answer == nil {
+	if w.respond == nil {
 		return nil, errors.New("no answer")
 	}
-	status, text := w.answer(form)
-	return &http.Response{StatusCode: status, Header: http.Header{"Content-Type": {"text/xml"}}, Body: io.NopCloser(strings.NewReader(text)), Request: r}, nil
+	status, text := w.respond(form)
+	return &http.Response{
+		StatusCode: status, Header: http.Header{"Content-Type": {"text/xml"}}, Body: io.NopCloser(strings.NewReader(text)), Request: r,
+	}, nil
 }
 
-func (w *wire) provider(t *testing.T) *Provider {
-	credentials(t)
+func (w *recordingTransport) provider(t *testing.T) *Provider {
+	setFakeCredentials(t)
 	return newTestProvider(t, func(c *Config) { c.HTTP = &http.Client{Transport: w} })
 }
 
@@ -72,24 +74,28 @@ func fullRequest() *provisionrv1.LaunchRequest {
 	}
 }
 
-// TestRequestGolden compares what goes over the wire for a launch that has everything, and for one that has nothing.
+// TestRequestGolden compares the RunInstances requests of a minimal and a full launch with golden files, and checks that a retry sends
+// the same request.
 func TestRequestGolden(t *testing.T) {
 	minimal := &provisionrv1.LaunchRequest{
 		MachineId: "m-aaaabbbbccccdddd", ClusterId: "c1", Attempt: 1, Pool: "zk", Slot: "zk-1",
-		Choice: &provisionrv1.Choice{Image: "ami-1", Type: "t3.micro", Zone: "eu-central-1a", Subnet: "subnet-1", Groups: []string{"sg-1"}, RootDevice: "/dev/xvda"},
+		Choice: &provisionrv1.Choice{
+			Image: "ami-1", Type: "t3.micro", Zone: "eu-central-1a", Subnet: "subnet-1", Groups: []string{"sg-1"}, RootDevice: "/dev/xvda",
+		},
 	}
 	full := fullRequest()
-	full.Attempt = 1 // a further one first looks for what there is
+	full.Attempt = 1 // a later attempt would call DescribeInstances first
 	for name, request := range map[string]*provisionrv1.LaunchRequest{"minimal": minimal, "full": full} {
-		w := &wire{}
+		w := &recordingTransport{}
 		p := w.provider(t)
 		for range 2 {
-			if _, err := p.Launch(t.Context(), provider.LaunchRequest{Request: proto.CloneOf(request), UserData: []byte("#cloud-config\n{}\n")}); provider.KindOf(err) != provider.Unknown {
-				t.Errorf("%s: a launch without an answer is %v", name, err)
+			_, err := p.Launch(t.Context(), provider.LaunchRequest{Request: proto.CloneOf(request), UserData: []byte("#cloud-config\n{}\n")})
+			if provider.KindOf(err) != provider.Unknown {
+				t.Errorf("%s: Launch without a response: got %v, want Unknown", name, err)
 			}
 		}
 		if len(w.sent) != 2 || !cmp.Equal(w.sent[0], w.sent[1]) {
-			t.Fatalf("%s: the same request was sent as %v", name, w.sent)
+			t.Fatalf("%s: sent %v, want two identical requests", name, w.sent)
 		}
 		var got []string
 		for key, values := range w.sent[0] {
@@ -101,24 +107,24 @@ func TestRequestGolden(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d := cmp.Diff(strings.TrimSpace(string(want)), strings.Join(got, "\n")); d != "" {
-			t.Errorf("%s: %s", name, d)
+			t.Errorf("%s (-want +got):\n%s", name, d)
 		}
 	}
 }
 
 func TestToken(t *testing.T) {
 	r := fullRequest()
-	if got := token(r); got != "m-aaaabbbbccccdddd-2" {
-		t.Errorf("second attempt: %q", got)
+	if got := clientToken(r); got != "m-aaaabbbbccccdddd-2" {
+		t.Errorf("second attempt: token = %q, want the machine ID and -2", got)
 	}
 	r.Attempt = 1
-	if got := token(r); got != "m-aaaabbbbccccdddd" {
-		t.Errorf("first attempt: %q", got)
+	if got := clientToken(r); got != "m-aaaabbbbccccdddd" {
+		t.Errorf("first attempt: token = %q, want the machine ID", got)
 	}
 }
 
 func TestInvalidRequests(t *testing.T) {
-	w := &wire{}
+	w := &recordingTransport{}
 	p := w.provider(t)
 	many := map[string]string{}
 	for i := range tagLimit {
@@ -138,11 +144,11 @@ func TestInvalidRequests(t *testing.T) {
 		r := provider.LaunchRequest{Request: fullRequest()}
 		change(&r)
 		if _, err := p.Launch(t.Context(), r); provider.KindOf(err) != provider.Invalid {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want Invalid", name, err)
 		}
 	}
 	if len(w.sent) > 0 {
-		t.Errorf("%d calls were made", len(w.sent))
+		t.Errorf("%d calls were made, want none", len(w.sent))
 	}
 }
 
@@ -151,11 +157,11 @@ func TestDeviceNames(t *testing.T) {
 	for i := range disksLimit {
 		name := deviceName(i)
 		if seen[name] || name == "/dev/sda" || name > "/dev/xvdbz" {
-			t.Errorf("disk %d is %s", i, name)
+			t.Errorf("disk %d is %s, want a unique device name in the range for data disks", i, name)
 		}
 		seen[name] = true
 	}
 	if deviceName(0) != "/dev/sdf" || deviceName(10) != "/dev/sdp" || deviceName(11) != "/dev/xvdba" {
-		t.Error(deviceName(0), deviceName(10), deviceName(11))
+		t.Errorf("devices 0, 10, 11 = %s, %s, %s; want /dev/sdf, /dev/sdp, /dev/xvdba", deviceName(0), deviceName(10), deviceName(11))
 	}
 }

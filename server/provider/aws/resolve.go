@@ -19,10 +19,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// extraRootGiB is the key in Choice.extra of the root disk's size: the image's is not known at launch any more.
+// extraRootGiB is the key in Choice.extra for the root disk's size. Resolve stores the size because it depends on the image, which
+// Launch does not look up.
 const extraRootGiB = "root-gib"
 
-// Resolve implements provider.Provider. EC2's API does not report the vCPU quota, so only Check and a launch detect that it is exceeded.
+// Resolve implements provider.Provider. It turns a pool's requirements (the wish) into an offer: a list of launch choices, each with an
+// AMI, an instance type and a subnet, in order of preference.
+//
+// EC2's API does not report the vCPU quota, so only Check and Launch can detect that it is exceeded.
 func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -40,16 +44,16 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if err != nil {
 		return nil, provider.InvalidIfMissing(err)
 	}
-	root := max(hardware.GetDiskGib(), hardware.GetRootDisk().GetSizeGib(), img.rootGiB)
-	if !api.foreign { // foreign servers have different volume limits
-		if err := checkVolumes(hardware, root); err != nil {
+	rootGiB := max(hardware.GetDiskGib(), hardware.GetRootDisk().GetSizeGib(), img.rootGiB)
+	if !api.thirdParty { // third-party servers have different volume limits
+		if err := checkVolumes(hardware, rootGiB); err != nil {
 			return nil, err
 		}
 	}
 	if err := api.checkAddresses(ctx, placement.GetPublicAddresses()); err != nil {
 		return nil, err
 	}
-	unchecked, err := api.checkNames(ctx, placement)
+	lookupWarnings, err := api.checkPlacementNames(ctx, placement)
 	if err != nil {
 		return nil, err
 	}
@@ -61,78 +65,80 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if err != nil {
 		return nil, err
 	}
-	places, err := network.places(placement)
+	subnets, err := network.allowedSubnets(placement)
 	if err != nil {
 		return nil, err
 	}
-	warnings := routeWarnings(places, wish)
-	if free := freeAddresses(places); free < int(wish.GetCount()) {
+	warnings := routeWarnings(subnets, wish)
+	if free := freeAddresses(subnets); free < int(wish.GetCount()) {
 		warnings = append(warnings, fmt.Sprintf("the subnets have %d free addresses, the pool has up to %d machines", free, wish.GetCount()))
 	}
 	offered, err := api.offerings(ctx)
 	if err != nil {
 		return nil, err
 	}
-	groups, err := api.groupsOf(ctx, network.id, wish.GetPool())
+	groups, err := api.poolGroupIDs(ctx, network.id, wish.GetPool())
 	if err != nil {
 		return nil, err
 	}
 	base := &provisionrv1.Choice{Image: img.id, ImageName: img.name, RootDevice: img.rootDevice, Network: network.id}
-	further, err := api.extraGroups(ctx, network.id, placement.GetFirewallGroups())
+	extraGroups, err := api.extraGroups(ctx, network.id, placement.GetFirewallGroups())
 	if err != nil {
 		return nil, err
 	}
-	if base.Groups = append(groups, further...); len(base.Groups) > groupsLimit {
-		warnings = append(warnings, fmt.Sprintf("machines are in %d security groups, more than the %d allowed unless the account's quota is raised", len(base.Groups), groupsLimit))
+	base.Groups = append(groups, extraGroups...)
+	if len(base.Groups) > groupsLimit {
+		warnings = append(warnings, fmt.Sprintf(
+			"machines are in %d security groups, more than the %d allowed unless the account's quota is raised", len(base.Groups), groupsLimit))
 	}
-	if root > 0 {
-		base.Extra = map[string]string{extraRootGiB: strconv.FormatUint(uint64(root), 10)}
+	if rootGiB > 0 {
+		base.Extra = map[string]string{extraRootGiB: strconv.FormatUint(uint64(rootGiB), 10)}
 	}
 	for i, t := range machineTypes {
-		for _, at := range places {
-			if len(offered) == 0 || offered[at.zone][t.Name] {
-				machineTypes[i].Places = append(machineTypes[i].Places, driver.Place{Zone: at.zone, Subnet: at.id})
+		for _, sub := range subnets {
+			if len(offered) == 0 || offered[sub.zone][t.Name] {
+				machineTypes[i].Places = append(machineTypes[i].Places, driver.Place{Zone: sub.zone, Subnet: sub.id})
 			}
 		}
 	}
 	choices := driver.Shorten(driver.Choices(wish, machineTypes, base))
 	if len(choices) == 0 {
-		return nil, offeredNowhere(machineTypes, places, offered)
+		return nil, notOfferedError(machineTypes, subnets, offered)
 	}
-	offer := &provisionrv1.Offer{Choices: choices, Warnings: append(warnings, unchecked...)}
+	offer := &provisionrv1.Offer{Choices: choices, Warnings: append(warnings, lookupWarnings...)}
 	if len(hardware.GetTypes()) == 0 {
 		offer.Notes = []string{"type " + machineTypes[0].Name +
 			": probably the cheapest that fits, judged by size, since hardware.types is empty (EC2 lists no prices)"}
 	}
-	if !api.foreign && !network.named && places[0].exit == exitUnknown {
-		offer.Notes = append(offer.Notes, unreadRoutes)
+	if !api.thirdParty && !network.explicitSubnets && subnets[0].defaultRoute == routeUnknown {
+		offer.Notes = append(offer.Notes, unknownRoutesNote)
 	}
 	return offer, nil
 }
 
-// offeredNowhere returns the error for types that none of the zones offers.
-func offeredNowhere(all []driver.Type, places []subnet, offered map[string]map[string]bool) error {
-	var names, zones, has []string
+// notOfferedError returns the error for instance types that none of the subnets' zones offers. It lists the zones that do offer them.
+func notOfferedError(all []driver.Type, subnets []subnet, offered map[string]map[string]bool) error {
+	var names, zones, offeringZones []string
 	for _, t := range all {
 		names = append(names, t.Name)
 		for zone, offers := range offered {
-			if offers[t.Name] && !slices.Contains(has, zone) {
-				has = append(has, zone)
+			if offers[t.Name] && !slices.Contains(offeringZones, zone) {
+				offeringZones = append(offeringZones, zone)
 			}
 		}
 	}
-	for _, at := range places {
-		if !slices.Contains(zones, at.zone) {
-			zones = append(zones, at.zone)
+	for _, sub := range subnets {
+		if !slices.Contains(zones, sub.zone) {
+			zones = append(zones, sub.zone)
 		}
 	}
-	slices.Sort(has)
+	slices.Sort(offeringZones)
 	return provider.Errorf(provider.Invalid, "none of %s is offered as wanted in %s; zones that have one: %s",
-		strings.Join(names, ", "), strings.Join(zones, ", "), cmp.Or(strings.Join(has, ", "), "none"))
+		strings.Join(names, ", "), strings.Join(zones, ", "), cmp.Or(strings.Join(offeringZones, ", "), "none"))
 }
 
-// places returns the subnets that the placement allows, in order of preference.
-func (n network) places(placement *provisionrv1.Placement) ([]subnet, error) {
+// allowedSubnets returns the subnets that the placement allows, in order of preference.
+func (n network) allowedSubnets(placement *provisionrv1.Placement) ([]subnet, error) {
 	var known []string
 	subnets := n.subnetsFor(placement)
 	for _, s := range subnets {
@@ -142,23 +148,24 @@ func (n network) places(placement *provisionrv1.Placement) ([]subnet, error) {
 	if err != nil {
 		return nil, provider.Errorf(provider.Invalid, "network %s has no subnet to use in one of placement.zones: %w", n.id, err)
 	}
-	var places []subnet
+	var allowed []subnet
 	for _, zone := range wanted {
 		for _, s := range subnets {
-			listed := slices.ContainsFunc(places, func(other subnet) bool { return other.id == s.id })
-			if s.zone == zone && !listed && (s.ipv6 || !placement.GetIpv6()) {
-				places = append(places, s)
+			listed := slices.ContainsFunc(allowed, func(other subnet) bool { return other.id == s.id })
+			meetsIPv6 := s.ipv6 || !placement.GetIpv6()
+			if s.zone == zone && !listed && meetsIPv6 {
+				allowed = append(allowed, s)
 			}
 		}
 	}
-	if len(places) == 0 {
+	if len(allowed) == 0 {
 		return nil, provider.Errorf(provider.Invalid, "no subnet of network %s in %s has an ipv6 range", n.id, strings.Join(wanted, ", "))
 	}
-	return places, nil
+	return allowed, nil
 }
 
-// checkNames checks that the placement's key pair and placement group exist. A failed lookup is only a warning.
-func (p *connected) checkNames(ctx context.Context, placement *provisionrv1.Placement) (warnings []string, err error) {
+// checkPlacementNames checks that the placement's key pair and placement group exist. A failed lookup is only a warning.
+func (p *connected) checkPlacementNames(ctx context.Context, placement *provisionrv1.Placement) (warnings []string, err error) {
 	for _, c := range []struct {
 		what, name string
 		check      func(context.Context, *provisionrv1.Placement) error
@@ -170,7 +177,8 @@ func (p *connected) checkNames(ctx context.Context, placement *provisionrv1.Plac
 			continue
 		}
 		key := fmt.Sprintf("%s %s %t", c.what, c.name, placement.GetSpread())
-		switch _, err := provider.Cached(ctx, &p.cache, key, imageTTL, func() (bool, error) { return true, c.check(ctx, placement) }); {
+		_, err := provider.Cached(ctx, &p.cache, key, imageTTL, func() (bool, error) { return true, c.check(ctx, placement) })
+		switch {
 		case err == nil:
 		case provider.KindOf(err) == provider.Invalid, ctx.Err() != nil:
 			return nil, err
@@ -209,7 +217,7 @@ func (p *connected) checkPlacementGroup(ctx context.Context, placement *provisio
 	}
 	var known []string
 	for _, g := range out.PlacementGroups {
-		// "Placement strategies", EC2 User Guide.
+		// Only spread and partition groups can span zones ("Placement strategies", EC2 User Guide).
 		spansZones := g.Strategy == types.PlacementStrategySpread || g.Strategy == types.PlacementStrategyPartition
 		switch name := awssdk.ToString(g.GroupName); {
 		case g.State != types.PlacementGroupStateAvailable:
@@ -244,7 +252,8 @@ func (p *connected) checkRegion(ctx context.Context) error {
 		for _, r := range out.Regions {
 			if awssdk.ToString(r.RegionName) == region {
 				if awssdk.ToString(r.OptInStatus) == "not-opted-in" {
-					return false, provider.Errorf(provider.Invalid, "the account has not opted in to region %s: enable it in the account's settings", region)
+					return false, provider.Errorf(provider.Invalid,
+						"the account has not opted in to region %s: enable it in the account's settings", region)
 				}
 				return true, nil
 			}
@@ -255,7 +264,7 @@ func (p *connected) checkRegion(ctx context.Context) error {
 	return err
 }
 
-// knownRegions are for hints only ("AWS Regions", AWS General Reference).
+// knownRegions returns region names ("AWS Regions", AWS General Reference). They are used only to suggest a correction for a typo.
 func knownRegions() []string {
 	return strings.Fields(`af-south-1 ap-east-1 ap-east-2 ap-northeast-1 ap-northeast-2 ap-northeast-3 ap-south-1 ap-south-2
 		ap-southeast-1 ap-southeast-2 ap-southeast-3 ap-southeast-4 ap-southeast-5 ap-southeast-7 ca-central-1 ca-west-1

@@ -24,7 +24,7 @@ const usualRootDevice = "/dev/xvda"
 type image struct {
 	id, name   string
 	rootDevice string
-	rootGiB    uint32 // the least size of the root disk
+	rootGiB    uint32 // the minimum size of the root disk
 }
 
 // ec2Architecture converts a GOARCH value. The default is x86_64.
@@ -36,19 +36,22 @@ func ec2Architecture(goarch string) types.ArchitectureValues {
 }
 
 // findImage selects an image by id, by parameter, by name and owner, or else by operating system.
-func (p *connected) findImage(ctx context.Context, os *provisionrv1.OperatingSystem, w *provisionrv1.Image, goarch string) (image, error) {
-	if w.GetFamily() != "" || w.GetUrl() != "" {
-		return image{}, provider.Errorf(provider.Invalid, "provider aws chooses images by id, by name and owner or by parameter, not by family or url")
+func (p *connected) findImage(ctx context.Context, os *provisionrv1.OperatingSystem, selector *provisionrv1.Image, goarch string) (image, error) {
+	if selector.GetFamily() != "" || selector.GetUrl() != "" {
+		return image{}, provider.Errorf(provider.Invalid,
+			"provider aws chooses images by id, by name and owner or by parameter, not by family or url")
 	}
-	key := strings.Join([]string{"image", os.GetDistribution(), os.GetRelease(), goarch, w.GetId(), w.GetParameter(), w.GetOwner(), w.GetName()}, "\x00")
+	key := strings.Join([]string{
+		"image", os.GetDistribution(), os.GetRelease(), goarch, selector.GetId(), selector.GetParameter(), selector.GetOwner(), selector.GetName(),
+	}, "\x00")
 	return provider.Cached(ctx, &p.cache, key, imageTTL, func() (image, error) {
 		switch {
-		case w.GetId() != "":
-			return p.imageByID(ctx, w.GetId(), goarch)
-		case w.GetParameter() != "":
-			return p.imageByParameter(ctx, w.GetParameter(), goarch)
-		case w.GetName() != "" || w.GetOwner() != "":
-			return p.newestImage(ctx, imageSearch{owner: w.GetOwner(), name: w.GetName(), goarch: goarch})
+		case selector.GetId() != "":
+			return p.imageByID(ctx, selector.GetId(), goarch)
+		case selector.GetParameter() != "":
+			return p.imageByParameter(ctx, selector.GetParameter(), goarch)
+		case selector.GetName() != "" || selector.GetOwner() != "":
+			return p.newestImage(ctx, imageSearch{owner: selector.GetOwner(), name: selector.GetName(), goarch: goarch})
 		}
 		return p.defaultImage(ctx, os, goarch)
 	})
@@ -58,7 +61,8 @@ func (p *connected) findImage(ctx context.Context, os *provisionrv1.OperatingSys
 // missing.
 func (p *connected) imageByParameter(ctx context.Context, name, goarch string) (image, error) {
 	if p.ssm == nil {
-		return image{}, provider.Errorf(provider.NotFound, "cannot read parameter %s: ec2 is not aws's own, and no endpoint of ssm is configured", name)
+		return image{}, provider.Errorf(provider.NotFound,
+			"cannot read parameter %s: ec2 is not aws's own, and no endpoint of ssm is configured", name)
 	}
 	out, err := p.ssm.GetParameter(ctx, &ssm.GetParameterInput{Name: awssdk.String(name)})
 	if p.unimplemented(ctx, err, "there are no parameters") {
@@ -114,7 +118,8 @@ const anyOwner = "*"
 // imageSearch selects images by owner and by a name in which * stands for any characters.
 type imageSearch struct {
 	owner, name, goarch string
-	// release is set for official images. Its highest minor version wins, because older ones are rebuilt too, and prereleases are left out.
+	// release is the OS release, and is set only in a search for official images. The search then skips prereleases, and prefers the
+	// highest minor version to the newest date, because older minor versions are rebuilt too.
 	release string
 	// deprecated includes the images that EC2 hides by default.
 	deprecated bool
@@ -140,7 +145,7 @@ func (p *connected) newestImage(ctx context.Context, s imageSearch) (image, erro
 	case owner != "":
 		in.Owners = []string{owner}
 	case name != "":
-		// Anybody may publish an image under any name.
+		// Default to the account's own images, because anybody may publish an image under any name.
 		in.Owners = []string{"self"}
 	}
 	var all []types.Image
@@ -167,8 +172,8 @@ func (p *connected) newestImage(ctx context.Context, s imageSearch) (image, erro
 // ownedBy reports whether an image belongs to owner. Only account ids are compared: an alias or "self", which only EC2 can resolve,
 // always matches.
 func ownedBy(i types.Image, owner string) bool {
-	account := len(owner) > 0 && strings.Trim(owner, "0123456789") == ""
-	return !account || awssdk.ToString(i.OwnerId) == owner
+	isAccountID := len(owner) > 0 && strings.Trim(owner, "0123456789") == ""
+	return !isAccountID || awssdk.ToString(i.OwnerId) == owner
 }
 
 // compare orders images from old to new. Creation dates are RFC 3339 in UTC, so their order is that of their text.
@@ -182,7 +187,7 @@ func (s imageSearch) compare(a, b types.Image) int {
 
 func imageOf(i types.Image) image {
 	found := image{id: awssdk.ToString(i.ImageId), name: awssdk.ToString(i.Name), rootDevice: awssdk.ToString(i.RootDeviceName)}
-	if found.rootDevice == "" { // never at AWS
+	if found.rootDevice == "" { // only third-party servers omit it
 		found.rootDevice = usualRootDevice
 		if len(i.BlockDeviceMappings) > 0 {
 			found.rootDevice = cmp.Or(awssdk.ToString(i.BlockDeviceMappings[0].DeviceName), usualRootDevice)

@@ -20,7 +20,8 @@ func debian() *provisionrv1.OperatingSystem {
 	return &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
 }
 
-func choices(t *testing.T, p *Provider, wish *provisionrv1.Wish) []string {
+// resolveChoices resolves a pool's requirements (the wish) and returns the launch choices in order, each as "TYPE ZONE-LETTER MARKET".
+func resolveChoices(t *testing.T, p *Provider, wish *provisionrv1.Wish) []string {
 	t.Helper()
 	wish.Os = debian()
 	offer, err := p.Resolve(t.Context(), wish)
@@ -35,44 +36,48 @@ func choices(t *testing.T, p *Provider, wish *provisionrv1.Wish) []string {
 }
 
 func TestChoices(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	for _, test := range []struct {
 		name string
 		wish *provisionrv1.Wish
 		want []string
 	}{
-		{"types in order, for each the zones", &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{Types: []string{"m7i.large", "m5.large"}}},
-			[]string{"m7i.large a on-demand", "m7i.large b on-demand", "m7i.large c on-demand", "m5.large a on-demand", "m5.large b on-demand", "m5.large c on-demand"}},
+		{"ordered by type, then by zone", &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{Types: []string{"m7i.large", "m5.large"}}},
+			[]string{
+				"m7i.large a on-demand", "m7i.large b on-demand", "m7i.large c on-demand",
+				"m5.large a on-demand", "m5.large b on-demand", "m5.large c on-demand",
+			}},
 		{"only where a type is offered", &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{Types: []string{"m6g.large"}, Architecture: "arm64"}},
 			[]string{"m6g.large a on-demand", "m6g.large b on-demand"}},
 		{"zones in order", &provisionrv1.Wish{
-			Hardware: &provisionrv1.Hardware{Types: []string{"m5.large"}}, Placement: &provisionrv1.Placement{Zones: []string{"eu-central-1c", "eu-central-1a"}}},
+			Hardware:  &provisionrv1.Hardware{Types: []string{"m5.large"}},
+			Placement: &provisionrv1.Placement{Zones: []string{"eu-central-1c", "eu-central-1a"}}},
 			[]string{"m5.large c on-demand", "m5.large a on-demand"}},
 		{"spot first, then on demand", &provisionrv1.Wish{
 			Hardware: &provisionrv1.Hardware{Types: []string{"m5.large"}}, Placement: &provisionrv1.Placement{Zones: []string{"eu-central-1b"}},
 			Spot: &provisionrv1.Spot{Fallback: true}},
 			[]string{"m5.large b spot", "m5.large b on-demand"}},
-		{"the least that suffices", &provisionrv1.Wish{
+		{"cheapest types that are large enough", &provisionrv1.Wish{
 			Hardware: &provisionrv1.Hardware{Cpus: 2, MemoryMib: 3000}, Placement: &provisionrv1.Placement{Zones: []string{"eu-central-1b"}}},
 			[]string{"t3.medium b on-demand", "t3.large b on-demand", "c5.large b on-demand"}},
 		{"memory costs less than processors", &provisionrv1.Wish{
 			Hardware: &provisionrv1.Hardware{MemoryMib: 12 << 10}, Placement: &provisionrv1.Placement{Zones: []string{"eu-central-1b"}}},
 			[]string{"r5.large b on-demand", "r6i.large b on-demand", "m5.xlarge b on-demand"}},
-		{"many processors are for work", &provisionrv1.Wish{
+		{"no burstable types for many CPUs", &provisionrv1.Wish{
 			Hardware: &provisionrv1.Hardware{Cpus: 4}, Placement: &provisionrv1.Placement{Zones: []string{"eu-central-1b"}}},
 			[]string{"c6i.xlarge b on-demand", "m5.xlarge b on-demand", "m6i.xlarge b on-demand"}},
-		{"nothing said is little, not few processors", &provisionrv1.Wish{Placement: &provisionrv1.Placement{Zones: []string{"eu-central-1b"}}},
+		{"cheapest types without requirements", &provisionrv1.Wish{Placement: &provisionrv1.Placement{Zones: []string{"eu-central-1b"}}},
 			[]string{"t3.micro b on-demand", "t3.small b on-demand", "t3.medium b on-demand"}},
 	} {
-		if d := cmp.Diff(test.want, choices(t, p, test.wish)); d != "" {
-			t.Errorf("%s: %s", test.name, d)
+		if d := cmp.Diff(test.want, resolveChoices(t, p, test.wish)); d != "" {
+			t.Errorf("%s (-want +got):\n%s", test.name, d)
 		}
 	}
 }
 
 func TestImages(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	c.Enforce(ec2test.Documented(t, "image-parameter"))
 	find := func(p *Provider, w *provisionrv1.Image) (string, error) {
 		i, err := connect(t, p).findImage(t.Context(), debian(), w, "amd64")
@@ -86,25 +91,25 @@ func TestImages(t *testing.T) {
 		"name and owner": {Name: "debian-12-amd64-*", Owner: debianOwner},
 	} {
 		if got, err := find(p, w); err != nil || got != newest {
-			t.Errorf("%s: %s, %v", name, got, err)
+			t.Errorf("%s: got %s, %v; want %s", name, got, err, newest)
 		}
 	}
-	// Anybody can name an image so; without an owner only the account's own are meant.
+	// Anybody can publish an image with this name, so a name without an owner matches only the account's own images.
 	if got, err := find(p, &provisionrv1.Image{Name: "debian-12-amd64-*"}); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("a name without an owner is %s, %v", got, err)
+		t.Errorf("a name without an owner: got %s, %v; want Invalid", got, err)
 	}
 	for name, w := range map[string]*provisionrv1.Image{
 		"family": {Family: "debian-12"}, "parameter": {Parameter: "/aws/service/none"}, "id": {Id: "ami-0123456789abcdef0"},
 	} {
 		if _, err := p.Resolve(t.Context(), &provisionrv1.Wish{Os: debian(), Image: w}); provider.KindOf(err) != provider.Invalid {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want Invalid", name, err)
 		}
 	}
 }
 
-// TestCached: what is resolved for many machines asks for little more than what may change with each of them.
-func TestCached(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+// TestResolveUsesCache checks that a repeated Resolve makes at most one API call on average.
+func TestResolveUsesCache(t *testing.T) {
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	count := func() (n int) {
 		for _, calls := range c.Calls() {
@@ -123,30 +128,30 @@ func TestCached(t *testing.T) {
 		}
 	}
 	if calls := count() - before; calls > 10 {
-		t.Errorf("10 wishes took %d calls", calls)
+		t.Errorf("10 calls of Resolve made %d API calls, want at most 10", calls)
 	}
 }
 
-func TestWarnings(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+func TestResolveWarnsOfTooFewAddresses(t *testing.T) {
+	c := startFakeEC2(t, ec2test.Config{})
 	offer, err := c.provider(t, "c1", nil).Resolve(t.Context(), &provisionrv1.Wish{Os: debian(), Count: 1 << 20})
 	if err != nil || !strings.Contains(strings.Join(offer.GetWarnings(), "\n"), "free addresses") {
-		t.Errorf("a pool larger than its subnets: %q, %v", offer.GetWarnings(), err)
+		t.Errorf("a pool larger than its subnets: got %q, %v; want a warning about free addresses", offer.GetWarnings(), err)
 	}
 }
 
-// TestUnknownRegion: a region that does not exist has no address.
+// TestUnknownRegion checks that a misspelled region, whose endpoint has no DNS record, is rejected with a suggestion.
 func TestUnknownRegion(t *testing.T) {
-	credentials(t)
+	setFakeCredentials(t)
 	lookup := roundTripper(func(*http.Request) (*http.Response, error) {
 		return nil, &net.OpError{Op: "dial", Err: &net.DNSError{Err: "no such host", IsNotFound: true}}
 	})
 	p := newTestProvider(t, func(c *Config) { c.Spec.Region, c.HTTP = "eu-centrl-1", &http.Client{Transport: lookup} })
 	_, err := p.Resolve(t.Context(), &provisionrv1.Wish{Os: debian()})
 	if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "eu-central-1") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an Invalid error that suggests eu-central-1", err)
 	}
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	c.Expect("AuthFailure")
 	_, err = c.provider(t, "c1", func(c *Config) { c.Spec.Region = "eu-centrl-1" }).Resolve(t.Context(), &provisionrv1.Wish{Os: debian()})
 	if err == nil {
@@ -159,33 +164,35 @@ type roundTripper func(*http.Request) (*http.Response, error)
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 func TestNetworks(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	ensure := func(spec *provisionrv1.NetworkSpec) (*provisionrv1.NetworkSpec, error) {
 		return p.EnsureNetwork(t.Context(), &provisionrv1.Network{Spec: spec})
 	}
 	other, err := ensure(&provisionrv1.NetworkSpec{Id: "other", Provider: "aws"})
-	if err != nil || other.GetCidr() != "10.50.0.0/16" || other.GetProvider() != "aws" || len(other.GetNtpServers()) == 0 {
-		t.Errorf("the network named other is %v, %v", other, err)
+	hasDefaults := other.GetCidr() == "10.50.0.0/16" && len(other.GetNtpServers()) > 0
+	if err != nil || !hasDefaults || other.GetProvider() != "aws" {
+		t.Errorf("EnsureNetwork = %v, %v; want provider aws, the CIDR 10.50.0.0/16 and NTP servers", other, err)
 	}
 	if _, err := ensure(&provisionrv1.NetworkSpec{Id: "other", Cidr: "10.99.0.0/16"}); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("a range that it does not have: %v", err)
+		t.Errorf("a CIDR outside the VPC: got %v, want Invalid", err)
 	}
-	if _, err := ensure(&provisionrv1.NetworkSpec{Id: "othr"}); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "nearest: other") {
-		t.Errorf("a misspelt network: %v", err)
+	_, err = ensure(&provisionrv1.NetworkSpec{Id: "othr"})
+	if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "nearest: other") {
+		t.Errorf("a misspelt network: got %v, want Invalid with a suggestion", err)
 	}
 	if _, err := ensure(&provisionrv1.NetworkSpec{Subnets: []string{"subnet-0123456789abcdef0"}}); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("a subnet that is not there: %v", err)
+		t.Errorf("a nonexistent subnet: got %v, want Invalid", err)
 	}
 	c.DeleteDefaultVPC()
 	if _, err := c.provider(t, "c1", nil).EnsureNetwork(t.Context(), &provisionrv1.Network{}); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("an account without a default network: %v", err)
+		t.Errorf("an account without a default network: got %v, want Invalid", err)
 	}
 }
 
-// TestTLSAndRole reaches a server by a certificate authority of its own, with the credentials of a role.
+// TestTLSAndRole calls an endpoint that has a custom certificate authority, with the credentials of an assumed role.
 func TestTLSAndRole(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
+	c := startFakeEC2(t, ec2test.Config{})
 	c.Enforce(ec2test.Documented(t, "assume-role"))
 	server := httptest.NewTLSServer(c.Server)
 	t.Cleanup(server.Close)
@@ -196,21 +203,21 @@ func TestTLSAndRole(t *testing.T) {
 		c.Spec.RoleArn = "arn:aws:iam::123456789012:role/provisionr"
 	})
 	for range 3 {
-		if all := listed(t, p); len(all) != 0 {
-			t.Errorf("listed are %v", all)
+		if all := listByMachine(t, p); len(all) != 0 {
+			t.Errorf("List = %v, want nothing", all)
 		}
 	}
 	if n := c.Calls()["AssumeRole"]; n != 1 {
-		t.Errorf("the role was assumed %d times", n)
+		t.Errorf("the role was assumed %d times, want once", n)
 	}
 	untrusted := c.provider(t, "c1", func(c *Config) { c.Spec.Ec2, c.HTTP = &provisionrv1.Endpoint{Url: server.URL}, nil })
 	for _, err := range untrusted.List(t.Context()) {
 		if provider.KindOf(err) != provider.Unknown {
-			t.Errorf("a server that nobody vouches for: %v", err)
+			t.Errorf("an untrusted certificate: got %v, want Unknown", err)
 		}
 	}
 	bad := Config{ClusterID: "c1", Spec: &provisionrv1.AwsProvider{Region: "eu-central-1", Ec2: &provisionrv1.Endpoint{Ca: "none"}}}
 	if _, err := New(bad); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("a certificate authority that is none: %v", err)
+		t.Errorf("a malformed certificate authority: got %v, want Invalid", err)
 	}
 }

@@ -17,20 +17,21 @@ import (
 )
 
 const (
-	// typePage is the most that DescribeInstanceTypes returns in one page.
-	typePage = 100
-	// leastMemoryMiB is the minimum memory if the pool specifies none.
-	leastMemoryMiB = 1024
-	// smallCpus is the most processors for which a machine is assumed to be mostly idle.
-	smallCpus = 2
+	// typePageSize is the maximum page size of DescribeInstanceTypes.
+	typePageSize = 100
+	// defaultMinMemoryMiB is the minimum memory if the pool specifies none.
+	defaultMinMemoryMiB = 1024
+	// maxBurstableCPUs is the largest number of CPUs for which a machine is assumed to be mostly idle, and so suited to a burstable
+	// type.
+	maxBurstableCPUs = 2
 	// The approximate price of a processor, and of a burstable type per GiB, relative to one GiB of memory. Derived from the on-demand
 	// prices of c5, m5, r5 and t3a, and likewise of c6g, m6g, r6g and t4g (aws.amazon.com/ec2/pricing/on-demand).
 	cpuPrice, burstablePrice = 9, 2.5
 )
 
-// findTypes returns the types for a wish, in order of preference.
+// findTypes returns the instance types that meet a pool's requirements (the wish), in order of preference.
 func (p *connected) findTypes(ctx context.Context, w *provisionrv1.Wish) ([]driver.Type, error) {
-	all, err := p.types(ctx)
+	all, err := p.instanceTypes(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +40,7 @@ func (p *connected) findTypes(ctx context.Context, w *provisionrv1.Wish) ([]driv
 	for _, info := range all {
 		catalogue = append(catalogue, typeOf(info, w))
 	}
-	if len(all) == 0 { // The pool is believed if the server lists none.
+	if len(all) == 0 { // The server lists no types, so assume that the types that the pool names exist and are large enough.
 		for _, name := range h.GetTypes() {
 			t := typeOf(types.InstanceTypeInfo{InstanceType: types.InstanceType(name)}, w)
 			t.CPUs, t.MemoryMiB = h.GetCpus(), h.GetMemoryMib()
@@ -49,11 +50,11 @@ func (p *connected) findTypes(ctx context.Context, w *provisionrv1.Wish) ([]driv
 	return driver.PickTypes(catalogue, h)
 }
 
-// types returns all types of the region.
-func (p *connected) types(ctx context.Context) ([]types.InstanceTypeInfo, error) {
+// instanceTypes returns all instance types of the region, or nil if the server does not implement the action.
+func (p *connected) instanceTypes(ctx context.Context) ([]types.InstanceTypeInfo, error) {
 	return provider.Cached(ctx, &p.cache, "types", catalogTTL, func() ([]types.InstanceTypeInfo, error) {
 		var all []types.InstanceTypeInfo
-		pages := ec2.NewDescribeInstanceTypesPaginator(p.ec2, &ec2.DescribeInstanceTypesInput{MaxResults: awssdk.Int32(typePage)})
+		pages := ec2.NewDescribeInstanceTypesPaginator(p.ec2, &ec2.DescribeInstanceTypesInput{MaxResults: awssdk.Int32(typePageSize)})
 		for pages.HasMorePages() {
 			page, err := pages.NextPage(ctx)
 			if p.unimplemented(ctx, err, "instance types are taken as the pool names them") {
@@ -68,11 +69,12 @@ func (p *connected) types(ctx context.Context) ([]types.InstanceTypeInfo, error)
 	})
 }
 
-// typeOf describes an instance type for a wish. Attributes that a foreign server omits do not disqualify it.
+// typeOf converts an EC2 instance type to a driver.Type, with its suitability and estimated cost for a pool's requirements. Attributes
+// that a third-party server omits do not disqualify the type.
 func typeOf(info types.InstanceTypeInfo, w *provisionrv1.Wish) driver.Type {
 	h := w.GetHardware()
 	t := driver.Type{
-		MachineType: provider.MachineType{Name: string(info.InstanceType), Architecture: provider.Architecture(h), Unfit: unfit(info, h)},
+		MachineType: provider.MachineType{Name: string(info.InstanceType), Architecture: provider.Architecture(h), Unfit: unfitReason(info, h)},
 		NoSpot:      !emptyOrContains(info.SupportedUsageClasses, types.UsageClassTypeSpot),
 		NoOnDemand:  !emptyOrContains(info.SupportedUsageClasses, types.UsageClassTypeOnDemand),
 	}
@@ -82,14 +84,20 @@ func typeOf(info types.InstanceTypeInfo, w *provisionrv1.Wish) driver.Type {
 	if info.MemoryInfo != nil {
 		t.MemoryMiB = uint32(max(0, awssdk.ToInt64(info.MemoryInfo.SizeInMiB)))
 	}
-	unsold := w.GetSpot() != nil && t.NoSpot || w.GetSpot() == nil && t.NoOnDemand
-	t.Special = special(info) || unsold || t.MemoryMiB < cmp.Or(h.GetMemoryMib(), leastMemoryMiB)
+	unavailable := t.NoOnDemand
+	if w.GetSpot() != nil {
+		unavailable = t.NoSpot
+	}
+	tooSmall := t.MemoryMiB < cmp.Or(h.GetMemoryMib(), defaultMinMemoryMiB)
+	t.Special = isSpecialPurpose(info) || unavailable || tooSmall
 	if w.GetPlacement().GetIpv6() && info.NetworkInfo != nil && !awssdk.ToBool(info.NetworkInfo.Ipv6Supported) {
 		t.NoSpot, t.NoOnDemand = true, true
 	}
-	// The API has no prices. Instance storage costs extra, and machines above smallCpus are expected to be busy.
-	gib, burstable := float64(t.MemoryMiB)/1024, awssdk.ToBool(info.BurstablePerformanceSupported)
-	t.Rank = []float64{driver.LastIf(awssdk.ToBool(info.InstanceStorageSupported)), driver.LastIf(burstable && h.GetCpus() > smallCpus)}
+	// The API has no prices, so estimate them. Rank types with instance storage last, because it costs extra. Also rank burstable
+	// types last for larger machines, which are expected to be busy.
+	gib := float64(t.MemoryMiB) / 1024
+	burstable := awssdk.ToBool(info.BurstablePerformanceSupported)
+	t.Rank = []float64{driver.LastIf(awssdk.ToBool(info.InstanceStorageSupported)), driver.LastIf(burstable && h.GetCpus() > maxBurstableCPUs)}
 	t.Cost = cpuPrice*float64(t.CPUs) + gib
 	if burstable {
 		t.Cost = burstablePrice * gib
@@ -97,24 +105,26 @@ func typeOf(info types.InstanceTypeInfo, w *provisionrv1.Wish) driver.Type {
 	return t
 }
 
-// special reports whether a type is never chosen by default. Mac instances are billed by the day and need dedicated hosts.
-func special(t types.InstanceTypeInfo) bool {
-	old := t.CurrentGeneration != nil && !*t.CurrentGeneration || t.Hypervisor == types.InstanceTypeHypervisorXen
+// isSpecialPurpose reports whether a type is never chosen by default. Mac instances are billed by the day and need dedicated hosts.
+func isSpecialPurpose(t types.InstanceTypeInfo) bool {
+	previousGeneration := t.CurrentGeneration != nil && !*t.CurrentGeneration
+	old := previousGeneration || t.Hypervisor == types.InstanceTypeHypervisorXen
 	accelerated := t.GpuInfo != nil || t.FpgaInfo != nil || t.NeuronInfo != nil ||
 		t.InferenceAcceleratorInfo != nil || t.MediaAcceleratorInfo != nil
 	return old || accelerated || awssdk.ToBool(t.BareMetal) || strings.HasPrefix(string(t.InstanceType), "mac")
 }
 
-// unfit says why a type does not suit the hardware, whatever its size, or returns "".
-func unfit(t types.InstanceTypeInfo, h *provisionrv1.Hardware) string {
-	goarch, disks := provider.Architecture(h), int32(1+len(h.GetDisks()))
-	volumes := awssdk.ToInt32(cmp.Or(t.EbsInfo, &types.EbsInfo{}).MaximumEbsAttachments)
+// unfitReason returns why an instance type cannot provide the hardware, apart from its CPU count and memory, or "" if it can.
+func unfitReason(t types.InstanceTypeInfo, h *provisionrv1.Hardware) string {
+	goarch := provider.Architecture(h)
+	disks := int32(1 + len(h.GetDisks())) // including the root disk
+	maxVolumes := awssdk.ToInt32(cmp.Or(t.EbsInfo, &types.EbsInfo{}).MaximumEbsAttachments)
 	switch {
 	case t.ProcessorInfo != nil && !emptyOrContains(t.ProcessorInfo.SupportedArchitectures, types.ArchitectureType(ec2Architecture(goarch))):
 		return "it is not for " + goarch
-	case volumes > 0 && disks > volumes:
+	case maxVolumes > 0 && disks > maxVolumes:
 		return fmt.Sprintf("it attaches %d volumes, but the root disk and hardware.disks are %d: use fewer disks or another type",
-			volumes, disks)
+			maxVolumes, disks)
 	case !emptyOrContains(t.SupportedRootDeviceTypes, types.RootDeviceTypeEbs),
 		!emptyOrContains(t.SupportedVirtualizationTypes, types.VirtualizationTypeHvm):
 		return "it cannot boot hvm images from ebs"

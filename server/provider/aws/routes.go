@@ -15,48 +15,53 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// tablePage is the most that DescribeRouteTables returns in one page.
-const tablePage = 100
+// routeTablePageSize is the maximum page size of DescribeRouteTables.
+const routeTablePageSize = 100
 
-// exit is where a subnet's default IPv4 route leads ("Example routing options", Amazon VPC User Guide).
-type exit int
+// routeTarget is where a subnet's default IPv4 route leads ("Example routing options", Amazon VPC User Guide).
+type routeTarget int
 
 const (
-	exitUnknown  exit = iota // its route table cannot be read
-	exitNone                 // nowhere, or to a peered VPC, whose gateways it may not use
-	exitInternet             // to an internet gateway, which serves only public addresses
-	exitNAT                  // to a NAT gateway
-	exitTransit              // to a transit gateway, a VPN or an appliance, beyond which nothing is known
+	routeUnknown  routeTarget = iota // its route table cannot be read
+	routeNone                        // nowhere, or to a peered VPC, whose gateways it may not use
+	routeInternet                    // to an internet gateway, which serves only public addresses
+	routeNAT                         // to a NAT gateway
+	routeTransit                     // to a transit gateway, a VPN or an appliance, beyond which nothing is known
 )
 
-// unreadRoutes explains the choice of subnets without route tables.
-const unreadRoutes = "subnets are judged by whether they assign public addresses, because their routes are unknown: " +
+// unknownRoutesNote tells the user how subnets are chosen when their route tables cannot be read.
+const unknownRoutesNote = "subnets are judged by whether they assign public addresses, because their routes are unknown: " +
 	"allow ec2:DescribeRouteTables"
 
-// routedNetwork is findNetwork with the exit of each subnet.
+// routedNetwork is like findNetwork, but also sets the defaultRoute of each subnet.
 func (p *connected) routedNetwork(ctx context.Context, wanted *provisionrv1.Network) (network, error) {
 	n, err := p.findNetwork(ctx, wanted)
 	if err != nil {
 		return n, err
 	}
-	exits, err := provider.Cached(ctx, &p.cache, "routes "+n.id, networkTTL, func() (map[string]exit, error) { return p.exits(ctx, n.id) })
+	routes, err := provider.Cached(ctx, &p.cache, "routes "+n.id, networkTTL, func() (map[string]routeTarget, error) {
+		return p.defaultRoutes(ctx, n.id)
+	})
 	n.subnets = slices.Clone(n.subnets)
 	for i, s := range n.subnets {
-		n.subnets[i].exit = cmp.Or(exits[s.id], exits[""])
+		n.subnets[i].defaultRoute = cmp.Or(routes[s.id], routes[""])
 	}
 	return n, err
 }
 
-// exits returns the exits of the subnets that have their own table, and under "" that of the main table, which all others use.
-func (p *connected) exits(ctx context.Context, vpc string) (map[string]exit, error) {
-	exits := map[string]exit{}
+// defaultRoutes returns the default route's target for each subnet that has its own route table, by subnet ID. The key "" is for the
+// VPC's main table, which all other subnets use.
+func (p *connected) defaultRoutes(ctx context.Context, vpc string) (map[string]routeTarget, error) {
+	routes := map[string]routeTarget{}
 	pages := ec2.NewDescribeRouteTablesPaginator(p.ec2, &ec2.DescribeRouteTablesInput{
-		Filters: []types.Filter{filter("vpc-id", vpc)}, MaxResults: awssdk.Int32(tablePage),
+		Filters: []types.Filter{filter("vpc-id", vpc)}, MaxResults: awssdk.Int32(routeTablePageSize),
 	})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
-		// The policy of release 0.2.0 lacks this action, and that release worked with servers that answer it in any way.
-		if hasCode(err, "UnauthorizedOperation") || err != nil && p.foreign && ctx.Err() == nil {
+		// Routes are optional, for compatibility with release 0.2.0: its IAM policy lacks this action, and it worked with third-party
+		// servers whatever their response to the action.
+		thirdPartyFailed := err != nil && p.thirdParty && ctx.Err() == nil
+		if hasCode(err, "UnauthorizedOperation") || thirdPartyFailed {
 			return nil, nil
 		}
 		if err != nil {
@@ -65,82 +70,84 @@ func (p *connected) exits(ctx context.Context, vpc string) (map[string]exit, err
 		for _, table := range page.RouteTables {
 			for _, a := range table.Associations {
 				current := a.AssociationState == nil || a.AssociationState.State == types.RouteTableAssociationStateCodeAssociated
-				if current && awssdk.ToString(table.VpcId) == vpc && (a.SubnetId != nil || awssdk.ToBool(a.Main)) {
-					exits[awssdk.ToString(a.SubnetId)] = exitOf(table)
+				forSubnets := a.SubnetId != nil || awssdk.ToBool(a.Main)
+				if current && awssdk.ToString(table.VpcId) == vpc && forSubnets {
+					routes[awssdk.ToString(a.SubnetId)] = defaultRouteOf(table)
 				}
 			}
 		}
 	}
-	return exits, nil
+	return routes, nil
 }
 
-func exitOf(table types.RouteTable) exit {
+func defaultRouteOf(table types.RouteTable) routeTarget {
 	for _, r := range table.Routes {
 		switch {
 		case awssdk.ToString(r.DestinationCidrBlock) != "0.0.0.0/0", r.State == types.RouteStateBlackhole, r.VpcPeeringConnectionId != nil:
 		case strings.HasPrefix(awssdk.ToString(r.GatewayId), "igw-"):
-			return exitInternet
+			return routeInternet
 		case r.NatGatewayId != nil:
-			return exitNAT
+			return routeNAT
 		default:
-			return exitTransit
+			return routeTransit
 		}
 	}
-	return exitNone
+	return routeNone
 }
 
-// rank orders the subnets of a zone for machines with or without public addresses; the lowest suits best.
+// rank returns how well the subnet's default route suits machines with or without public addresses. Lower is better. An unknown route
+// is guessed from whether the subnet assigns public addresses.
 func (s subnet) rank(public bool) int {
-	route := s.exit
-	if route == exitUnknown {
-		route = exitTransit
+	route := s.defaultRoute
+	if route == routeUnknown {
+		route = routeTransit
 		if s.public {
-			route = exitInternet
+			route = routeInternet
 		}
 	}
 	if public {
-		return slices.Index([]exit{exitInternet, exitNAT, exitTransit, exitNone}, route)
+		return slices.Index([]routeTarget{routeInternet, routeNAT, routeTransit, routeNone}, route)
 	}
-	return slices.Index([]exit{exitNAT, exitTransit, exitNone, exitInternet}, route)
+	return slices.Index([]routeTarget{routeNAT, routeTransit, routeNone, routeInternet}, route)
 }
 
-// obstacle keeps the machines of a subnet from the internet, or the internet from them.
-type obstacle struct{ problem, remedy string }
+// routingProblem describes, for the user, why a subnet's machines cannot reach the internet or be reached from it, and how to fix that.
+type routingProblem struct{ problem, remedy string }
 
-// obstacle returns the zero value if none is known.
-func (s subnet) obstacle(wish *provisionrv1.Wish) obstacle {
+// findProblem returns the routing problem that a pool's machines would have in this subnet, or the zero value if none is known.
+func (s subnet) findProblem(wish *provisionrv1.Wish) routingProblem {
 	const otherwise = ", name other subnets in the Network, or set its httpProxy"
 	public := hasPublicAddress(wish.GetPlacement())
 	switch {
-	case public && (s.exit == exitNAT || s.exit == exitNone): // an appliance may pass them on
-		return obstacle{
+	case public && (s.defaultRoute == routeNAT || s.defaultRoute == routeNone): // not routeTransit: an appliance may forward public traffic
+		return routingProblem{
 			"the machines' public addresses are useless without a route to an internet gateway",
 			"add that route, name other subnets in the Network, or use no public addresses",
 		}
 	case public, wish.GetNetwork().GetSpec().GetHttpProxy() != "":
-	case s.exit == exitInternet, s.exit == exitUnknown && s.public:
-		return obstacle{
+	case s.defaultRoute == routeInternet, s.defaultRoute == routeUnknown && s.public:
+		return routingProblem{
 			"machines have no way out to public package mirrors, because an internet gateway serves only public addresses",
 			"set placement.publicAddress" + otherwise,
 		}
-	case s.exit == exitNone:
-		return obstacle{
+	case s.defaultRoute == routeNone:
+		return routingProblem{
 			"machines have no way out to public package mirrors, because no route for 0.0.0.0/0 leads out",
 			"add one to a NAT gateway" + otherwise,
 		}
 	}
-	return obstacle{}
+	return routingProblem{}
 }
 
-// routeWarnings names each obstacle once, with its subnets.
+// routeWarnings returns one warning for each distinct routing problem, with the subnets that have it.
 func routeWarnings(subnets []subnet, wish *provisionrv1.Wish) []string {
-	where := map[obstacle][]string{}
+	subnetsByProblem := map[routingProblem][]string{}
 	for _, s := range subnets {
-		where[s.obstacle(wish)] = append(where[s.obstacle(wish)], s.id)
+		subnetsByProblem[s.findProblem(wish)] = append(subnetsByProblem[s.findProblem(wish)], s.id)
 	}
-	delete(where, obstacle{})
+	delete(subnetsByProblem, routingProblem{})
 	var warnings []string
-	for o, ids := range where {
+	for o, ids := range subnetsByProblem {
 		warnings = append(warnings, fmt.Sprintf("in %s, %s: %s", strings.Join(ids, ", "), o.problem, o.remedy))
 	}
 	slices.Sort(warnings)

@@ -16,23 +16,23 @@ import (
 
 // rule is a comparable security group rule with a single source, normalized as EC2 returns it.
 type rule struct {
-	protocol string // tcp, udp, icmp, icmpv6, the number of another, or -1 for all
-	from, to int32  // ports; -1 for none or all types of ICMP
-	cidr     string
-	group    string // id of the source group
-	owner    string // account of the source group, if it is not ours
-	list     string // id of the source prefix list; only in rules added by hand
+	protocol   string // tcp, udp, icmp, icmpv6, the number of another, or -1 for all
+	from, to   int32  // ports; -1 for none or all types of ICMP
+	cidr       string
+	group      string // id of the source group
+	owner      string // account of the source group, if it is not ours
+	prefixList string // id of the source prefix list; only in rules added by hand
 }
 
 // noPort stands for all types of ICMP and for all ports of all protocols.
 const noPort = -1
 
-// ranged reports whether the rule has ports or ICMP types. EC2 ignores them for other protocols (API reference, IpPermission).
-func (r rule) ranged() bool {
+// hasPorts reports whether the rule has ports or ICMP types. EC2 ignores them for other protocols (API reference, IpPermission).
+func (r rule) hasPorts() bool {
 	return slices.Contains([]string{"tcp", "udp", "icmp", "icmpv6"}, r.protocol)
 }
 
-// ruleOf translates a rule; groups has the ids of the pools' groups.
+// ruleOf converts a provider-independent firewall rule to an EC2 rule. groups maps pool names to security group IDs.
 func ruleOf(r provider.FirewallRule, groups map[string]string) (rule, error) {
 	out := rule{protocol: r.Protocol, from: noPort, to: noPort}
 	switch r.Protocol {
@@ -62,7 +62,7 @@ func ruleOf(r provider.FirewallRule, groups map[string]string) (rule, error) {
 	return out, nil
 }
 
-// rulesOf takes the permissions of a group apart, one rule for each source.
+// rulesOf splits a group's permissions into one rule for each source. account is the account that owns the group.
 func rulesOf(permissions []types.IpPermission, account string) []rule {
 	var all []rule
 	for _, p := range permissions {
@@ -77,10 +77,10 @@ func rulesOf(permissions []types.IpPermission, account string) []rule {
 		case "17":
 			base.protocol = "udp"
 		}
-		if p.FromPort != nil && base.ranged() {
+		if p.FromPort != nil && base.hasPorts() {
 			base.from = *p.FromPort
 		}
-		if p.ToPort != nil && base.ranged() {
+		if p.ToPort != nil && base.hasPorts() {
 			base.to = *p.ToPort
 		}
 		add := func(change func(*rule)) {
@@ -92,7 +92,7 @@ func rulesOf(permissions []types.IpPermission, account string) []rule {
 			add(func(r *rule) { r.cidr = awssdk.ToString(s.CidrIp) })
 		}
 		for _, s := range p.Ipv6Ranges {
-			add(func(r *rule) { r.cidr = canonical(awssdk.ToString(s.CidrIpv6)) })
+			add(func(r *rule) { r.cidr = canonicalCIDR(awssdk.ToString(s.CidrIpv6)) })
 		}
 		for _, s := range p.UserIdGroupPairs {
 			add(func(r *rule) {
@@ -103,14 +103,14 @@ func rulesOf(permissions []types.IpPermission, account string) []rule {
 			})
 		}
 		for _, s := range p.PrefixListIds {
-			add(func(r *rule) { r.list = awssdk.ToString(s.PrefixListId) })
+			add(func(r *rule) { r.prefixList = awssdk.ToString(s.PrefixListId) })
 		}
 	}
 	return all
 }
 
-// canonical writes an IPv6 range as package netip does, so that two spellings compare as one.
-func canonical(cidr string) string {
+// canonicalCIDR formats an IPv6 range as package netip does, so that different spellings of a range compare equal.
+func canonicalCIDR(cidr string) string {
 	if prefix, err := netip.ParsePrefix(cidr); err == nil {
 		return prefix.Masked().String()
 	}
@@ -120,15 +120,15 @@ func canonical(cidr string) string {
 // permission converts the rule to its API form.
 func (r rule) permission() types.IpPermission {
 	p := types.IpPermission{IpProtocol: awssdk.String(r.protocol)}
-	if r.ranged() {
+	if r.hasPorts() {
 		p.FromPort, p.ToPort = awssdk.Int32(r.from), awssdk.Int32(r.to)
 	}
 	prefix, err := netip.ParsePrefix(r.cidr)
 	switch {
 	case r.group != "":
 		p.UserIdGroupPairs = []types.UserIdGroupPair{{GroupId: &r.group, UserId: optional(r.owner)}}
-	case r.list != "":
-		p.PrefixListIds = []types.PrefixListId{{PrefixListId: awssdk.String(r.list)}}
+	case r.prefixList != "":
+		p.PrefixListIds = []types.PrefixListId{{PrefixListId: awssdk.String(r.prefixList)}}
 	case err == nil && prefix.Addr().Is6():
 		p.Ipv6Ranges = []types.Ipv6Range{{CidrIpv6: awssdk.String(r.cidr)}}
 	default:
@@ -145,13 +145,14 @@ func permissions(rules []rule) []types.IpPermission {
 	return all
 }
 
+// Source implements driver.Rule. It returns the ID of the source group, or "".
 func (r rule) Source() string { return r.group }
 
-func (r rule) Overlaps(o rule) bool { return r.traffic().Overlaps(o.traffic()) }
+func (r rule) Overlaps(o rule) bool { return r.firewallRule().Overlaps(o.firewallRule()) }
 
-// traffic returns what the rule admits. The ID of a group or prefix list stands for the pool.
-func (r rule) traffic() provider.FirewallRule {
-	out := provider.FirewallRule{Protocol: r.protocol, Pool: cmp.Or(r.group, r.list)}
+// firewallRule converts the rule to the provider-independent form. If the source is a group or a prefix list, Pool contains its ID.
+func (r rule) firewallRule() provider.FirewallRule {
+	out := provider.FirewallRule{Protocol: r.protocol, Pool: cmp.Or(r.group, r.prefixList)}
 	switch r.protocol {
 	case "-1":
 		out.Protocol = "all"
@@ -165,8 +166,10 @@ func (r rule) traffic() provider.FirewallRule {
 	return out
 }
 
+// Text formats the rule for a plan, such as "allow tcp 22 from pool web". pools maps group IDs to pool names. Other groups and prefix
+// lists are shown by ID, as in "allow tcp 22 from sg-123".
 func (r rule) Text(pools map[string]string) string {
-	out := r.traffic()
+	out := r.firewallRule()
 	if pool := pools[r.group]; pool != "" {
 		out.Pool = pool
 		return out.String()
@@ -174,5 +177,5 @@ func (r rule) Text(pools map[string]string) string {
 	return strings.Replace(out.String(), "from pool ", "from ", 1)
 }
 
-// groupName of a pool: unique in a network, at most 255 characters.
+// groupName returns the name of a pool's security group. The name must be unique in a VPC and have at most 255 characters.
 func groupName(cluster, pool string) string { return fmt.Sprintf("provisionr-%s-%s", cluster, pool) }

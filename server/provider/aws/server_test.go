@@ -19,73 +19,72 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// cloud is an EC2 on loopback, with what tests do to it.
-type cloud struct {
+// fakeEC2 is a fake EC2 server for tests, with fault injection.
+type fakeEC2 struct {
 	*ec2test.Server
 	url string
-	// http reaches the server by whatever name, as if it was AWS's own.
+	// http sends requests for any host name to the server, so that the provider treats it as AWS.
 	http *http.Client
 
-	mu sync.Mutex
-	// faults decides about each call; lose names the action whose next response is lost; watch sees every call.
-	lose  map[string]bool
-	skip  int
-	fails int
-	watch func()
+	mu                 sync.Mutex
+	dropResponse       map[string]bool // actions whose next call is executed but gets no response
+	callsBeforeFailure int             // how many calls succeed before the failures begin
+	callsToFail        int             // how many calls fail with an internal error
+	onCall             func()          // if set, called for every request
 }
 
-// startCloud starts a server that speaks real HTTP on loopback. It sets the environment's credentials, which have the
-// manual's basic policy.
-func startCloud(t *testing.T, c ec2test.Config) *cloud {
+// startFakeEC2 starts a fake EC2 on a loopback HTTP port. It puts credentials in the environment that have only the basic IAM policy
+// from the manual.
+func startFakeEC2(t *testing.T, c ec2test.Config) *fakeEC2 {
 	t.Helper()
-	one := newCloud(t, c)
-	listener := httptest.NewServer(one.Server)
+	fake := newFakeEC2(t, c)
+	listener := httptest.NewServer(fake.Server)
 	t.Cleanup(listener.Close)
-	one.url = listener.URL
+	fake.url = listener.URL
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, listener.Listener.Addr().String())
 	}
 	transport := &http.Transport{DialContext: dial, DialTLSContext: dial, MaxIdleConnsPerHost: 16}
 	t.Cleanup(transport.CloseIdleConnections)
-	one.http = &http.Client{Transport: transport}
-	return one
+	fake.http = &http.Client{Transport: transport}
+	return fake
 }
 
-// startVirtualCloud is startCloud for a synctest bubble: connections are in memory.
-func startVirtualCloud(t *testing.T, c ec2test.Config) *cloud {
+// startInMemoryEC2 is startFakeEC2 for a synctest bubble: connections are in memory.
+func startInMemoryEC2(t *testing.T, c ec2test.Config) *fakeEC2 {
 	t.Helper()
-	one := newCloud(t, c)
-	network := memnet.Serve(one.Server)
+	fake := newFakeEC2(t, c)
+	network := memnet.Serve(fake.Server)
 	t.Cleanup(func() {
 		if err := network.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	one.url, one.http = "https://ec2.test", network.Client()
-	return one
+	fake.url, fake.http = "https://ec2.test", network.Client()
+	return fake
 }
 
-func newCloud(t *testing.T, c ec2test.Config) *cloud {
+func newFakeEC2(t *testing.T, c ec2test.Config) *fakeEC2 {
 	t.Helper()
-	one := &cloud{Server: ec2test.Start(t, c), lose: map[string]bool{}}
-	one.Setenv(t)
-	one.Enforce(ec2test.Documented(t))
-	one.Inject(one.fault)
-	return one
+	fake := &fakeEC2{Server: ec2test.Start(t, c), dropResponse: map[string]bool{}}
+	fake.Setenv(t)
+	fake.Enforce(ec2test.Documented(t))
+	fake.Inject(fake.fault)
+	return fake
 }
 
-func (c *cloud) fault(call ec2test.Call) ec2test.Fault {
+func (c *fakeEC2) fault(call ec2test.Call) ec2test.Fault {
 	c.mu.Lock()
-	watch := c.watch
+	watch := c.onCall
 	var fault ec2test.Fault
 	switch {
-	case c.lose[call.Action]:
-		delete(c.lose, call.Action)
+	case c.dropResponse[call.Action]:
+		delete(c.dropResponse, call.Action)
 		fault.After = ec2test.Dropped()
-	case c.skip > 0 && c.fails != 0:
-		c.skip--
-	case c.fails != 0:
-		c.fails--
+	case c.callsBeforeFailure > 0 && c.callsToFail != 0:
+		c.callsBeforeFailure--
+	case c.callsToFail != 0:
+		c.callsToFail--
 		fault.Before = ec2test.Internal()
 	}
 	c.mu.Unlock()
@@ -95,9 +94,9 @@ func (c *cloud) fault(call ec2test.Call) ec2test.Fault {
 	return fault
 }
 
-// provider returns a new provider of a cluster, for which the server is AWS and which no limit holds up, unless change says
-// otherwise.
-func (c *cloud) provider(t *testing.T, cluster string, change func(*Config)) *Provider {
+// provider returns a new provider for a cluster. It treats the fake as AWS and has no rate limit. If change is not nil, it can modify
+// that configuration.
+func (c *fakeEC2) provider(t *testing.T, cluster string, change func(*Config)) *Provider {
 	t.Helper()
 	config := Config{
 		ClusterID: cluster, HTTP: c.http, Limiter: provider.NewLimiter(provider.Bucket{}, nil), SettleWindow: time.Second,
@@ -114,8 +113,8 @@ func (c *cloud) provider(t *testing.T, cluster string, change func(*Config)) *Pr
 	return p
 }
 
-// client returns the SDK's client for what tests do behind the provider's back.
-func (c *cloud) client(t *testing.T) *ec2.Client {
+// client returns an SDK client with which tests can change resources without the provider's knowledge.
+func (c *fakeEC2) client(t *testing.T) *ec2.Client {
 	t.Helper()
 	api, err := c.provider(t, "none", nil).api(t.Context())
 	if err != nil {
@@ -125,7 +124,7 @@ func (c *cloud) client(t *testing.T) *ec2.Client {
 }
 
 // instancesOf returns all instances that were ever made for a machine.
-func (c *cloud) instancesOf(machineID string) []ec2test.Instance {
+func (c *fakeEC2) instancesOf(machineID string) []ec2test.Instance {
 	var all []ec2test.Instance
 	for _, i := range c.Instances() {
 		if i.Tags[provider.TagMachine] == machineID {
@@ -136,7 +135,7 @@ func (c *cloud) instancesOf(machineID string) []ec2test.Instance {
 }
 
 // group returns a pool's group, nil if there is none.
-func (c *cloud) group(cluster, pool string) *ec2test.Group {
+func (c *fakeEC2) group(cluster, pool string) *ec2test.Group {
 	for _, g := range c.Groups() {
 		if g.Tags[provider.TagCluster] == cluster && g.Tags[provider.TagPool] == pool {
 			return &g
@@ -145,7 +144,8 @@ func (c *cloud) group(cluster, pool string) *ec2test.Group {
 	return nil
 }
 
-// requestFor resolves a wish and returns the request for its first choice.
+// requestFor creates the security group of pool zk, resolves the pool's requirements (the wish), and returns a launch request for the
+// first choice.
 func requestFor(t *testing.T, p *Provider, machineID string, wish *provisionrv1.Wish) provider.LaunchRequest {
 	t.Helper()
 	wish.ClusterId, wish.Pool = p.config.ClusterID, "zk"
@@ -165,7 +165,7 @@ func requestFor(t *testing.T, p *Provider, machineID string, wish *provisionrv1.
 	}}
 }
 
-func listed(t *testing.T, p *Provider) map[string]provider.Instance {
+func listByMachine(t *testing.T, p *Provider) map[string]provider.Instance {
 	t.Helper()
 	all := map[string]provider.Instance{}
 	for i, err := range p.List(t.Context()) {

@@ -43,21 +43,26 @@ func usableLabels(labels map[string]string) map[string]string {
 	return all
 }
 
-// groupTags are those of a pool's first security group, and overflowTags those of the nth.
+// groupTags returns the tags of a pool's primary security group.
 func (p *Provider) groupTags(pool string, labels map[string]string) map[string]string {
 	all := usableLabels(labels)
-	all[provider.TagCluster], all[provider.TagPool], all[tagName] = p.config.ClusterID, pool, groupName(p.config.ClusterID, pool)
+	all[provider.TagCluster] = p.config.ClusterID
+	all[provider.TagPool] = pool
+	all[tagName] = groupName(p.config.ClusterID, pool)
 	return all
 }
 
+// overflowTags returns the tags of a pool's nth security group, which takes the rules that do not fit in the earlier groups.
 func (p *Provider) overflowTags(pool string, n int, labels map[string]string) map[string]string {
 	all := usableLabels(labels)
-	all[provider.TagCluster], all[tagMore], all[tagName] = p.config.ClusterID, pool, groupName(p.config.ClusterID, pool)+"+"+strconv.Itoa(n)
+	all[provider.TagCluster] = p.config.ClusterID
+	all[tagOverflowPool] = pool
+	all[tagName] = groupName(p.config.ClusterID, pool) + "+" + strconv.Itoa(n)
 	return all
 }
 
-// byTag is the prefix of a tag selector, as in tag:KEY=VALUE.
-const byTag = "tag:"
+// tagSelectorPrefix is the prefix of a tag selector, as in tag:KEY=VALUE.
+const tagSelectorPrefix = "tag:"
 
 // selectorsOf returns the names by which a manifest may select a resource: its id, its Name tag, and a selector for each tag.
 func selectorsOf(id string, tags []types.Tag) []string {
@@ -66,12 +71,13 @@ func selectorsOf(id string, tags []types.Tag) []string {
 		names = append(names, name)
 	}
 	for _, t := range tags {
-		names = append(names, byTag+awssdk.ToString(t.Key)+"="+awssdk.ToString(t.Value))
+		names = append(names, tagSelectorPrefix+awssdk.ToString(t.Key)+"="+awssdk.ToString(t.Value))
 	}
 	return names
 }
 
-// diskTags returns the tags of a kept disk, which identify the slot and not the machine.
+// diskTags returns the tags of kept disk number n. A kept disk outlives its machine, so its tags identify the slot (the machine's
+// stable name in the pool) instead of the machine.
 func diskTags(r *provisionrv1.LaunchRequest, n uint32) []types.Tag {
 	all := usableLabels(provider.KeptDiskTags(r, n))
 	all[tagName], all[tagKeep] = r.GetSlot(), "true"
@@ -105,22 +111,23 @@ func (p *Provider) clusterFilter() types.Filter {
 	return filter("tag:"+provider.TagCluster, p.config.ClusterID)
 }
 
-// ownFilters selects this cluster's resources that have a tag's value, or all of them for "".
+// ownFilters returns filters for this cluster's resources, plus the given filters. Unless value is "", they also require the tag
+// key=value.
 func (p *Provider) ownFilters(key, value string, more ...types.Filter) []types.Filter {
 	filters := append([]types.Filter{p.clusterFilter()}, more...)
 	if value != "" {
-		filters = append(filters, filter("tag:"+key, escaped(value)))
+		filters = append(filters, filter("tag:"+key, escapeWildcards(value)))
 	}
 	return filters
 }
 
-// belongs reports whether the tags match this cluster and, unless machineID is "", that machine. It repeats the filters' check, so
+// ownsTagged reports whether the tags match this cluster and, unless machineID is "", that machine. It repeats the filters' check, so
 // that a server that ignores filters cannot cause a wrong change or deletion.
-func (p *Provider) belongs(tags []types.Tag, machineID string) bool {
+func (p *Provider) ownsTagged(tags []types.Tag, machineID string) bool {
 	return tag(tags, provider.TagCluster) == p.config.ClusterID && (machineID == "" || tag(tags, provider.TagMachine) == machineID)
 }
 
-// escaped escapes the wildcards * and ? in a filter value.
-func escaped(value string) string {
+// escapeWildcards escapes the wildcards * and ? in a filter value.
+func escapeWildcards(value string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`).Replace(value)
 }

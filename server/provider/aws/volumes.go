@@ -10,35 +10,35 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// between is an inclusive range. The zero value means that the setting is not supported.
-type between struct{ least, most uint32 }
+// interval is an inclusive range. The zero value means that the setting is not supported.
+type interval struct{ min, max uint32 }
 
-func (b between) has(n uint32) bool { return b.least <= n && n <= b.most }
+func (b interval) contains(n uint32) bool { return b.min <= n && n <= b.max }
 
-// volumeRule holds the limits of a volume type (EbsBlockDevice, Amazon EC2 API Reference; "Amazon EBS volume types", Amazon EBS
+// volumeLimits contains the limits of a volume type (EbsBlockDevice, Amazon EC2 API Reference; "Amazon EBS volume types", Amazon EBS
 // User Guide).
-type volumeRule struct {
-	gib, iops, throughput between
-	// perGiB is the most IOPS for each GiB.
-	perGiB uint32
-	// required means that IOPS must be specified; data means that the type is not bootable.
-	required, data bool
+type volumeLimits struct {
+	gib, iops, throughput interval
+	maxIOPSPerGiB         uint32
+	iopsRequired          bool
+	notBootable           bool
 }
 
-var volumeRules = map[types.VolumeType]volumeRule{
-	types.VolumeTypeGp2:      {gib: between{1, 16384}},
-	types.VolumeTypeGp3:      {gib: between{1, 65536}, iops: between{3000, 80000}, throughput: between{125, 2000}, perGiB: 500},
-	types.VolumeTypeIo1:      {gib: between{4, 16384}, iops: between{100, 64000}, perGiB: 50, required: true},
-	types.VolumeTypeIo2:      {gib: between{4, 65536}, iops: between{100, 256000}, perGiB: 1000, required: true},
-	types.VolumeTypeSt1:      {gib: between{125, 16384}, data: true},
-	types.VolumeTypeSc1:      {gib: between{125, 16384}, data: true},
-	types.VolumeTypeStandard: {gib: between{1, 1024}},
+var limitsByVolumeType = map[types.VolumeType]volumeLimits{
+	types.VolumeTypeGp2:      {gib: interval{1, 16384}},
+	types.VolumeTypeGp3:      {gib: interval{1, 65536}, iops: interval{3000, 80000}, throughput: interval{125, 2000}, maxIOPSPerGiB: 500},
+	types.VolumeTypeIo1:      {gib: interval{4, 16384}, iops: interval{100, 64000}, maxIOPSPerGiB: 50, iopsRequired: true},
+	types.VolumeTypeIo2:      {gib: interval{4, 65536}, iops: interval{100, 256000}, maxIOPSPerGiB: 1000, iopsRequired: true},
+	types.VolumeTypeSt1:      {gib: interval{125, 16384}, notBootable: true},
+	types.VolumeTypeSc1:      {gib: interval{125, 16384}, notBootable: true},
+	types.VolumeTypeStandard: {gib: interval{1, 1024}},
 }
 
-// checkVolumes refuses volumes that EC2 would refuse at the launch of each machine. The root disk has rootGiB.
+// checkVolumes validates the disks against EBS limits, to report up front what EC2 would reject at every launch. rootGiB is the size of
+// the root disk.
 func checkVolumes(h *provisionrv1.Hardware, rootGiB uint32) error {
-	// The image may determine the root disk's type, but none is larger than this one.
-	if most := volumeRules[types.VolumeTypeIo2].gib.most; rootGiB > most {
+	// The root disk's type may come from the image and be unknown here, but no type allows a larger size than io2.
+	if most := limitsByVolumeType[types.VolumeTypeIo2].gib.max; rootGiB > most {
 		return provider.Errorf(provider.Invalid, "hardware.diskGib: a volume has at most %d GiB, not %d", most, rootGiB)
 	}
 	if root := h.GetRootDisk(); root != nil && rootGiB > 0 {
@@ -54,36 +54,38 @@ func checkVolumes(h *provisionrv1.Hardware, rootGiB uint32) error {
 	return nil
 }
 
+// checkVolume validates one disk. field is the disk's path in the manifest, for error messages.
 func checkVolume(field string, d *provisionrv1.Disk, gib uint32, root bool) error {
-	kind := ebs(d).VolumeType
+	kind := ebsSettings(d).VolumeType
 	if kind == "" && root {
 		return nil // the image determines the type
 	}
 	kind = cmp.Or(kind, defaultVolume)
-	rule, known := volumeRules[kind]
+	rule, known := limitsByVolumeType[kind]
 	refuse := func(what, format string, args ...any) error {
 		return provider.Errorf(provider.Invalid, "%s.%s: %s", field, what, fmt.Sprintf(format, args...))
 	}
 	switch iops, throughput := d.GetIops(), d.GetThroughputMibps(); {
 	case !known:
 		return nil // newer than these rules
-	case root && rule.data:
+	case root && rule.notBootable:
 		return refuse("type", "machines cannot boot from a volume of type %s: use gp3", kind)
-	case !rule.gib.has(gib):
-		return refuse("sizeGib", "a volume of type %s has %d to %d GiB, not %d", kind, rule.gib.least, rule.gib.most, gib)
-	case iops == 0 && rule.required:
-		return refuse("iops", "is missing: a volume of type %s has %d to %d", kind, rule.iops.least, min(rule.iops.most, rule.perGiB*gib))
-	case iops > 0 && rule.iops.most == 0:
+	case !rule.gib.contains(gib):
+		return refuse("sizeGib", "a volume of type %s has %d to %d GiB, not %d", kind, rule.gib.min, rule.gib.max, gib)
+	case iops == 0 && rule.iopsRequired:
+		return refuse("iops", "is missing: a volume of type %s has %d to %d", kind, rule.iops.min, min(rule.iops.max, rule.maxIOPSPerGiB*gib))
+	case iops > 0 && rule.iops.max == 0:
 		return refuse("iops", "a volume of type %s does not support this setting: remove it, or use gp3 or io2", kind)
-	case iops > 0 && !rule.iops.has(iops):
-		return refuse("iops", "a volume of type %s has %d to %d, not %d", kind, rule.iops.least, rule.iops.most, iops)
-	case iops > max(rule.perGiB*gib, rule.iops.least):
-		return refuse("iops", "a volume of type %s has up to %d for each GiB, which makes %d for %d GiB, not %d", kind, rule.perGiB, rule.perGiB*gib, gib, iops)
-	case throughput > 0 && rule.throughput.most == 0:
+	case iops > 0 && !rule.iops.contains(iops):
+		return refuse("iops", "a volume of type %s has %d to %d, not %d", kind, rule.iops.min, rule.iops.max, iops)
+	case iops > max(rule.maxIOPSPerGiB*gib, rule.iops.min):
+		return refuse("iops", "a volume of type %s has up to %d for each GiB, which makes %d for %d GiB, not %d",
+			kind, rule.maxIOPSPerGiB, rule.maxIOPSPerGiB*gib, gib, iops)
+	case throughput > 0 && rule.throughput.max == 0:
 		return refuse("throughputMibps", "a volume of type %s does not support this setting: remove it, or use gp3", kind)
-	case throughput > 0 && !rule.throughput.has(throughput):
-		return refuse("throughputMibps", "a volume of type %s has %d to %d, not %d", kind, rule.throughput.least, rule.throughput.most, throughput)
-	case 4*throughput > max(iops, rule.iops.least):
+	case throughput > 0 && !rule.throughput.contains(throughput):
+		return refuse("throughputMibps", "a volume of type %s has %d to %d, not %d", kind, rule.throughput.min, rule.throughput.max, throughput)
+	case 4*throughput > max(iops, rule.iops.min):
 		return refuse("throughputMibps", "a volume of type %s has 1 MiB/s for each 4 IOPS: %d need %d IOPS", kind, throughput, 4*throughput)
 	}
 	return nil
