@@ -7,6 +7,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/gce"
 )
 
+// TestAccount checks that Account includes the endpoint's host, without its credentials, only if the endpoint is not Google's.
 func TestAccount(t *testing.T) {
 	for endpoint, want := range map[string]string{
 		"": "shop/europe-west3", "https://compute-private.p.googleapis.com": "shop/europe-west3",

@@ -11,16 +11,16 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// onlyForBaking are the permissions that a check does not mention to a pool that does not bake.
+// onlyForBaking are the permissions that Check reports only for a pool that builds (bakes) its own images.
 var onlyForBaking = []string{"compute.disks.useReadOnly", "compute.images.create", "compute.images.delete", "compute.images.setLabels"}
 
 func TestCheckOfAPoolThatBakes(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-	_, all := documented()
+	_, all := documentedPermissions()
 	h.SetPermissions(allBut(all, onlyForBaking...))
-	found := h.new(t, cluster, true).Check(t.Context(), wish(public, func(w *provisionrv1.Wish) { w.Bakes = true }), nil)
+	found := h.newProvider(t, cluster, true).Check(t.Context(), newWish(withPublicIP, func(w *provisionrv1.Wish) { w.Bakes = true }), nil)
 	if got := subjects(found, provisionrv1.ProviderFinding_OUTCOME_MISSING); strings.Join(got, " ") != strings.Join(onlyForBaking, " ") {
-		t.Errorf("missing are %q, want %q", got, onlyForBaking)
+		t.Errorf("missing permissions = %q, want %q", got, onlyForBaking)
 	}
 }
 
@@ -29,12 +29,13 @@ func TestImageBeyondTheQuotaFailsWithItsReason(t *testing.T) {
 		h := &harness{Server: gcetest.Start(t, gcetest.Config{Pipe: true})}
 		h.http = h.Client
 		h.SetQuota(gcetest.Global, "IMAGES", 0)
-		p := h.new(t, cluster, true)
-		made, err := p.Launch(t.Context(), request(t, p, "b-1", wish()))
+		p := h.newProvider(t, cluster, true)
+		made, err := p.Launch(t.Context(), requestFor(t, p, "b-1", newWish()))
 		if err != nil || !h.PowerOff("pv-b-1") {
 			t.Fatalf("no machine to power off: %v", err)
 		}
 		capture := provider.Capture{MachineID: "b-1", ProviderID: made.ProviderID, Key: "abc"}
+		// The first call starts the operation, and the second reports its failure.
 		_, err = p.Capture(t.Context(), capture)
 		time.Sleep(provider.AfterOf(err))
 		if _, err = p.Capture(t.Context(), capture); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "IMAGES") {

@@ -16,28 +16,30 @@ import (
 
 var _ provider.Balancer = (*Provider)(nil)
 
-// removalWatch is how long a removal is watched for a failure. Its operation may last as long as the draining.
-const removalWatch = 2 * time.Second
+// removalWait is how long to wait for a removal's operation, to detect an early failure. Waiting until it is done could take as long as
+// connection draining.
+const removalWait = 2 * time.Second
 
 // backend is a backend service's network endpoint group or instance group in one zone.
 type backend struct {
 	connected
 	service          *compute.BackendService
 	zone, name, link string
-	// port is the pool's, or 0.
+	// port is the port that the pool's manifest sets, or 0.
 	port int64
 }
 
 // member is an instance in a backend.
 type member struct {
-	// health is Google's word, or "" if there is no result.
+	// health is the API's health state, such as "HEALTHY", or "" if there is no health check result.
 	health string
 	// endpoint is nil in an instance group.
 	endpoint *compute.NetworkEndpoint
 }
 
-// Targets implements provider.Balancer. Instance groups have no state for draining, and Google does not promise to list an endpoint until
-// it has drained.
+// Targets implements provider.Balancer. It reports the health of the machines that are in a backend service. The report does not set
+// ShowsDraining, because instance groups have no draining state, and Google does not guarantee that an endpoint stays listed while it
+// drains.
 func (p *Provider) Targets(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget,
 ) (*provisionrv1.BalancerReport, error) {
@@ -48,7 +50,7 @@ func (p *Provider) Targets(
 	byInstance := map[string]member{}
 	for _, b := range backends {
 		if len(machines) > 0 && !slices.ContainsFunc(machines, b.inZone) {
-			continue // An outage of that zone does not concern the pool.
+			continue // Skip zones without machines, so that an outage there does not fail the call.
 		}
 		members, err := b.members(ctx)
 		if err != nil {
@@ -80,7 +82,8 @@ func (m member) target() *provisionrv1.BalancerReport_Target {
 	return target
 }
 
-// ChangeTarget implements provider.Balancer. Removing drains, if the service has a timeout for that.
+// ChangeTarget implements provider.Balancer. It adds the machine to the backend in its zone, or removes it. A removal drains
+// connections if the backend service has a draining timeout.
 func (p *Provider) ChangeTarget(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machine *provisionrv1.BalancerTarget, change provisionrv1.TargetChange,
 ) error {
@@ -115,7 +118,7 @@ func (b backend) setMember(ctx context.Context, instance string, add bool) error
 	switch {
 	case add && draining:
 		return provider.Errorf(provider.Held, "gce: instance %s is still draining from %s", instance, b)
-	case add == listed, draining:
+	case add == listed, draining: // already in the wanted state, or already being removed
 		return nil
 	case add:
 		o, err = b.add(ctx, instance)
@@ -126,30 +129,30 @@ func (b backend) setMember(ctx context.Context, instance string, add bool) error
 	case hasReason(err, http.StatusBadRequest, "resourceNotReady"):
 		return provider.Errorf(provider.Held, "%w", b.classify(verb, err))
 	case err != nil, add:
-		return b.finish(ctx, verb, b.zone, o, err)
+		return b.awaitSuccess(ctx, verb, b.zone, o, err)
 	}
-	watch, cancel := context.WithTimeout(ctx, removalWatch)
+	waitCtx, cancel := context.WithTimeout(ctx, removalWait)
 	defer cancel()
-	if o, err = b.awaitOperation(watch, verb, b.zone, o); err != nil {
-		return nil // It was accepted, and Targets shows whether it works.
+	if o, err = b.awaitOperation(waitCtx, verb, b.zone, o); err != nil {
+		return nil // The removal was accepted. A later call of Targets shows whether it succeeded.
 	}
 	return operationError(verb, o)
 }
 
 // backendService reads the global service NAME, or the regional one REGION/NAME.
 func (p connected) backendService(ctx context.Context, given string) (service *compute.BackendService, err error) {
-	forms := "write a global one as NAME, and a regional one as " + p.region + "/NAME"
+	syntaxHint := "write a global one as NAME, and a regional one as " + p.region + "/NAME"
 	name, regional := strings.CutPrefix(given, p.region+"/")
 	switch {
-	case !name1035.MatchString(name):
-		return nil, provider.Errorf(provider.Invalid, "gce: %q names no backend service: %s", given, forms)
+	case !validName.MatchString(name):
+		return nil, provider.Errorf(provider.Invalid, "gce: %q names no backend service: %s", given, syntaxHint)
 	case regional:
 		service, err = p.api.RegionBackendServices.Get(p.project, p.region, name).Context(ctx).Do()
 	default:
 		service, err = p.api.BackendServices.Get(p.project, name).Context(ctx).Do()
 	}
-	if absent(err, "backendServices/"+name) {
-		return nil, provider.Errorf(provider.NotFound, "gce: project %s has no backend service %s: create it; %s", p.project, given, forms)
+	if isNotFound(err, "backendServices/"+name) {
+		return nil, provider.Errorf(provider.NotFound, "gce: project %s has no backend service %s: create it; %s", p.project, given, syntaxHint)
 	}
 	return service, provider.InvalidIfMissing(p.classify("read backend service "+given, err))
 }
@@ -175,7 +178,7 @@ func (p *Provider) backends(ctx context.Context, group *provisionrv1.LoadBalance
 				"gce: backend service %s has several backends in zone %s: keep only the one for the machines", group.GetName(), zone)
 		}
 		all = append(all, backend{
-			connected: cloud, service: service, zone: zone, name: base(b.Group), link: b.Group, port: int64(group.GetPort()),
+			connected: cloud, service: service, zone: zone, name: baseName(b.Group), link: b.Group, port: int64(group.GetPort()),
 		})
 	}
 	if len(all) == 0 {
@@ -187,9 +190,9 @@ func (p *Provider) backends(ctx context.Context, group *provisionrv1.LoadBalance
 
 // members returns a backend's instances by name.
 func (b backend) members(ctx context.Context) (map[string]member, error) {
-	read := b.instances
-	if b.hasEndpoints() {
-		read = b.endpoints
+	read := b.instanceGroupMembers
+	if b.isEndpointGroup() {
+		read = b.endpointGroupMembers
 	}
 	members, err := read(ctx)
 	return members, provider.Reclassify(b.classify("read "+b.String(), err), provider.Unknown, provider.NotFound)
@@ -199,13 +202,13 @@ func (b backend) String() string {
 	return "group " + b.zone + "/" + b.name + " of backend service " + b.service.Name
 }
 
-func (b backend) hasEndpoints() bool { return strings.Contains(b.link, "/networkEndpointGroups/") }
+func (b backend) isEndpointGroup() bool { return strings.Contains(b.link, "/networkEndpointGroups/") }
 
 func (b backend) inZone(m *provisionrv1.BalancerTarget) bool {
 	return strings.HasPrefix(m.GetProviderId(), b.zone+"/")
 }
 
-func (b backend) endpoints(ctx context.Context) (map[string]member, error) {
+func (b backend) endpointGroupMembers(ctx context.Context) (map[string]member, error) {
 	group, err := b.api.NetworkEndpointGroups.Get(b.project, b.zone, b.name).Context(ctx).Do()
 	if err != nil {
 		return nil, err
@@ -225,24 +228,24 @@ func (b backend) endpoints(ctx context.Context) (map[string]member, error) {
 	return members, list.Pages(ctx, func(page *compute.NetworkEndpointGroupsListNetworkEndpoints) error {
 		for _, item := range page.Items {
 			if e := item.NetworkEndpoint; e != nil && cmp.Or(e.Port, group.DefaultPort) == port {
-				members[base(e.Instance)] = member{health: b.healthIn(item.Healths), endpoint: e}
+				members[baseName(e.Instance)] = member{health: b.healthIn(item.Healths), endpoint: e}
 			}
 		}
 		return nil
 	})
 }
 
-// healthIn picks this service's result. Other services may use the same group.
+// healthIn returns the health state that this backend service reports, because other services may use the same group.
 func (b backend) healthIn(results []*compute.HealthStatusForNetworkEndpoint) string {
 	for _, h := range results {
-		if h.BackendService != nil && path(h.BackendService.BackendService) == path(b.service.SelfLink) {
+		if h.BackendService != nil && resourcePath(h.BackendService.BackendService) == resourcePath(b.service.SelfLink) {
 			return h.HealthState
 		}
 	}
 	return ""
 }
 
-func (b backend) instances(ctx context.Context) (map[string]member, error) {
+func (b backend) instanceGroupMembers(ctx context.Context) (map[string]member, error) {
 	if b.port != 0 {
 		return nil, provider.Errorf(provider.Invalid, "gce: %s is an instance group, which sets the port itself: remove port", b)
 	}
@@ -250,7 +253,7 @@ func (b backend) instances(ctx context.Context) (map[string]member, error) {
 	list := b.api.InstanceGroups.ListInstances(b.project, b.zone, b.name, &compute.InstanceGroupsListInstancesRequest{})
 	err := list.Pages(ctx, func(page *compute.InstanceGroupsListInstances) error {
 		for _, item := range page.Items {
-			members[base(item.Instance)] = member{}
+			members[baseName(item.Instance)] = member{}
 		}
 		return nil
 	})
@@ -262,9 +265,9 @@ func (b backend) instances(ctx context.Context) (map[string]member, error) {
 		return nil, err
 	}
 	for _, h := range results.HealthStatus {
-		// An instance may have a result for each port or forwarding rule. The worst counts.
-		if m, ok := members[base(h.Instance)]; ok && m.health != "UNHEALTHY" {
-			members[base(h.Instance)] = member{health: h.HealthState}
+		// An instance may have a result for each port or forwarding rule. It is unhealthy if any of them is.
+		if m, ok := members[baseName(h.Instance)]; ok && m.health != "UNHEALTHY" {
+			members[baseName(h.Instance)] = member{health: h.HealthState}
 		}
 	}
 	return members, nil
@@ -273,30 +276,30 @@ func (b backend) instances(ctx context.Context) (map[string]member, error) {
 func (b backend) health(ctx context.Context) (*compute.BackendServiceGroupHealth, error) {
 	group := &compute.ResourceGroupReference{Group: b.link}
 	if b.service.Region != "" {
-		return b.api.RegionBackendServices.GetHealth(b.project, base(b.service.Region), b.service.Name, group).Context(ctx).Do()
+		return b.api.RegionBackendServices.GetHealth(b.project, baseName(b.service.Region), b.service.Name, group).Context(ctx).Do()
 	}
 	return b.api.BackendServices.GetHealth(b.project, b.service.Name, group).Context(ctx).Do()
 }
 
 func (b backend) add(ctx context.Context, instance string) (*compute.Operation, error) {
-	if b.hasEndpoints() {
+	if b.isEndpointGroup() {
 		endpoint := &compute.NetworkEndpoint{Instance: instance, Port: b.port}
 		request := &compute.NetworkEndpointGroupsAttachEndpointsRequest{NetworkEndpoints: []*compute.NetworkEndpoint{endpoint}}
 		return b.api.NetworkEndpointGroups.AttachNetworkEndpoints(b.project, b.zone, b.name, request).Context(ctx).Do()
 	}
-	request := &compute.InstanceGroupsAddInstancesRequest{Instances: b.refer(instance)}
+	request := &compute.InstanceGroupsAddInstancesRequest{Instances: b.instanceRefs(instance)}
 	return b.api.InstanceGroups.AddInstances(b.project, b.zone, b.name, request).Context(ctx).Do()
 }
 
 func (b backend) remove(ctx context.Context, instance string, endpoint *compute.NetworkEndpoint) (*compute.Operation, error) {
-	if b.hasEndpoints() {
+	if b.isEndpointGroup() {
 		request := &compute.NetworkEndpointGroupsDetachEndpointsRequest{NetworkEndpoints: []*compute.NetworkEndpoint{endpoint}}
 		return b.api.NetworkEndpointGroups.DetachNetworkEndpoints(b.project, b.zone, b.name, request).Context(ctx).Do()
 	}
-	request := &compute.InstanceGroupsRemoveInstancesRequest{Instances: b.refer(instance)}
+	request := &compute.InstanceGroupsRemoveInstancesRequest{Instances: b.instanceRefs(instance)}
 	return b.api.InstanceGroups.RemoveInstances(b.project, b.zone, b.name, request).Context(ctx).Do()
 }
 
-func (b backend) refer(instance string) []*compute.InstanceReference {
+func (b backend) instanceRefs(instance string) []*compute.InstanceReference {
 	return []*compute.InstanceReference{{Instance: "projects/" + b.project + "/zones/" + b.zone + "/instances/" + instance}}
 }

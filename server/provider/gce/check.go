@@ -26,13 +26,14 @@ const (
 	// document of cloudresourcemanager v1).
 	resourceManager = "https://cloudresourcemanager.googleapis.com"
 	readOnlyScope   = "https://www.googleapis.com/auth/cloud-platform.read-only"
-	// maxAnswer bounds its response, in bytes.
-	maxAnswer = 64 << 10
+	// maxPermissionsResponse limits the size of a testIamPermissions response, in bytes.
+	maxPermissionsResponse = 64 << 10
 	// newPoolRules is how many firewall rules a small pool takes: two that deny, and one each for the servers and its own machines.
 	newPoolRules = 4
 )
 
-// Check implements provider.Checker.
+// Check implements provider.Checker. Without changing anything, it reports whether the project has the permissions, quotas and routes
+// that a pool needs. w contains the pool's requirements, and choice its preferred machine type and zone, or nil if Resolve failed.
 func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, choice *provisionrv1.Choice) []*provisionrv1.ProviderFinding {
 	var f provider.Findings
 	cloud, err := p.open(ctx)
@@ -40,25 +41,25 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, choice *prov
 		f.Unknown(provider.Permission, "project "+p.project, err.Error())
 		return f
 	}
-	n, err := cloud.network(ctx, w.GetNetwork().GetSpec())
-	p.checkPermissions(ctx, &f, w, needed(w, n, choice, p.project))
+	n, err := cloud.findNetwork(ctx, w.GetNetwork().GetSpec())
+	p.checkPermissions(ctx, &f, w, requiredFeatures(w, n, choice, p.project))
 	cloud.checkQuotas(ctx, &f, w, choice)
 	cloud.checkProjectKeys(ctx, &f)
 	if err != nil {
-		f.Unknown(provider.Route, routeOut, err.Error())
+		f.Unknown(provider.Route, egressSubject, err.Error())
 		return f
 	}
-	return append(f, cloud.egress(ctx, w, n)...)
+	return append(f, cloud.checkEgress(ctx, w, n)...)
 }
 
-// needed returns the features that the machines of a wish cannot do without. n and choice may be nil.
-func needed(w *provisionrv1.Wish, n *network, choice *provisionrv1.Choice, project string) map[*permissions.Feature]bool {
+// requiredFeatures reports, for each feature (a group of IAM permissions), whether the pool requires it. n and choice may be nil.
+func requiredFeatures(w *provisionrv1.Wish, n *network, choice *provisionrv1.Choice, project string) map[*permissions.Feature]bool {
 	all := map[*permissions.Feature]bool{}
 	for _, row := range permissions.GCE {
 		all[row.Feature] = row.UsedBy(w)
 	}
 	legacy := n != nil && len(n.subnets) == 0
-	external := public(w) || choice.GetExtra()[ipv6AccessExtra] != ""
+	external := wantsPublicIPv4(w) || choice.GetExtra()[ipv6AccessExtra] != ""
 	image := w.GetImage()
 	named := image.GetId()+image.GetName()+image.GetFamily() != ""
 	all[permissions.OwnImages] = named && cmp.Or(projectOf(image.GetId()), image.GetOwner(), project) == project
@@ -68,13 +69,15 @@ func needed(w *provisionrv1.Wish, n *network, choice *provisionrv1.Choice, proje
 	return all
 }
 
+// checkPermissions adds a finding for each permission. Network permissions are tested in the network's project, which differs from the
+// provider's with Shared VPC. A missing permission is only a warning if the pool does not need its feature.
 func (p *Provider) checkPermissions(ctx context.Context, f *provider.Findings, w *provisionrv1.Wish, needed map[*permissions.Feature]bool) {
-	host := projectOf(p.networkLink(w.GetNetwork()))
-	byProject := map[string]map[string]permissions.Row{p.project: {}, host: {}}
+	hostProject := projectOf(p.networkLink(w.GetNetwork()))
+	byProject := map[string]map[string]permissions.Row{p.project: {}, hostProject: {}}
 	for _, row := range permissions.GCE.Checked(w) {
 		project := p.project
 		if row.Scope == permissions.Network {
-			project = host
+			project = hostProject
 		}
 		for _, name := range row.Names() {
 			byProject[project][name] = row
@@ -82,22 +85,24 @@ func (p *Provider) checkPermissions(ctx context.Context, f *provider.Findings, w
 	}
 	for _, project := range slices.Sorted(maps.Keys(byProject)) {
 		names := slices.Sorted(maps.Keys(byProject[project]))
-		held, err := p.held(ctx, project, names)
+		granted, err := p.grantedPermissions(ctx, project, names)
 		if err != nil {
 			f.Unknown(provider.Permission, "project "+project, err.Error())
 			continue
 		}
 		for _, name := range names {
 			row := byProject[project][name]
-			detail, remedy := "needed for "+row.Use, "add it to the role of the servers' credentials in project "+project
-			// These are usually granted on the one service account or shared subnetwork.
-			narrow := row.Scope == permissions.Named || project != p.project && strings.HasPrefix(name, "compute.subnetworks.use")
+			detail := "needed for " + row.Use
+			remedy := "add it to the role of the servers' credentials in project " + project
+			// The use of a service account or a shared subnetwork is usually granted on that resource, not on the whole project.
+			usesSharedSubnet := project != p.project && strings.HasPrefix(name, "compute.subnetworks.use")
+			grantedPerResource := row.Scope == permissions.Named || usesSharedSubnet
 			switch {
-			case slices.Contains(held, name):
+			case slices.Contains(granted, name):
 				f.OK(provider.Permission, name, detail)
 			case !needed[row.Feature]:
 				f.Warn(provider.Permission, name, detail, remedy)
-			case narrow:
+			case grantedPerResource:
 				f.Unknown(provider.Permission, name, detail+"; not granted in all of project "+project+", but perhaps on the resource itself")
 			default:
 				f.Missing(provider.Permission, name, detail, remedy)
@@ -106,15 +111,15 @@ func (p *Provider) checkPermissions(ctx context.Context, f *provider.Findings, w
 	}
 }
 
-// held returns those of the permissions that the credentials have in a project. If the provider has an endpoint, it asks that host, so
-// that neither credentials nor names meant for another service reach Google.
-func (p *Provider) held(ctx context.Context, project string, names []string) ([]string, error) {
+// grantedPermissions returns the subset of the named permissions that the credentials have in a project. If the provider has a custom
+// endpoint, it calls that host, so that credentials and names meant for another service do not reach Google.
+func (p *Provider) grantedPermissions(ctx context.Context, project string, names []string) ([]string, error) {
 	verb := "ask Resource Manager for the permissions in project " + project
-	at, err := url.Parse(cmp.Or(p.config.Spec.GetCompute().GetUrl(), resourceManager))
+	endpoint, err := url.Parse(cmp.Or(p.config.Spec.GetCompute().GetUrl(), resourceManager))
 	if err != nil {
 		return nil, p.classify(verb, err)
 	}
-	at.Path = "/v1/projects/" + project + ":testIamPermissions"
+	endpoint.Path = "/v1/projects/" + project + ":testIamPermissions"
 	list := struct {
 		Permissions []string `json:"permissions"`
 	}{names}
@@ -122,7 +127,7 @@ func (p *Provider) held(ctx context.Context, project string, names []string) ([]
 	if err != nil {
 		return nil, p.classify(verb, err)
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, at.String(), bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint.String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, p.classify(verb, err)
 	}
@@ -139,7 +144,7 @@ func (p *Provider) held(ctx context.Context, project string, names []string) ([]
 	defer response.Body.Close()
 	list.Permissions = nil
 	if err = googleapi.CheckResponse(response); err == nil {
-		err = json.NewDecoder(io.LimitReader(response.Body, maxAnswer)).Decode(&list)
+		err = json.NewDecoder(io.LimitReader(response.Body, maxPermissionsResponse)).Decode(&list)
 	}
 	if response.StatusCode == http.StatusForbidden {
 		return nil, provider.Errorf(provider.Unauthorized,
@@ -149,50 +154,55 @@ func (p *Provider) held(ctx context.Context, project string, names []string) ([]
 	return list.Permissions, p.classify(verb, err)
 }
 
-// checkQuotas compares the quotas of the region and the project with what the wish's missing machines need.
+// checkQuotas checks that the quotas of the region and the project have room for the pool's machines that do not exist yet.
 func (p connected) checkQuotas(ctx context.Context, f *provider.Findings, w *provisionrv1.Wish,
 	choice *provisionrv1.Choice) {
 	region, zones, err := p.regionAndZones(ctx, w)
 	if err == nil && choice == nil {
-		// The quota may be the very reason why Resolve failed.
+		// Resolve may have failed because of a quota, so pick a machine type here in order to report that quota.
 		var types []driver.Type
-		if types, err = p.hardware(ctx, w, zones); err == nil {
+		if types, err = p.findTypes(ctx, w, zones); err == nil {
 			choice = &provisionrv1.Choice{Type: types[0].Name, Cpus: types[0].CPUs, Spot: w.GetSpot() != nil}
 		}
 	}
 	var existing int64
 	if err == nil {
-		existing, err = p.machinesOf(ctx, w.GetPool())
+		existing, err = p.countInstances(ctx, w.GetPool())
 	}
 	if err != nil {
 		f.Unknown(provider.Quota, "region "+p.region, err.Error())
 		return
 	}
 	imageGib := int64(smallestImageGib)
-	if image, err := p.image(ctx, w); err == nil {
+	if image, err := p.findImage(ctx, w); err == nil {
 		imageGib = image.DiskSizeGb
 	}
-	room := func(quotas map[string]*compute.Quota, metric, where string, more int64) {
+	checkRoom := func(quotas map[string]*compute.Quota, metric, where string, more int64) {
 		if q := quotas[metric]; q != nil && q.Limit >= 0 {
 			f.Room(metric, int64(q.Usage), int64(q.Limit), more, "raise it for "+where+" under IAM & Admin, Quotas")
 		}
 	}
-	count, quotas := max(0, int64(max(1, w.GetCount()))-existing), byMetric(region.Quotas)
-	one := needs(quotas, w, imageGib, choice)
-	for _, metric := range slices.Sorted(maps.Keys(one)) {
-		room(quotas, metric, "region "+p.region, one[metric]*count)
+	newMachines := max(0, int64(max(1, w.GetCount()))-existing)
+	quotas := byMetric(region.Quotas)
+	perMachine := quotaUsage(quotas, w, imageGib, choice)
+	for _, metric := range slices.Sorted(maps.Keys(perMachine)) {
+		checkRoom(quotas, metric, "region "+p.region, perMachine[metric]*newMachines)
 	}
-	host := projectOf(p.networkLink(w.GetNetwork()))
-	for _, project := range slices.Compact([]string{p.project, host}) {
+	hostProject := projectOf(p.networkLink(w.GetNetwork()))
+	for _, project := range slices.Compact([]string{p.project, hostProject}) {
 		quotas, err := p.projectQuotas(ctx, project)
 		if err != nil {
 			f.Unknown(provider.Quota, "project "+project, err.Error())
 		}
 		if project == p.project {
-			room(quotas, "CPUS_ALL_REGIONS", "project "+project, int64(choice.GetCpus())*count)
+			checkRoom(quotas, "CPUS_ALL_REGIONS", "project "+project, int64(choice.GetCpus())*newMachines)
 		}
-		if project == host {
-			room(quotas, firewallQuota, "project "+project, newPoolRules*(1-min(1, existing)))
+		if project == hostProject {
+			var newRules int64 // a pool that has machines already has its rules
+			if existing == 0 {
+				newRules = newPoolRules
+			}
+			checkRoom(quotas, firewallQuota, "project "+project, newRules)
 		}
 	}
 }

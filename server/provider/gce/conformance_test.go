@@ -33,19 +33,20 @@ const tokenSecret = "ya29.secret-of-the-test"
 
 const zoneA = gcetest.Region + "-a"
 
-// harness pulls the strings of a server for the suite.
+// harness wraps the fake Compute Engine server with the fault injection and inspection hooks that the provider conformance suite needs.
 type harness struct {
 	*gcetest.Server
-	// http is on the way to the server; nil for nothing.
+	// http is the client that providers use to reach the server, or nil for the default client.
 	http *http.Client
 
-	mu         sync.Mutex
-	skip, fail int
-	lose       []string
+	mu                 sync.Mutex
+	callsBeforeFailure int      // how many calls succeed before the failures begin
+	callsToFail        int      // how many calls fail with status 503
+	dropResponse       []string // the next call of any of these methods gets no response
 }
 
 func newHarness(t *testing.T, c gcetest.Config) *harness {
-	// Callers without a token are those that want to be unauthenticated; no token is good.
+	// Accept unauthenticated requests and reject every token, because only the cases about wrong credentials send a token.
 	c.Auth = func(token string) int {
 		if token == "" {
 			return 0
@@ -60,16 +61,16 @@ func newHarness(t *testing.T, c gcetest.Config) *harness {
 func (h *harness) fault(c gcetest.Call) (f gcetest.Fault) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.fail != 0 {
-		if h.skip > 0 {
-			h.skip--
+	if h.callsToFail != 0 {
+		if h.callsBeforeFailure > 0 {
+			h.callsBeforeFailure--
 		} else {
-			h.fail--
+			h.callsToFail--
 			f.Before = &gcetest.Answer{Status: 503}
 		}
 	}
-	if slices.Contains(h.lose, c.Method) {
-		h.lose, f.Drop = nil, true
+	if slices.Contains(h.dropResponse, c.Method) {
+		h.dropResponse, f.Drop = nil, true
 	}
 	return f
 }
@@ -80,9 +81,12 @@ func (h *harness) spec(unauthenticated bool) *provisionrv1.GceProvider {
 	}
 }
 
-func (h *harness) new(t *testing.T, cluster string, unauthenticated bool) *gce.Provider {
+func (h *harness) newProvider(t *testing.T, cluster string, unauthenticated bool) *gce.Provider {
 	t.Helper()
-	p, err := gce.New(gce.Config{ClusterID: cluster, Spec: h.spec(unauthenticated), HTTP: h.http, Limiter: provider.NewLimiter(provider.Bucket{}, nil), Sweep: time.Nanosecond})
+	p, err := gce.New(gce.Config{
+		ClusterID: cluster, Spec: h.spec(unauthenticated), HTTP: h.http,
+		Limiter: provider.NewLimiter(provider.Bucket{}, nil), Sweep: time.Nanosecond,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +106,9 @@ func instanceOf(name, machineType string, labels map[string]string) compute.Inst
 	}
 }
 
-func (h *harness) filled(t *testing.T, cluster string, n int) (ids []string, empty func()) {
+// addInstances adds instances for n machines directly to the fake. It returns the machine IDs, and a function that removes the
+// cluster's instances.
+func (h *harness) addInstances(t *testing.T, cluster string, n int) (ids []string, removeAll func()) {
 	for i := range n {
 		id := fmt.Sprintf("m-fill%012d", i)
 		ids = append(ids, id)
@@ -111,16 +117,16 @@ func (h *harness) filled(t *testing.T, cluster string, n int) (ids []string, emp
 			t.Fatal(err)
 		}
 	}
-	empty = func() { h.Remove(map[string]string{"provisionr-cluster": cluster}) }
-	t.Cleanup(empty)
-	return ids, empty
+	removeAll = func() { h.Remove(map[string]string{"provisionr-cluster": cluster}) }
+	t.Cleanup(removeAll)
+	return ids, removeAll
 }
 
-// sent reads the choice off the request's body.
-func (h *harness) sent(t *testing.T, machineID string) *provisionrv1.Choice {
+// sentChoice returns the launch parameters in the latest insert request for a machine.
+func (h *harness) sentChoice(t *testing.T, machineID string) *provisionrv1.Choice {
 	all := h.Requested("pv-" + strings.TrimPrefix(machineID, "m-"))
 	if len(all) == 0 {
-		t.Fatalf("machine %s was not asked for", machineID)
+		t.Fatalf("no insert request for machine %s", machineID)
 	}
 	i := all[len(all)-1]
 	parts := strings.Split(i.MachineType, "/")
@@ -130,7 +136,7 @@ func (h *harness) sent(t *testing.T, machineID string) *provisionrv1.Choice {
 	}
 }
 
-// rules reads a group off the firewall rules that target its tag. Without the two denials there is no group.
+// rules returns the traffic allowed by the firewall rules that target a pool's tag. ok reports whether the pool's two deny rules exist.
 func (h *harness) rules(_ *testing.T, cluster, pool string) (rules []provider.FirewallRule, ok bool) {
 	denied := 0
 	for _, f := range h.Firewalls() {
@@ -150,7 +156,11 @@ func (h *harness) rules(_ *testing.T, cluster, pool string) (rules []provider.Fi
 		for _, r := range sources {
 			for _, a := range f.Allowed {
 				r.Protocol = a.IPProtocol
-				for _, ports := range append(slices.Clone(a.Ports), "")[:max(1, len(a.Ports))] {
+				portRanges := a.Ports
+				if len(portRanges) == 0 {
+					portRanges = []string{""} // one rule for all ports
+				}
+				for _, ports := range portRanges {
 					r.First, r.Last = 0, 0
 					if n, _ := fmt.Sscanf(ports, "%d-%d", &r.First, &r.Last); n == 1 {
 						r.Last = r.First
@@ -172,9 +182,9 @@ func (h *harness) addRule(t *testing.T, cluster, pool string, rule provider.Fire
 	})
 }
 
-// serviceAccount writes a key file as the vendor's console makes it, and points the default chain to it. Its issuer of
-// tokens answers with this status.
-func serviceAccount(t *testing.T, status int) {
+// useServiceAccount writes a service account key file in Google's format, and points GOOGLE_APPLICATION_CREDENTIALS to it. The key's
+// token endpoint is a local server that responds with the given status.
+func useServiceAccount(t *testing.T, status int) {
 	t.Helper()
 	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -191,8 +201,9 @@ func serviceAccount(t *testing.T, status int) {
 		t.Fatal(err)
 	}
 	text, err := json.Marshal(map[string]string{
-		"type": "service_account", "project_id": "test-project", "private_key_id": "0123456789abcdef", "client_email": "test@test-project.iam.gserviceaccount.com",
-		"private_key": string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})), "client_id": "1", "token_uri": issuer.URL,
+		"type": "service_account", "project_id": "test-project", "private_key_id": "0123456789abcdef",
+		"client_email": "test@test-project.iam.gserviceaccount.com",
+		"private_key":  string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})), "client_id": "1", "token_uri": issuer.URL,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -204,20 +215,23 @@ func serviceAccount(t *testing.T, status int) {
 	t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", path)
 }
 
+// TestConformance runs the conformance suite that all providers share against the fake server.
 func TestConformance(t *testing.T) {
-	c := newHarness(t, gcetest.Config{}).suite()
+	c := newHarness(t, gcetest.Config{}).suiteConfig()
 	if !depth.Full() {
 		c.Many = 510 // just over one page
 	}
 	providertest.Run(t, c)
 }
 
-// suite is the configuration of the suite for this server.
-func (h *harness) suite() providertest.Config {
+// suiteConfig returns the conformance suite's configuration for this server.
+func (h *harness) suiteConfig() providertest.Config {
 	return providertest.Config{
 		Name: "gce", Public: true,
-		New:     func(t *testing.T, cluster string) provider.Provider { return h.new(t, cluster, true) },
-		Network: &provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "gce", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Provider: "gce"}},
+		New: func(t *testing.T, cluster string) provider.Provider { return h.newProvider(t, cluster, true) },
+		Network: &provisionrv1.Network{
+			Metadata: &provisionrv1.Metadata{Name: "gce", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Provider: "gce"},
+		},
 		Typos: []providertest.Typo{
 			{Name: "zone", Change: func(w *provisionrv1.Wish) {
 				w.Placement = &provisionrv1.Placement{Zones: []string{gcetest.Region + "-d"}}
@@ -233,7 +247,9 @@ func (h *harness) suite() providertest.Config {
 			{Name: "disk type", Change: func(w *provisionrv1.Wish) {
 				w.Hardware = &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Type: "pd-sdd"}}
 			}, Nearest: "pd-ssd"},
-			{Name: "placement group", Change: func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Group: "sprad"} }, Nearest: gcetest.Policy},
+			{Name: "placement group", Change: func(w *provisionrv1.Wish) {
+				w.Placement = &provisionrv1.Placement{Group: "sprad"}
+			}, Nearest: gcetest.Policy},
 		},
 		Timeout: 30 * time.Second,
 		Cloud: providertest.Controls{
@@ -249,7 +265,7 @@ func (h *harness) suite() providertest.Config {
 			LoseResponse: func(_ *testing.T, op providertest.Op) {
 				h.mu.Lock()
 				defer h.mu.Unlock()
-				h.lose = map[providertest.Op][]string{
+				h.dropResponse = map[providertest.Op][]string{
 					providertest.LaunchOp: {"compute.instances.insert"}, providertest.TerminateOp: {"compute.instances.delete"},
 					providertest.FirewallOp: {"compute.firewalls.insert", "compute.firewalls.patch", "compute.firewalls.delete"},
 					providertest.CaptureOp:  {"compute.images.insert"}, providertest.DeleteImageOp: {"compute.images.delete"},
@@ -258,7 +274,7 @@ func (h *harness) suite() providertest.Config {
 			Fail: func(_ *testing.T, skip, calls int) {
 				h.mu.Lock()
 				defer h.mu.Unlock()
-				h.skip, h.fail = skip, calls
+				h.callsBeforeFailure, h.callsToFail = skip, calls
 			},
 			Watch: func(_ *testing.T, f func()) func() {
 				h.SetWatch(func(gcetest.Call) { f() })
@@ -272,16 +288,17 @@ func (h *harness) suite() providertest.Config {
 				}
 				return own.Limiter().Calls()
 			},
-			Fill: h.filled,
+			Fill: h.addInstances,
 			Duplicate: func(t *testing.T, cluster, machineID string) {
 				name := "pv-" + strings.TrimPrefix(machineID, "m-")
-				free := strings.Split("cba", "")
+				// Names are unique within a zone, so put the duplicate in another zone.
+				freeZones := strings.Split("cba", "")
 				for _, i := range h.Instances() {
 					if i.Name == name {
-						free = slices.DeleteFunc(free, func(letter string) bool { return strings.HasSuffix(i.Zone, "-"+letter) })
+						freeZones = slices.DeleteFunc(freeZones, func(letter string) bool { return strings.HasSuffix(i.Zone, "-"+letter) })
 					}
 				}
-				zone := gcetest.Region + "-" + free[0]
+				zone := gcetest.Region + "-" + freeZones[0]
 				if err := h.AddInstance(zone, instanceOf(name, "zones/"+zone+"/machineTypes/e2-micro", labelsOf(cluster, machineID))); err != nil {
 					t.Fatal(err)
 				}
@@ -296,15 +313,15 @@ func (h *harness) suite() providertest.Config {
 			},
 			PowerOff: func(_ *testing.T, _, machineID string) { h.PowerOff("pv-" + strings.TrimPrefix(machineID, "m-")) },
 			Stored:   func() int { return len(h.MadeImages()) },
-			Sent:     h.sent, Rules: h.rules, AddRule: h.addRule,
+			Sent:     h.sentChoice, Rules: h.rules, AddRule: h.addRule,
 			Restarts: func(machineID string) int { return h.Resets("pv-" + strings.TrimPrefix(machineID, "m-")) },
 			NoCredentials: func(t *testing.T, cluster string) provider.Provider {
 				t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", filepath.Join(t.TempDir(), "none.json"))
-				return h.new(t, cluster, false)
+				return h.newProvider(t, cluster, false)
 			},
 			WrongCredentials: func(t *testing.T, cluster string) provider.Provider {
-				serviceAccount(t, 200)
-				return h.new(t, cluster, false)
+				useServiceAccount(t, 200)
+				return h.newProvider(t, cluster, false)
 			},
 			Secrets: []string{"PRIVATE KEY", "private_key", tokenSecret},
 		},

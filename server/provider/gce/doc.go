@@ -1,25 +1,27 @@
 // Package gce is the provider of Google Compute Engine: one region of one project, through the vendor's own client library.
 //
-// Idempotency. A launch is instances.insert with a request id made from cluster, machine id and attempt, and with a name made from
-// the machine id. The request id makes the API replay the first request's operation, its failure too; the name is refused a second
-// time within a zone even where the API has forgotten the request id. Launch waits for the operation, since stock-outs and quota
-// errors appear only there. NoCapacity, QuotaExceeded and Invalid are returned only after a lookup has found no such instance.
+// Idempotency. A launch is an instances.insert call. Its request ID is derived from the cluster, the machine ID and the attempt, and
+// the instance name from the machine ID. For a repeated request ID, the API returns the first request's operation, even a failed one.
+// If the API has forgotten the request ID, it still rejects a duplicate name within a zone. Launch waits for the operation, because
+// stock-outs and quota errors appear only there. NoCapacity, QuotaExceeded and Invalid are returned only after a lookup has confirmed
+// that the instance does not exist.
 //
 // instances.bulkInsert is not used. Its instances share their metadata: perInstanceProperties has a host name only
-// (discovery document, schema BulkInsertInstanceResourcePerInstanceProperties), and each machine's user-data holds its own
+// (discovery document, schema BulkInsertInstanceResourcePerInstanceProperties), and each machine's user-data contains its own
 // one-time token.
 //
 // Ownership. Instances and disks carry our labels, and resources without the cluster's label are never changed or deleted. This is
-// checked here, not left to the API's filters. Kept disks have no machine label.
+// checked here, not left to the API's filters. Kept disks, which outlive their machine, have no machine label.
 //
-// Firewall groups are network tags. A pool's machines carry its tag; firewall rules that target this tag alone form the group,
-// including any added by hand. At priority 1000 there is one for each source pool and one for all ranges with the same ports. Two
-// at 1001 deny all else, since networks may come with allow rules (such as default-allow-ssh). A change never closes what stays allowed,
-// unless the quota leaves no other way. Rules have no labels: their descriptions record cluster, region and pool.
+// Firewalls. A pool's machines carry the pool's network tag. The firewall rules that target only this tag, including any added by hand,
+// form the pool's "group". At priority 1000 there is an allow rule for each source pool, and one for each set of source ranges that share
+// the same ports. Two rules at 1001 deny everything else, because a network may come with allow rules such as default-allow-ssh. An
+// update does not interrupt traffic that is allowed both before and after it, unless the quota leaves no other way. Rules cannot have
+// labels, so their descriptions record the cluster, region and pool.
 // Users' rules for other targets or for all instances are left alone, and still apply if they take precedence over the deny rules.
 //
-// Absence. Lists that name unreachable zones of the region or carry any warning other than an empty page are errors. After an
-// uncertain launch lists are not trusted: names are looked up in every zone.
+// Incomplete listings. A listing fails if it reports an unreachable zone of the region, or any warning other than an empty page. After a
+// launch whose outcome is unknown, listings are not trusted, and the instance is looked up by name in every zone.
 //
 // Every call waits for the limiter in a RoundTripper that wraps the credentials. Only the wait for an operation is retried.
 //

@@ -16,32 +16,33 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// throttledFor is the pause after a rate-limit error without Retry-After. Quotas refill every minute
+// defaultRetryAfter is the pause after a rate-limit error without Retry-After. Quotas refill every minute
 // (https://cloud.google.com/compute/docs/api-rate-limits), but an earlier retry is cheap.
-const throttledFor = 5 * time.Second
+const defaultRetryAfter = 5 * time.Second
 
-// classify converts a client library error to a provider error. The kind is Unknown unless the call certainly had no effect.
+// classify converts a client library error to a provider error. verb describes the failed call, such as "list routes". The error's kind
+// is Unknown unless the call certainly had no effect.
 func (p *Provider) classify(verb string, err error) error {
-	var own *provider.Error
-	var answered *googleapi.Error
-	var token *tokenError
+	var providerErr *provider.Error
+	var apiErr *googleapi.Error
+	var tokenErr *tokenError
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &own):
-		return own
+	case errors.As(err, &providerErr):
+		return providerErr
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return provider.Errorf(provider.Unknown, "gce: cannot %s: %w", verb, err)
-	case errors.As(err, &answered):
-		return p.classifyResponse(verb, answered)
-	case errors.As(err, &token) && token.temporary():
-		return provider.Errorf(provider.Unknown, "gce: cannot %s: %s", verb, token.Error())
-	case errors.As(err, &token):
+	case errors.As(err, &apiErr):
+		return p.classifyResponse(verb, apiErr)
+	case errors.As(err, &tokenErr) && tokenErr.temporary():
+		return provider.Errorf(provider.Unknown, "gce: cannot %s: %s", verb, tokenErr.Error())
+	case errors.As(err, &tokenErr):
 		return credentialsError()
 	}
 	// Drop the URL, which is long and adds nothing to the verb.
-	if located, ok := errors.AsType[*url.Error](err); ok {
-		err = located.Err
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		err = urlErr.Err
 	}
 	return provider.Errorf(provider.Unknown, "gce: cannot %s: %w", verb, err)
 }
@@ -51,23 +52,29 @@ func (p *Provider) classifyResponse(verb string, e *googleapi.Error) error {
 	reason := reasonOf(e)
 	message := cmp.Or(redactMetadata(e.Message), http.StatusText(e.Code))
 	switch {
-	case e.Code == http.StatusTooManyRequests, reason == "rateLimitExceeded", reason == "userRateLimitExceeded", reason == "operationRateLimitExceeded":
-		after := cmp.Or(provider.RetryAfter(e.Header), throttledFor)
+	case e.Code == http.StatusTooManyRequests,
+		reason == "rateLimitExceeded", reason == "userRateLimitExceeded", reason == "operationRateLimitExceeded":
+		after := cmp.Or(provider.RetryAfter(e.Header), defaultRetryAfter)
 		p.limiter.Throttled(after)
 		limited := provider.Errorf(provider.RateLimited, "gce: cannot %s: too many calls: %s", verb, message)
 		limited.After = after
 		return limited
 	case e.Code == http.StatusUnauthorized:
-		return provider.Errorf(provider.Unauthorized, "gce: cannot %s: the credentials are refused (%s); give the servers credentials that are valid for project %s", verb, chain, p.project)
+		return provider.Errorf(provider.Unauthorized,
+			"gce: cannot %s: the credentials are refused (%s); give the servers credentials that are valid for project %s",
+			verb, credentialSources, p.project)
 	case reason == "quotaExceeded":
 		return provider.Errorf(provider.QuotaExceeded, "gce: cannot %s: %s", verb, message)
 	case e.Code == http.StatusForbidden:
-		return provider.Errorf(provider.Unauthorized, "gce: cannot %s: the credentials (%s) lack a permission in project %s: %s; grant them the role Compute Admin", verb, chain, p.project, message)
+		return provider.Errorf(provider.Unauthorized,
+			"gce: cannot %s: the credentials (%s) lack a permission in project %s: %s; grant them the role Compute Admin",
+			verb, credentialSources, p.project, message)
 	case hasReason(e, http.StatusNotFound, "notFound"):
 		return provider.Errorf(provider.NotFound, "gce: cannot %s: %s", verb, message)
 	case e.Code == http.StatusPreconditionFailed && strings.Contains(e.Message, "constraints/"):
 		return provider.Errorf(provider.Invalid, "gce: cannot %s: an organisation policy forbids it: %s", verb, message)
-	case reason == "resourceNotReady", reason == "resourceInUseByAnotherResource", e.Code == http.StatusConflict, e.Code == http.StatusPreconditionFailed:
+	case reason == "resourceNotReady", reason == "resourceInUseByAnotherResource",
+		e.Code == http.StatusConflict, e.Code == http.StatusPreconditionFailed:
 		return &provider.Error{Kind: provider.Unknown, Message: fmt.Sprintf("gce: cannot %s: %s", verb, message), Err: e}
 	case e.Code == http.StatusBadRequest:
 		return provider.Errorf(provider.Invalid, "gce: cannot %s: %s", verb, message)
@@ -93,28 +100,31 @@ func redactMetadata(message string) string {
 	return message
 }
 
-// conflict means that a resource of that name may exist; the caller then looks it up.
-func conflict(err error) bool {
+// isConflict reports whether err has status 409, which means that a resource with the same name may exist. The caller then looks it up.
+func isConflict(err error) bool {
 	var e *googleapi.Error
 	return errors.As(err, &e) && e.Code == http.StatusConflict
 }
 
-// unimplemented reports whether err may mean that the server does not implement the method, as is possible outside Google. It logs each
-// fallback once.
-func (p *Provider) unimplemented(ctx context.Context, err error, without string) bool {
+// unimplemented reports whether err may mean that the server does not implement the method, as is possible with a third-party server.
+// If so, it logs a warning, once, with the caller's description of its fallback.
+func (p *Provider) unimplemented(ctx context.Context, err error, fallback string) bool {
 	var e *googleapi.Error
-	if !errors.As(err, &e) || e.Code != http.StatusNotFound && e.Code != http.StatusMethodNotAllowed && e.Code != http.StatusNotImplemented {
+	if !errors.As(err, &e) {
 		return false
 	}
-	if _, logged := p.warned.LoadOrStore(without, true); !logged {
-		p.log.WarnContext(ctx, "the server lacks a method: "+without, "status", e.Code)
+	if e.Code != http.StatusNotFound && e.Code != http.StatusMethodNotAllowed && e.Code != http.StatusNotImplemented {
+		return false
+	}
+	if _, logged := p.warned.LoadOrStore(fallback, true); !logged {
+		p.log.WarnContext(ctx, "the server lacks a method: "+fallback, "status", e.Code)
 	}
 	return true
 }
 
-// absent reports whether err means that the named resource is missing. A missing zone or project has the same status but does not
-// count.
-func absent(err error, name string) bool {
+// isNotFound reports whether err means that the named resource does not exist. A missing zone or project has the same status, so it
+// returns false if the message contains a resource path but not the name.
+func isNotFound(err error, name string) bool {
 	e, ok := errors.AsType[*googleapi.Error](err)
 	if !ok || !hasReason(e, http.StatusNotFound, "notFound") {
 		return false
@@ -126,7 +136,10 @@ func absent(err error, name string) bool {
 // missing reason is accepted.
 func hasReason(err error, status int, reason string) bool {
 	var e *googleapi.Error
-	return errors.As(err, &e) && e.Code == status && e.Message != "" && (reasonOf(e) == reason || len(e.Errors) == 0)
+	if !errors.As(err, &e) || e.Code != status || e.Message == "" {
+		return false
+	}
+	return reasonOf(e) == reason || len(e.Errors) == 0
 }
 
 // operationError returns the classified error of a finished operation, or nil.
@@ -149,7 +162,8 @@ func codeKind(code string, status int64) provider.ErrorKind {
 		return provider.RateLimited
 	case strings.Contains(code, "QUOTA"):
 		return provider.QuotaExceeded
-	case strings.Contains(code, "RESOURCE_POOL_EXHAUSTED"), strings.Contains(code, "STOCKOUT"), strings.Contains(code, "IP_SPACE_EXHAUSTED"), code == "RESOURCE_AVAILABILITY":
+	case strings.Contains(code, "RESOURCE_POOL_EXHAUSTED"), strings.Contains(code, "STOCKOUT"),
+		strings.Contains(code, "IP_SPACE_EXHAUSTED"), code == "RESOURCE_AVAILABILITY":
 		return provider.NoCapacity
 	case strings.Contains(code, "PERMISSION"), code == "FORBIDDEN":
 		return provider.Unauthorized

@@ -13,56 +13,64 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// change lists the firewall rules to insert, patch and remove.
-type change struct{ insert, patch, remove []*compute.Firewall }
+// ruleBatch lists the firewall rules to insert, patch and remove.
+type ruleBatch struct{ insert, patch, remove []*compute.Firewall }
 
-// EnsureFirewall implements provider.FirewallGroups. A source pool that has no group yet gets its deny rules.
+// EnsureFirewall implements provider.FirewallGroups. It updates a pool's group to match f. Compute Engine has no security groups, so a
+// "group" is the set of VPC firewall rules that target the pool's network tag: its allow rules, and two rules that deny everything
+// else. If f allows traffic from a pool that has no group yet, that pool gets its deny rules.
+//
+// Rules are widened and added before any are narrowed or removed, so that traffic that stays allowed is not interrupted.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
 	project := projectOf(p.networkLink(f.Network))
-	cloud, all, err := p.firewalls(ctx, project)
+	cloud, all, err := p.listFirewallRules(ctx, project)
 	if err != nil {
 		return err
 	}
-	p.used.Store(project, true)
+	p.usedFirewallProjects.Store(project, true)
 	all, elsewhere := p.splitByNetwork(f, all)
-	d := p.difference(f, all)
+	d := p.diffFirewall(f, all)
 	d.insert = append(d.insert, p.sourceDenials(f, all)...)
-	if err := cloud.apply(ctx, project, change{patch: d.widen}); err != nil {
+	if err := cloud.apply(ctx, project, ruleBatch{patch: d.widen}); err != nil {
 		return err
 	}
 	insert := func(rules []*compute.Firewall) ([]*compute.Firewall, error) {
-		return cloud.attempt(ctx, project, change{insert: rules})
+		return cloud.tryApply(ctx, project, ruleBatch{insert: rules})
 	}
-	remove := func(rules []*compute.Firewall) error { return cloud.apply(ctx, project, change{remove: rules}) }
+	remove := func(rules []*compute.Firewall) error { return cloud.apply(ctx, project, ruleBatch{remove: rules}) }
 	c := driver.RuleChange[*compute.Firewall]{Add: d.insert, Remove: d.remove, Overlap: overlap, Batched: true}
-	refused := c.AddAll(insert, remove)
-	if refused != nil && provider.KindOf(refused) != provider.QuotaExceeded {
-		return refused
+	addErr := c.AddAll(insert, remove)
+	if addErr != nil && provider.KindOf(addErr) != provider.QuotaExceeded {
+		return addErr
 	}
-	if refused != nil {
-		// Close what is no longer wanted, but nothing whose replacement is missing.
-		standsIn := func(x *compute.Firewall) bool { return c.StandsIn(d.was[x.Name]) }
-		d.patch, d.narrow, c.Remove = slices.DeleteFunc(d.patch, standsIn), slices.DeleteFunc(d.narrow, standsIn), nil
+	if addErr != nil {
+		// The quota has no room for some new rules. Still close unwanted traffic, but leave alone every existing rule that allows
+		// traffic of a rule that could not be added.
+		stillNeeded := func(x *compute.Firewall) bool { return c.StandsIn(d.existing[x.Name]) }
+		d.patch = slices.DeleteFunc(d.patch, stillNeeded)
+		d.narrow = slices.DeleteFunc(d.narrow, stillNeeded)
+		c.Remove = nil
 	}
-	if err = cloud.apply(ctx, project, change{patch: d.patch}); err == nil {
-		err = cloud.apply(ctx, project, change{patch: d.narrow, remove: c.Remove})
+	if err = cloud.apply(ctx, project, ruleBatch{patch: d.patch}); err == nil {
+		err = cloud.apply(ctx, project, ruleBatch{patch: d.narrow, remove: c.Remove})
 	}
-	if refused == nil && err == nil && !f.OtherNetworks {
-		cloud.leaveNetworks(ctx, project, f.Pool, elsewhere)
+	if addErr == nil && err == nil && !f.OtherNetworks {
+		cloud.deleteRulesInOldNetworks(ctx, project, f.Pool, elsewhere)
 	}
-	return joinErrors(refused, err)
+	return joinErrors(addErr, err)
 }
 
 // splitByNetwork separates the rules of a firewall's network from the others.
 func (p *Provider) splitByNetwork(f provider.Firewall, all []*compute.Firewall) (here, elsewhere []*compute.Firewall) {
-	// The API may spell the network in another way than the manifest, but the rules that deny are named after the manifest's.
+	// The API may return the network's URL in a different form than the manifest gives. The names of the deny rules are derived from
+	// the manifest's form, so use an existing deny rule to learn the API's form.
 	network := p.networkLink(f.Network)
-	own := p.denials(f.Pool, network)[0].Name
-	if i := slices.IndexFunc(all, func(x *compute.Firewall) bool { return x.Name == own }); i >= 0 {
-		network = path(all[i].Network)
+	denyRuleName := p.denyRules(f.Pool, network)[0].Name
+	if i := slices.IndexFunc(all, func(x *compute.Firewall) bool { return x.Name == denyRuleName }); i >= 0 {
+		network = resourcePath(all[i].Network)
 	}
 	for _, x := range all {
-		if path(x.Network) == network {
+		if resourcePath(x.Network) == network {
 			here = append(here, x)
 		} else {
 			elsewhere = append(elsewhere, x)
@@ -71,16 +79,17 @@ func (p *Provider) splitByNetwork(f provider.Firewall, all []*compute.Firewall) 
 	return here, elsewhere
 }
 
-// leaveNetworks deletes a pool's rules in the networks that it has left: among elsewhere, and in other projects than that of its network.
-// A failure is left to the next call.
-func (p connected) leaveNetworks(ctx context.Context, project, pool string, elsewhere []*compute.Firewall) {
-	for key := range p.used.Range {
+// deleteRulesInOldNetworks deletes a pool's rules in the networks that the pool has left. project is that of the pool's current
+// network, and elsewhere contains the rules of that project's other networks. The other projects that this provider has used are
+// searched too. Failures are only logged, because the next EnsureFirewall retries.
+func (p connected) deleteRulesInOldNetworks(ctx context.Context, project, pool string, elsewhere []*compute.Firewall) {
+	for key := range p.usedFirewallProjects.Range {
 		other, _ := key.(string)
 		rules, err := elsewhere, error(nil)
 		if other != project {
-			_, rules, err = p.firewalls(ctx, other)
+			_, rules, err = p.listFirewallRules(ctx, other)
 		}
-		var c change
+		var c ruleBatch
 		for _, x := range rules {
 			if d, ours := p.parseDescription(x); ours && d.pool == pool {
 				c.remove = append(c.remove, x)
@@ -96,7 +105,7 @@ func (p connected) leaveNetworks(ctx context.Context, project, pool string, else
 func (p *Provider) sourceDenials(f provider.Firewall, all []*compute.Firewall) (missing []*compute.Firewall) {
 	for _, source := range f.Pools()[1:] {
 		if len(p.groupOf(source, all)) == 0 {
-			missing = append(missing, p.denials(source, p.networkLink(f.Network))...)
+			missing = append(missing, p.denyRules(source, p.networkLink(f.Network))...)
 		}
 	}
 	return missing
@@ -105,34 +114,38 @@ func (p *Provider) sourceDenials(f provider.Firewall, all []*compute.Firewall) (
 // PlanFirewall implements provider.FirewallGroups.
 func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, err error) {
 	project := projectOf(p.networkLink(f.Network))
-	cloud, all, err := p.firewalls(ctx, project)
+	cloud, all, err := p.listFirewallRules(ctx, project)
 	if err != nil {
 		return plan, err
 	}
 	all, _ = p.splitByNetwork(f, all)
 	pools := p.poolsByTag(all)
 	for _, pool := range f.Pools() {
-		pools[tag(p.cluster, pool)] = pool
+		pools[poolTag(p.cluster, pool)] = pool
 	}
-	var has []string
+	var current []string
 	for _, x := range p.groupOf(f.Pool, all) {
-		has = append(has, namesOf(rulesOf(x, pools), provider.FirewallRule.String)...)
+		current = append(current, namesOf(rulesOf(x, pools), provider.FirewallRule.String)...)
 	}
-	plan = driver.PlanRules(has, namesOf(f.Rules, func(r provider.FirewallRule) string { return normal(r).String() }))
-	// Changes to rules that allow nothing, such as deny rules, are named. So are all others if the allowed traffic stays the same, except
-	// that ranges come to share a rule, which is nobody's doing.
-	d, byName := p.difference(f, all), !plan.Differs()
+	plan = driver.PlanRules(current, namesOf(f.Rules, func(r provider.FirewallRule) string { return normalizeRule(r).String() }))
+	// The plan so far shows changes to the allowed traffic. Add, by name, removed rules that allow nothing, such as deny rules. If
+	// the allowed traffic does not change, name the other changed rules too. The exception is a range rule that is merged into
+	// another rule, because no user's change caused that.
+	d := p.diffFirewall(f, all)
+	sameTraffic := !plan.Differs()
 	for _, x := range d.remove {
-		if byName && !p.intactRanges(x) || len(rulesOf(x, pools)) == 0 {
+		isHiddenChange := sameTraffic && !p.isPlainRangeRule(x)
+		if isHiddenChange || len(rulesOf(x, pools)) == 0 {
 			plan.Remove = append(plan.Remove, "firewall rule "+x.Name)
 		}
 	}
-	if byName {
+	if sameTraffic {
 		for _, x := range slices.Concat(d.insert, d.patch) {
 			plan.Add = append(plan.Add, "firewall rule "+x.Name)
 		}
 	}
-	return plan, cloud.roomForRules(ctx, project, len(d.insert)+len(p.sourceDenials(f, all))-len(d.remove))
+	netNewRules := len(d.insert) + len(p.sourceDenials(f, all)) - len(d.remove)
+	return plan, cloud.checkFirewallQuota(ctx, project, netNewRules)
 }
 
 // Firewalls implements provider.FirewallGroups.
@@ -143,7 +156,7 @@ func (p *Provider) Firewalls(ctx context.Context) ([]string, error) {
 	}
 	var pools []string
 	for _, project := range projects {
-		_, all, err := p.firewalls(ctx, project)
+		_, all, err := p.listFirewallRules(ctx, project)
 		if err != nil {
 			return nil, err
 		}
@@ -164,32 +177,35 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 		return err
 	}
 	for _, project := range projects {
-		if err := p.deleteIn(ctx, project, pool); err != nil {
+		if err := p.deletePoolRules(ctx, project, pool); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// deleteIn deletes a pool's rules in one project. It checks that no instance uses them, because the API does not.
-func (p *Provider) deleteIn(ctx context.Context, project, pool string) error {
-	cloud, all, err := p.firewalls(ctx, project)
+// deletePoolRules deletes a pool's rules in one project. It checks that no instance uses them, because the API does not.
+func (p *Provider) deletePoolRules(ctx context.Context, project, pool string) error {
+	cloud, all, err := p.listFirewallRules(ctx, project)
 	if err != nil {
 		return err
 	}
-	var c change
-	own := p.groupOf(pool, all)
+	var c ruleBatch
+	group := p.groupOf(pool, all)
 	for _, x := range all {
 		d, ours := p.parseDescription(x)
 		// Rules that users added for the tag are deleted too, except in a shared network's host project.
-		if slices.Contains(own, x) && (ours || project == p.project) || ours && d.from == poolSource+pool {
+		mayDelete := ours || project == p.project
+		deleteWithGroup := slices.Contains(group, x) && mayDelete
+		hasPoolAsSource := ours && d.from == poolSource+pool
+		if deleteWithGroup || hasPoolAsSource {
 			c.remove = append(c.remove, x)
 		}
 	}
-	if len(own) == 0 {
+	if len(group) == 0 {
 		return cloud.apply(ctx, project, c)
 	}
-	switch users, err := cloud.machinesOf(ctx, pool); {
+	switch users, err := cloud.countInstances(ctx, pool); {
 	case err != nil:
 		return err
 	case users > 0:
@@ -198,7 +214,7 @@ func (p *Provider) deleteIn(ctx context.Context, project, pool string) error {
 	return cloud.apply(ctx, project, c)
 }
 
-// firewallProjects returns the projects that may hold this provider's rules: its own, and the host project of a shared network
+// firewallProjects returns the projects that may contain this provider's rules: its own, and the host project of a shared network
 // (https://cloud.google.com/vpc/docs/shared-vpc). Without permission to look it up, only host projects already used are included.
 func (p *Provider) firewallProjects(ctx context.Context) ([]string, error) {
 	cloud, err := p.open(ctx)
@@ -225,7 +241,7 @@ func (p *Provider) firewallProjects(ctx context.Context) ([]string, error) {
 	if host != "" && host != p.project {
 		projects = append(projects, host)
 	}
-	for key := range p.used.Range {
+	for key := range p.usedFirewallProjects.Range {
 		if project, _ := key.(string); project != "" && !slices.Contains(projects, project) {
 			projects = append(projects, project)
 		}
@@ -233,14 +249,15 @@ func (p *Provider) firewallProjects(ctx context.Context) ([]string, error) {
 	return projects, nil
 }
 
-// firewalls returns the client and all firewall rules of a project, which are few enough to list unfiltered.
-func (p *Provider) firewalls(ctx context.Context, project string) (connected, []*compute.Firewall, error) {
+// listFirewallRules returns the client and all firewall rules of a project, which are few enough to list unfiltered.
+func (p *Provider) listFirewallRules(ctx context.Context, project string) (connected, []*compute.Firewall, error) {
 	cloud, err := p.open(ctx)
 	if err != nil {
 		return cloud, nil, err
 	}
 	var incomplete error
-	all, err := collect(ctx, cloud.api.Firewalls.List(project).MaxResults(listPage).Pages, func(page *compute.FirewallList) []*compute.Firewall {
+	list := cloud.api.Firewalls.List(project).MaxResults(listPageSize)
+	all, err := collectPages(ctx, list.Pages, func(page *compute.FirewallList) []*compute.Firewall {
 		if page.Warning != nil && incomplete == nil {
 			incomplete = p.checkComplete("firewall rules", nil, page.Warning.Code)
 		}
@@ -254,7 +271,8 @@ func (p *Provider) explainSharedNetwork(project string, err error) error {
 	if project == p.project || provider.KindOf(err) != provider.Unauthorized {
 		return err
 	}
-	return provider.Errorf(provider.Unauthorized, "%w; the firewall rules of a shared network belong to its project: grant the role Compute Security Admin in %s as well", err, project)
+	return provider.Errorf(provider.Unauthorized,
+		"%w; the firewall rules of a shared network belong to its project: grant the role Compute Security Admin in %s as well", err, project)
 }
 
 // groupOf returns the rules that target a pool's tag and nothing else. Networks are global, so the providers of other regions may
@@ -262,69 +280,70 @@ func (p *Provider) explainSharedNetwork(project string, err error) error {
 func (p *Provider) groupOf(pool string, all []*compute.Firewall) []*compute.Firewall {
 	var group []*compute.Firewall
 	for _, x := range all {
-		if len(x.TargetTags) == 1 && x.TargetTags[0] == tag(p.cluster, pool) && x.Direction != "EGRESS" && !p.ofOtherRegion(x) {
+		targetsOnlyPool := len(x.TargetTags) == 1 && x.TargetTags[0] == poolTag(p.cluster, pool)
+		if targetsOnlyPool && x.Direction != "EGRESS" && !p.ofOtherRegion(x) {
 			group = append(group, x)
 		}
 	}
 	return group
 }
 
-// apply asks for all changes, then waits for all of them.
-func (p connected) apply(ctx context.Context, project string, c change) error {
-	_, err := p.attempt(ctx, project, c)
+// apply sends the requests for all changes, then waits for their operations.
+func (p connected) apply(ctx context.Context, project string, c ruleBatch) error {
+	_, err := p.tryApply(ctx, project, c)
 	return err
 }
 
-// attempt is apply, and also returns the rules that it could not insert or patch.
-func (p connected) attempt(ctx context.Context, project string, c change) (rest []*compute.Firewall, _ error) {
-	type asked struct {
+// tryApply is like apply, but also returns the rules that it could not insert or patch.
+func (p connected) tryApply(ctx context.Context, project string, c ruleBatch) (failedRules []*compute.Firewall, _ error) {
+	type pendingOperation struct {
 		verb   string
 		o      *compute.Operation
-		wanted *compute.Firewall
+		wanted *compute.Firewall // nil for a deletion
 	}
-	var at []asked
-	var failed []error
-	ended := func(wanted *compute.Firewall, err error) {
-		if failed = append(failed, err); err != nil && wanted != nil {
-			rest = append(rest, wanted)
+	var pending []pendingOperation
+	var errs []error
+	recordResult := func(wanted *compute.Firewall, err error) {
+		if errs = append(errs, err); err != nil && wanted != nil {
+			failedRules = append(failedRules, wanted)
 		}
 	}
-	ask := func(verb, name string, wanted *compute.Firewall, o *compute.Operation, err error) {
+	handleResponse := func(verb, name string, wanted *compute.Firewall, o *compute.Operation, err error) {
 		verb += " firewall rule " + name
 		switch {
 		case err == nil:
-			at = append(at, asked{verb, o, wanted})
-		case conflict(err) && wanted != nil:
-			ended(wanted, p.takeOver(ctx, project, wanted))
-		case absent(err, name) && wanted == nil:
+			pending = append(pending, pendingOperation{verb, o, wanted})
+		case isConflict(err) && wanted != nil:
+			recordResult(wanted, p.updateUnlistedRule(ctx, project, wanted))
+		case isNotFound(err, name) && wanted == nil: // already deleted
 		default:
-			ended(wanted, provider.InvalidIfMissing(p.explainSharedNetwork(project, p.classify(verb, err))))
+			recordResult(wanted, provider.InvalidIfMissing(p.explainSharedNetwork(project, p.classify(verb, err))))
 		}
 	}
 	for _, x := range c.insert {
 		o, err := p.api.Firewalls.Insert(project, x).Context(ctx).Do()
-		ask("insert", x.Name, x, o, err)
+		handleResponse("insert", x.Name, x, o, err)
 	}
 	for _, x := range c.patch {
 		o, err := p.patch(ctx, project, x)
-		ask("patch", x.Name, x, o, err)
+		handleResponse("patch", x.Name, x, o, err)
 	}
 	for _, x := range c.remove {
 		o, err := p.api.Firewalls.Delete(project, x.Name).Context(ctx).Do()
-		ask("delete", x.Name, nil, o, err)
+		handleResponse("delete", x.Name, nil, o, err)
 	}
-	for _, a := range at {
+	for _, a := range pending {
 		o, err := p.awaitOperation(ctx, a.verb, "", a.o)
 		switch {
 		case err != nil:
-			ended(a.wanted, err)
+			recordResult(a.wanted, err)
 		case alreadyExists(o) && a.wanted != nil:
-			ended(a.wanted, p.takeOver(ctx, project, a.wanted))
+			recordResult(a.wanted, p.updateUnlistedRule(ctx, project, a.wanted))
 		default:
-			ended(a.wanted, provider.InvalidIfMissing(operationError(a.verb, o)))
+			recordResult(a.wanted, provider.InvalidIfMissing(operationError(a.verb, o)))
 		}
 	}
-	return rest, joinErrors(failed...)
+	return failedRules, joinErrors(errs...)
 }
 
 // patch updates a rule, or recreates it if the server cannot patch. Empty sources are sent explicitly, because a patch keeps
@@ -338,27 +357,27 @@ func (p connected) patch(ctx context.Context, project string, wanted *compute.Fi
 	}
 	verb := "delete firewall rule " + wanted.Name
 	o, err = p.api.Firewalls.Delete(project, wanted.Name).Context(ctx).Do()
-	if failed := p.finish(ctx, verb, "", o, err); failed != nil && !absent(err, wanted.Name) {
+	if failed := p.awaitSuccess(ctx, verb, "", o, err); failed != nil && !isNotFound(err, wanted.Name) {
 		return nil, failed
 	}
 	return p.api.Firewalls.Insert(project, wanted).Context(ctx).Do()
 }
 
-// takeOver updates a rule that already exists although the list did not show it.
-func (p connected) takeOver(ctx context.Context, project string, wanted *compute.Firewall) error {
+// updateUnlistedRule updates a rule that already exists although the list did not show it.
+func (p connected) updateUnlistedRule(ctx context.Context, project string, wanted *compute.Firewall) error {
 	verb := "patch firewall rule " + wanted.Name
 	x, err := p.api.Firewalls.Get(project, wanted.Name).Context(ctx).Do()
 	if err != nil {
 		return inconclusive(p.classify(verb, err))
 	}
-	if same(x, wanted) {
+	if sameRule(x, wanted) {
 		return nil
 	}
 	if len(x.TargetTags) != 1 || x.TargetTags[0] != wanted.TargetTags[0] {
 		return provider.Errorf(provider.Invalid, "gce: a firewall rule %s that is not ours exists", wanted.Name)
 	}
 	o, err := p.patch(ctx, project, wanted)
-	return provider.InvalidIfMissing(p.finish(ctx, verb, "", o, err))
+	return provider.InvalidIfMissing(p.awaitSuccess(ctx, verb, "", o, err))
 }
 
 // joinErrors joins errors. The kind is Unknown if any of them is, otherwise that of the first.
@@ -370,13 +389,16 @@ func joinErrors(all ...error) error {
 	case 1:
 		return all[0]
 	}
-	first := all[0]
+	decisive := all[0]
 	for _, err := range all {
 		if provider.KindOf(err) == provider.Unknown {
-			first = err
+			decisive = err
 		}
 	}
 	texts := namesOf(all, error.Error)
 	slices.Sort(texts)
-	return &provider.Error{Kind: provider.KindOf(first), Message: strings.Join(slices.Compact(texts), "; "), After: provider.AfterOf(first), Err: errors.Join(all...)}
+	return &provider.Error{
+		Kind: provider.KindOf(decisive), Message: strings.Join(slices.Compact(texts), "; "),
+		After: provider.AfterOf(decisive), Err: errors.Join(all...),
+	}
 }

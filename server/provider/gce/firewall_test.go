@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/api/compute/v1"
 
@@ -19,9 +20,9 @@ import (
 
 // An old rule stays until its replacement exists, unless only its removal can make room in the quota.
 func TestOldRuleOutlivesAFailedReplacement(t *testing.T) {
-	for refusal, want := range map[gcetest.Answer]int{{Status: 503}: 1, {Status: 403, Reason: "quotaExceeded"}: 0} {
+	for refusal, wantRules := range map[gcetest.Answer]int{{Status: 503}: 1, {Status: 403, Reason: "quotaExceeded"}: 0} {
 		h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-		p := h.new(t, cluster, true)
+		p := h.newProvider(t, cluster, true)
 		allow := func(from string, last uint16) error {
 			rule := provider.FirewallRule{Protocol: "tcp", First: 80, Last: last, From: netip.MustParsePrefix(from)}
 			return p.EnsureFirewall(t.Context(), provider.Firewall{ClusterID: cluster, Pool: "web", Rules: []provider.FirewallRule{rule}})
@@ -36,8 +37,8 @@ func TestOldRuleOutlivesAFailedReplacement(t *testing.T) {
 			return f
 		})
 		err := allow("10.0.0.0/8", 81)
-		if rules, _ := h.rules(t, cluster, "web"); err == nil || len(rules) != want {
-			t.Errorf("after %v the rules are %v, want %d", err, rules, want)
+		if rules, _ := h.rules(t, cluster, "web"); err == nil || len(rules) != wantRules {
+			t.Errorf("after %v the rules are %v, want %d", err, rules, wantRules)
 		}
 	}
 }
@@ -56,14 +57,15 @@ func allowing(rules ...string) provider.Firewall {
 	return f
 }
 
-// change gives the group the rules of f, and checks at every call that those of open are in force.
-func (h *harness) change(t *testing.T, p *gce.Provider, f, open provider.Firewall) error {
+// ensureWithoutInterruption applies the firewall f. At every API call, and at the end, it checks that the traffic in stillOpen is
+// allowed.
+func (h *harness) ensureWithoutInterruption(t *testing.T, p *gce.Provider, f, stillOpen provider.Firewall) error {
 	t.Helper()
 	check := func(c gcetest.Call) {
 		have, _ := h.rules(t, cluster, "web")
-		for _, r := range open.Rules {
+		for _, r := range stillOpen.Rules {
 			if !slices.ContainsFunc(have, r.Overlaps) {
-				t.Errorf("before %s, %s is closed", c.Method, r)
+				t.Errorf("before %s, %s is closed, want it open throughout", c.Method, r)
 			}
 		}
 	}
@@ -73,18 +75,20 @@ func (h *harness) change(t *testing.T, p *gce.Provider, f, open provider.Firewal
 	return p.EnsureFirewall(t.Context(), f)
 }
 
-func (h *harness) has(t *testing.T, f provider.Firewall, resources int) {
+// expectFirewall checks that exactly the traffic of f is allowed, with the given number of VPC firewall rules. That number includes the
+// pool's two deny rules.
+func (h *harness) expectFirewall(t *testing.T, f provider.Firewall, wantRules int) {
 	t.Helper()
 	have, _ := h.rules(t, cluster, "web")
-	if got := (provider.Firewall{Rules: have}).Texts(); !maps.Equal(got, f.Texts()) || len(h.Firewalls()) != resources {
-		t.Errorf("got %v in %d rules, want %v in %d", have, len(h.Firewalls()), f.Rules, resources)
+	if got := (provider.Firewall{Rules: have}).Texts(); !maps.Equal(got, f.Texts()) || len(h.Firewalls()) != wantRules {
+		t.Errorf("got %v in %d rules, want %v in %d", have, len(h.Firewalls()), f.Rules, wantRules)
 	}
 }
 
 // Safeguard: Changing a firewall group's ranges does not needlessly interrupt traffic that stays allowed.
 func TestRangesShareRules(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
 		h := &harness{Server: s}
 		before := allowing("80 10.1.0.0/16", "80 10.2.0.0/16", "80 10.3.0.0/16", "443 10.3.0.0/16", "80 10.4.0.0/16", "443 10.4.0.0/16",
 			"80 fd00::/8")
@@ -95,17 +99,17 @@ func TestRangesShareRules(t *testing.T) {
 		}
 		s.SetQuota(gcetest.Global, "FIREWALLS", 5)
 		for _, f := range []provider.Firewall{after, before} {
-			if err := h.change(t, p, f, both); err != nil {
+			if err := h.ensureWithoutInterruption(t, p, f, both); err != nil {
 				t.Fatal(err)
 			}
-			h.has(t, f, 5)
+			h.expectFirewall(t, f, 5)
 		}
 	})
 }
 
 func TestMoreRangesThanARuleTakes(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-	p := h.new(t, cluster, true)
+	p := h.newProvider(t, cluster, true)
 	var rules []string
 	for n := range 5002 {
 		rules = append(rules, fmt.Sprintf("80 10.0.%d.%d/32", n/256, n%256))
@@ -114,15 +118,15 @@ func TestMoreRangesThanARuleTakes(t *testing.T) {
 		if err := p.EnsureFirewall(t.Context(), f); err != nil {
 			t.Fatal(err)
 		}
-		h.has(t, f, 5)
+		h.expectFirewall(t, f, 5)
 	}
 }
 
-// Version 0.2.0 made a rule for each range. They are merged even at the quota, and nobody is blamed for the difference.
+// Version 0.2.0 created a rule for each range. Such rules must be merged even when the quota is full, and the plan must show no change.
 // Safeguard: Changing a firewall group's ranges does not needlessly interrupt traffic that stays allowed.
 func TestRulesOfSingleRangesAreMerged(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
 		h := &harness{Server: s}
 		if err := p.EnsureFirewall(t.Context(), allowing()); err != nil {
 			t.Fatal(err)
@@ -138,67 +142,77 @@ func TestRulesOfSingleRangesAreMerged(t *testing.T) {
 		}
 		s.SetQuota(gcetest.Global, "FIREWALLS", 5)
 		if plan, err := p.PlanFirewall(t.Context(), f); err != nil || plan.Differs() {
-			t.Errorf("the plan is %q, %v", plan, err)
+			t.Errorf("plan = %q, %v; want no changes", plan, err)
 		}
-		if err := h.change(t, p, f, f); err != nil {
+		if err := h.ensureWithoutInterruption(t, p, f, f); err != nil {
 			t.Fatal(err)
 		}
-		h.has(t, f, 3)
+		h.expectFirewall(t, f, 3)
 	})
 }
 
 // Safeguard: A rule is deleted before its replacement exists only if the quota leaves no other way.
 func TestFirewallAtTheQuota(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
 		h := &harness{Server: s}
 		if err := p.EnsureFirewall(t.Context(), allowing("22 10.9.0.0/16", "80 10.1.0.0/16")); err != nil {
 			t.Fatal(err)
 		}
 		s.SetQuota(gcetest.Global, "FIREWALLS", 4)
 		web := allowing("80 10.1.0.0/16")
+		// These rules need one more than the quota allows. The update must fail and keep port 80 open, but still close port 22.
 		tooMany := allowing("1 10.5.0.0/16", "2 10.6.0.0/16", "80-81 10.0.0.0/8")
 		if _, err := p.PlanFirewall(t.Context(), tooMany); provider.KindOf(err) != provider.QuotaExceeded ||
 			!strings.Contains(err.Error(), "4 are used and 1 more") {
-			t.Errorf("the plan of a rule too many: %v", err)
+			t.Errorf("PlanFirewall with one rule too many: got %v, want QuotaExceeded with the counts", err)
 		}
-		if err := h.change(t, p, tooMany, web); provider.KindOf(err) != provider.QuotaExceeded {
-			t.Errorf("a rule too many: %v", err)
+		if err := h.ensureWithoutInterruption(t, p, tooMany, web); provider.KindOf(err) != provider.QuotaExceeded {
+			t.Errorf("EnsureFirewall with one rule too many: got %v, want QuotaExceeded", err)
 		}
 		if have, _ := h.rules(t, cluster, "web"); slices.ContainsFunc(have, allowing("22 10.9.0.0/16").Rules[0].Overlaps) {
 			t.Errorf("port 22 is still open: %v", have)
 		}
+		// These rules fit once the old rules are deleted.
 		fits := allowing("3 10.7.0.0/16", "80-81 10.0.0.0/8")
 		if err := p.EnsureFirewall(t.Context(), fits); err != nil {
 			t.Fatal(err)
 		}
-		h.has(t, fits, 4)
+		h.expectFirewall(t, fits, 4)
 	})
 }
 
+// TestRulesFollowAChangeOfNetwork moves a pool to another network. It has its three rules in both networks during the move, and only in
+// the new network afterwards.
 func TestRulesFollowAChangeOfNetwork(t *testing.T) {
 	for _, to := range []string{gcetest.OpenNetwork, gcetest.SharedNetwork} {
 		h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-		p := h.new(t, cluster, true)
+		p := h.newProvider(t, cluster, true)
 		for _, step := range []struct {
-			network string
-			others  bool
-			want    int
-		}{{"", false, 3}, {to, true, 6}, {"", true, 6}, {to, false, 3}} {
+			network         string
+			inOtherNetworks bool
+			wantRules       int
+		}{
+			{network: "", wantRules: 3},
+			{network: to, inOtherNetworks: true, wantRules: 6},
+			{network: "", inOtherNetworks: true, wantRules: 6},
+			{network: to, wantRules: 3},
+		} {
 			f := allowing("80 10.1.0.0/16")
-			f.Network, f.OtherNetworks = &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Id: step.network}}, step.others
+			f.Network, f.OtherNetworks = &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Id: step.network}}, step.inOtherNetworks
 			if err := p.EnsureFirewall(t.Context(), f); err != nil {
 				t.Fatal(err)
 			}
 			rules := slices.DeleteFunc(h.Firewalls(), func(x compute.Firewall) bool { return len(x.TargetTags) == 0 })
-			if plan, err := p.PlanFirewall(t.Context(), f); err != nil || plan.Differs() || len(rules) != step.want {
-				t.Fatalf("%+v: there are %d rules, and the plan is %q, %v", step, len(rules), plan.Lines(), err)
+			if plan, err := p.PlanFirewall(t.Context(), f); err != nil || plan.Differs() || len(rules) != step.wantRules {
+				t.Fatalf("%+v: got %d rules and the plan %q, %v; want no changes", step, len(rules), plan.Lines(), err)
 			}
 		}
 	}
 }
 
-// A network is global, so a pool that moves to another region has two providers' rules for one tag.
+// A network is global, so a pool that moves to another region has two providers' rules for one tag. The old region's provider must
+// neither change nor delete the rules of the new region.
 func TestRulesOfTheOtherRegionStay(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
 	spec := h.spec(true)
@@ -207,11 +221,11 @@ func TestRulesOfTheOtherRegionStay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old, wanted := h.new(t, cluster, true), allowing("80 10.1.0.0/16")
+	old, wanted := h.newProvider(t, cluster, true), allowing("80 10.1.0.0/16")
 	err = errors.Join(next.EnsureFirewall(t.Context(), wanted), old.EnsureFirewall(t.Context(), allowing("80 10.2.0.0/16")),
 		old.DeleteFirewall(t.Context(), "web"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.has(t, wanted, 3)
+	h.expectFirewall(t, wanted, 3)
 }

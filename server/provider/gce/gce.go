@@ -19,21 +19,22 @@ import (
 
 // Limits and defaults.
 const (
-	// userDataLimit is the most that one metadata value may hold
+	// userDataLimit is the maximum size of a metadata value, in bytes
 	// (https://cloud.google.com/compute/docs/metadata/setting-custom-metadata, size limitations).
 	userDataLimit = 256 << 10
-	// listPage is the most that a list returns at once (methods' reference, maxResults).
-	listPage = 500
-	// settleWindow: an insert that was accepted shows in lists within seconds; its operation ends within minutes.
+	// listPageSize is the maximum page size of list methods (API reference, maxResults).
+	listPageSize = 500
+	// settleWindow is how long after a launch's deadline the instance may still appear. An accepted insert shows in lists within
+	// seconds, and its operation ends within minutes.
 	settleWindow = 2 * time.Minute
-	// callsPerSecond: each group of methods has 1,500 calls a minute of a project, and of each region
-	// (https://cloud.google.com/compute/docs/api-rate-limits, default quotas), which is 25 a second. The rest is left for other
-	// clients.
+	// callsPerSecond is the default rate limit for each group of methods. Google allows each group 1,500 calls a minute, or 25 a
+	// second, per project and per region (https://cloud.google.com/compute/docs/api-rate-limits, default quotas). The rest is left for
+	// other clients.
 	callsPerSecond = 20
 	// cacheTTL is how long zones, machine types, disk types and images are cached.
 	cacheTTL = 10 * time.Minute
-	// sweepEvery is how often disks without an instance are looked for.
-	sweepEvery = 5 * time.Minute
+	// defaultSweepInterval is the default of Config.Sweep.
+	defaultSweepInterval = 5 * time.Minute
 )
 
 // Config of a provider.
@@ -46,15 +47,16 @@ type Config struct {
 	CallsPerSecond float64
 	// Limiter overrides CallsPerSecond, for tests. Default: a new limiter.
 	Limiter *provider.Limiter
-	// HTTP reaches the API, without credentials, for tests. Default: the host's proxy and roots, or the endpoint's CA.
+	// HTTP is the client that sends requests, for tests. It need not add credentials. The default uses the host's proxy settings, and
+	// the host's root certificates or the endpoint's CA.
 	HTTP *http.Client
-	// Sweep is how often lists look for disks without an instance. Default: 5m.
+	// Sweep is how often List searches for orphaned disks, which have no instance. Default: 5m.
 	Sweep time.Duration
-	// Logger. Default: none.
+	// Logger defaults to discarding all output.
 	Logger *slog.Logger
 }
 
-// Provider is a region of a project. All methods may be called concurrently.
+// Provider manages one cluster's instances in one region of a Compute Engine project. It is safe for concurrent use.
 type Provider struct {
 	driver.Instances[*compute.Instance]
 	provider.DiskKeeper
@@ -67,13 +69,13 @@ type Provider struct {
 	limiter *provider.Limiter
 	log     *slog.Logger
 
-	connect sync.Mutex
-	service *compute.Service // nil until the first call
+	serviceMu sync.Mutex
+	service   *compute.Service // nil until the first call
 
-	cache     provider.Cache
-	leftovers driver.Sweep
-	warned    sync.Map // fallback warnings already logged
-	used      sync.Map // projects whose firewall rules were changed
+	cache                provider.Cache
+	leftovers            driver.Sweep // caches the search for orphaned disks
+	warned               sync.Map     // fallback warnings already logged
+	usedFirewallProjects sync.Map     // projects whose firewall rules were changed
 }
 
 var (
@@ -84,7 +86,7 @@ var (
 	_ provider.Imager         = (*Provider)(nil)
 )
 
-// Kind creates the providers of the kind gce.
+// Kind returns the registration of the provider kind "gce", with its constructor.
 func Kind() provider.Kind {
 	return provider.Kind{Name: "gce", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
 		spec := p.GetSpec()
@@ -104,7 +106,7 @@ func New(c Config) (*Provider, error) {
 		return nil, err
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	c.Sweep = cmp.Or(c.Sweep, sweepEvery)
+	c.Sweep = cmp.Or(c.Sweep, defaultSweepInterval)
 	if c.Limiter == nil {
 		c.Limiter = newLimiter(c.CallsPerSecond)
 	}
@@ -112,22 +114,24 @@ func New(c Config) (*Provider, error) {
 		config: c, cluster: c.ClusterID, project: c.Spec.GetProject(), region: c.Spec.GetRegion(),
 		limiter: c.Limiter, log: c.Logger.With("provider", "gce", "project", c.Spec.GetProject(), "region", c.Spec.GetRegion()),
 	}
-	p.Instances, p.DiskKeeper = driver.NewInstances(p.open), driver.Disks(p.open)
+	p.Instances = driver.NewInstances(p.open)
+	p.DiskKeeper = driver.Disks(p.open)
 	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
 	return p, nil
 }
 
 // Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
-	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: listPage, Start: true}
+	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: listPageSize, Start: true}
 }
 
-// Account implements provider.Identified: PROJECT/REGION, and @HOST for an endpoint that is not Google's. Credentials play no part,
-// because every call names the project.
+// Account implements provider.Identified. It returns "PROJECT/REGION", followed by "@HOST" for an endpoint that is not Google's. The
+// result does not depend on the credentials, because every call names the project.
 func (p *Provider) Account(context.Context) (string, error) {
 	account := p.project + "/" + p.region
-	if at, err := url.Parse(p.config.Spec.GetCompute().GetUrl()); err == nil && at.Host != "" && !strings.HasSuffix(at.Hostname(), ".googleapis.com") {
-		account += "@" + at.Host
+	endpoint, err := url.Parse(p.config.Spec.GetCompute().GetUrl())
+	if err == nil && endpoint.Host != "" && !strings.HasSuffix(endpoint.Hostname(), ".googleapis.com") {
+		account += "@" + endpoint.Host
 	}
 	return account, nil
 }
@@ -144,8 +148,8 @@ type connected struct {
 
 // open creates the client and loads the credentials on first use.
 func (p *Provider) open(ctx context.Context) (_ connected, err error) {
-	p.connect.Lock()
-	defer p.connect.Unlock()
+	p.serviceMu.Lock()
+	defer p.serviceMu.Unlock()
 	if p.service == nil {
 		if err := ctx.Err(); err != nil {
 			return connected{}, provider.Errorf(provider.Unknown, "gce: %w", err)

@@ -22,8 +22,9 @@ import (
 
 const cluster = "c1"
 
-// start serves within a bubble, where operations take as long as real ones.
-func start(t *testing.T, c gcetest.Config) (*gcetest.Server, *gce.Provider) {
+// startFake starts an in-memory fake of Compute Engine and returns it with a provider. Call it in a synctest bubble, because its
+// operations take as long as real ones.
+func startFake(t *testing.T, c gcetest.Config) (*gcetest.Server, *gce.Provider) {
 	t.Helper()
 	c.Pipe, c.Pending, c.Running = true, time.Second, 10*time.Second
 	s := gcetest.Start(t, c)
@@ -34,7 +35,9 @@ func newProvider(t *testing.T, s *gcetest.Server, c gce.Config) *gce.Provider {
 	t.Helper()
 	c.ClusterID, c.HTTP = cluster, s.Client
 	if c.Spec == nil {
-		c.Spec = &provisionrv1.GceProvider{Project: "test-project", Region: gcetest.Region, Unauthenticated: true, Compute: &provisionrv1.Endpoint{Url: s.URL}}
+		c.Spec = &provisionrv1.GceProvider{
+			Project: "test-project", Region: gcetest.Region, Unauthenticated: true, Compute: &provisionrv1.Endpoint{Url: s.URL},
+		}
 	}
 	p, err := gce.New(c)
 	if err != nil {
@@ -43,7 +46,8 @@ func newProvider(t *testing.T, s *gcetest.Server, c gce.Config) *gce.Provider {
 	return p
 }
 
-func wish(change ...func(*provisionrv1.Wish)) *provisionrv1.Wish {
+// newWish returns the requirements of a pool of one Debian machine, modified by the given functions.
+func newWish(change ...func(*provisionrv1.Wish)) *provisionrv1.Wish {
 	w := &provisionrv1.Wish{ClusterId: cluster, Pool: "web", Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Count: 1}
 	for _, f := range change {
 		f(w)
@@ -51,16 +55,16 @@ func wish(change ...func(*provisionrv1.Wish)) *provisionrv1.Wish {
 	return w
 }
 
-func public(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{PublicAddress: true} }
+func withPublicIP(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{PublicAddress: true} }
 
-func in(network string) func(*provisionrv1.Wish) {
+func inNetwork(network string) func(*provisionrv1.Wish) {
 	return func(w *provisionrv1.Wish) {
 		w.Network = &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Id: network}}
 	}
 }
 
-// request is a launch of what the wish comes to.
-func request(t *testing.T, p *gce.Provider, machine string, w *provisionrv1.Wish) provider.LaunchRequest {
+// requestFor resolves a pool's requirements and returns a launch request for the first choice of type and zone.
+func requestFor(t *testing.T, p *gce.Provider, machine string, w *provisionrv1.Wish) provider.LaunchRequest {
 	t.Helper()
 	offer, err := p.Resolve(t.Context(), w)
 	if err != nil {
@@ -68,11 +72,12 @@ func request(t *testing.T, p *gce.Provider, machine string, w *provisionrv1.Wish
 	}
 	return provider.LaunchRequest{UserData: []byte("#cloud-config\n{}\n"), Request: &provisionrv1.LaunchRequest{
 		MachineId: machine, ClusterId: cluster, ClusterName: "one", Attempt: 1, Pool: "web", Slot: "web-1", Fqdn: "web-1.provisionr.internal",
-		Hardware: w.GetHardware(), Placement: w.GetPlacement(), Spot: w.GetSpot(), Choice: offer.Choices[0], Labels: map[string]string{"Team": "Data Eng", "provisionr-cluster": "other"},
+		Hardware: w.GetHardware(), Placement: w.GetPlacement(), Spot: w.GetSpot(), Choice: offer.Choices[0],
+		Labels: map[string]string{"Team": "Data Eng", "provisionr-cluster": "other"},
 	}}
 }
 
-func list(t *testing.T, p *gce.Provider) (all []provider.Instance) {
+func listAll(t *testing.T, p *gce.Provider) (all []provider.Instance) {
 	t.Helper()
 	for i, err := range p.List(t.Context()) {
 		if err != nil {
@@ -83,18 +88,16 @@ func list(t *testing.T, p *gce.Provider) (all []provider.Instance) {
 	return all
 }
 
-// bubble runs a test in a bubble, whose goroutines all end with it.
-func bubble(t *testing.T, f func(t *testing.T)) { t.Helper(); synctest.Test(t, f) }
-
-// faults that may befall any call.
+// faults are the faults that TestFaults injects at random.
 var faults = []gcetest.Fault{
 	{DropBefore: true}, {Drop: true}, {Truncate: true}, {Before: &gcetest.Answer{Status: 503}}, {After: &gcetest.Answer{Status: 502}},
 	{Before: gcetest.Throttled(time.Second)}, {After: gcetest.Throttled(0)}, {After: &gcetest.Answer{Status: 429, Reason: "rateLimitExceeded"}},
 	{Delay: 40 * time.Second}, {Stale: time.Minute}, {Before: &gcetest.Answer{Status: 500, Reason: "internalError"}},
 }
 
-// TestFaults launches and terminates under faults, as reconcile does: an attempt is repeated until its outcome is known, the
-// next one is made only after a refusal, and each call may be by a provider that was made anew.
+// TestFaults launches and terminates a machine under random API faults, and checks that there is never a duplicate or leaked instance.
+// Like the control plane, it retries an attempt until its outcome is known, and starts the next attempt only after NoCapacity. Each
+// call uses a new provider, as after a restart.
 func TestFaults(t *testing.T) {
 	model, err := gcetest.LoadModel()
 	if err != nil {
@@ -102,27 +105,27 @@ func TestFaults(t *testing.T) {
 	}
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) { faulty(t, model, &dice{Rand: rand.New(rand.NewPCG(seed, 1))}) })
+			synctest.Test(t, func(t *testing.T) { runWithFaults(t, model, &lockedRand{Rand: rand.New(rand.NewPCG(seed, 1))}) })
 		})
 	}
 }
 
-// dice may be thrown by many goroutines: calls that were given up still reach the server.
-type dice struct {
+// lockedRand is a random source with a concurrency-safe IntN. It is needed because calls that timed out still reach the server.
+type lockedRand struct {
 	mu sync.Mutex
 	*rand.Rand
 }
 
-func (d *dice) IntN(n int) int {
+func (d *lockedRand) IntN(n int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.Rand.IntN(n)
 }
 
-func faulty(t *testing.T, model *gcetest.Model, random *dice) {
-	s, p := start(t, gcetest.Config{Model: model, Lag: 3 * time.Second})
-	r := request(t, p, "m-0123456789abcdef", wish())
-	offer, err := p.Resolve(t.Context(), wish())
+func runWithFaults(t *testing.T, model *gcetest.Model, random *lockedRand) {
+	s, p := startFake(t, gcetest.Config{Model: model, Lag: 3 * time.Second})
+	r := requestFor(t, p, "m-0123456789abcdef", newWish())
+	offer, err := p.Resolve(t.Context(), newWish())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +138,7 @@ func faulty(t *testing.T, model *gcetest.Model, random *dice) {
 		}
 		return faults[random.IntN(len(faults))]
 	})
-	call := func(f func(ctx context.Context, p *gce.Provider) error) error {
+	retryUntilKnown := func(f func(ctx context.Context, p *gce.Provider) error) error {
 		t.Helper()
 		for range 200 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+random.IntN(60))*time.Second)
@@ -147,66 +150,71 @@ func faulty(t *testing.T, model *gcetest.Model, random *dice) {
 			case provider.Unknown, provider.RateLimited:
 				time.Sleep(max(time.Second, provider.AfterOf(err)))
 			default:
-				t.Fatalf("%s: %v", provider.KindOf(err), err)
+				t.Fatalf("unexpected error of kind %s: %v", provider.KindOf(err), err)
 			}
 		}
 		t.Fatal("no outcome after 200 calls")
 		return nil
 	}
 	launch := func() error {
-		return call(func(ctx context.Context, p *gce.Provider) error { _, err := p.Launch(ctx, r); return err })
+		return retryUntilKnown(func(ctx context.Context, p *gce.Provider) error { _, err := p.Launch(ctx, r); return err })
 	}
+	// Try the choices in order until one has capacity.
 	for n := 0; launch() != nil; {
 		if all := s.Instances(); len(all) > 0 {
-			t.Fatalf("a refused launch made %d instances", len(all))
+			t.Fatalf("a refused launch made %d instances, want 0", len(all))
 		}
 		n++
 		r.Request = proto.CloneOf(r.Request)
 		r.Request.Attempt, r.Request.Choice = r.Request.Attempt+1, offer.Choices[n]
 	}
 	if all := s.Instances(); len(all) != 1 {
-		t.Fatalf("%d instances", len(all))
+		t.Fatalf("%d instances after the launch, want 1", len(all))
 	}
 	_ = launch()
 	if all := s.Instances(); len(all) != 1 {
-		t.Fatalf("%d instances after a late launch", len(all))
+		t.Fatalf("%d instances after a repeated launch, want 1", len(all))
 	}
+	// Terminate the machine, with or without its provider ID.
 	id := []string{"", r.Request.Choice.Zone + "/pv-0123456789abcdef"}[random.IntN(2)]
-	_ = call(func(ctx context.Context, p *gce.Provider) error { return p.Terminate(ctx, r.Request.MachineId, id) })
+	_ = retryUntilKnown(func(ctx context.Context, p *gce.Provider) error { return p.Terminate(ctx, r.Request.MachineId, id) })
 	s.SetFault(nil)
 	time.Sleep(time.Minute)
 	if all, left := s.Instances(), s.Disks(); len(all) != 0 || len(left) != 0 {
-		t.Fatalf("%d instances and %d disks are left", len(all), len(left))
+		t.Fatalf("%d instances and %d disks are left, want none", len(all), len(left))
 	}
 	if i, err := newProvider(t, s, gce.Config{}).Launch(t.Context(), r); err == nil && i.State != provider.Gone {
-		t.Errorf("a launch after the end returned %v", i)
+		t.Errorf("Launch after Terminate = %v, want an error or the state Gone", i)
 	}
 	if all := s.Instances(); len(all) != 0 {
-		t.Errorf("a launch after the end made an instance")
+		t.Errorf("Launch after Terminate created an instance")
 	}
 }
 
-// TestChangedChoice: the next attempt takes another zone, and a leader that has missed it repeats the refused one.
+// TestChangedChoice fails the first launch attempt for lack of capacity, and lets the second succeed in another zone. When a stale
+// leader then repeats the first attempt, it must fail again, even though its zone has capacity by then.
 func TestChangedChoice(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
 		s.SetCapacity(zoneA, 0)
-		first := request(t, p, "m-0123456789abcdef", wish())
-		if _, err := p.Launch(t.Context(), first); provider.KindOf(err) != provider.NoCapacity || !strings.Contains(err.Error(), "ZONE_RESOURCE_POOL_EXHAUSTED") {
-			t.Fatalf("without capacity: %v", err)
+		first := requestFor(t, p, "m-0123456789abcdef", newWish())
+		_, err := p.Launch(t.Context(), first)
+		if provider.KindOf(err) != provider.NoCapacity || !strings.Contains(err.Error(), "ZONE_RESOURCE_POOL_EXHAUSTED") {
+			t.Fatalf("without capacity: got %v, want NoCapacity with the API's error code", err)
 		}
 		second := provider.LaunchRequest{Request: proto.CloneOf(first.Request), UserData: first.UserData}
 		second.Request.Attempt, second.Request.Choice.Zone = 2, gcetest.Region+"-b"
 		i, err := p.Launch(t.Context(), second)
-		if err != nil || i.ProviderID != gcetest.Region+"-b/pv-0123456789abcdef" || i.State != provider.Running || !i.Address.IsValid() {
-			t.Fatalf("the second attempt: %+v, %v", i, err)
+		isUp := i.State == provider.Running && i.Address.IsValid()
+		if err != nil || i.ProviderID != gcetest.Region+"-b/pv-0123456789abcdef" || !isUp {
+			t.Fatalf("second attempt = %+v, %v; want a running instance with an address in zone b", i, err)
 		}
 		s.SetCapacity(zoneA, -1)
 		if _, err := p.Launch(t.Context(), first); provider.KindOf(err) != provider.NoCapacity {
-			t.Errorf("the first attempt again: %v", err)
+			t.Errorf("the first attempt again: got %v, want NoCapacity", err)
 		}
 		if len(s.Instances()) != 1 {
-			t.Errorf("%d instances", len(s.Instances()))
+			t.Errorf("%d instances, want 1", len(s.Instances()))
 		}
 		// The same attempt with another choice is a mistake of the caller's, which the API refuses.
 		second.Request.Choice.Type = "n2-standard-2"
@@ -217,68 +225,70 @@ func TestChangedChoice(t *testing.T) {
 }
 
 func TestSpotIsPreempted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
-		w := wish(public, func(w *provisionrv1.Wish) { w.Spot = &provisionrv1.Spot{Fallback: true, MaxPrice: "0.01"} })
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
+		w := newWish(withPublicIP, func(w *provisionrv1.Wish) { w.Spot = &provisionrv1.Spot{Fallback: true, MaxPrice: "0.01"} })
 		offer, err := p.Resolve(t.Context(), w)
 		if err != nil || len(offer.Warnings) != 1 || !strings.Contains(offer.Warnings[0], "max_price") {
-			t.Errorf("a maximum price: %v, %v", offer.GetWarnings(), err)
+			t.Errorf("warnings = %v, %v; want one about max_price", offer.GetWarnings(), err)
 		}
-		if _, err := p.Launch(t.Context(), request(t, p, "m-spot", w)); err != nil {
+		if _, err := p.Launch(t.Context(), requestFor(t, p, "m-spot", w)); err != nil {
 			t.Fatal(err)
 		}
 		sent := s.Requested("pv-spot")[0].Scheduling
 		if sent.ProvisioningModel != "SPOT" || sent.InstanceTerminationAction != "DELETE" || *sent.AutomaticRestart {
-			t.Errorf("scheduling %+v", sent)
+			t.Errorf("scheduling = %+v, want SPOT, DELETE and no automatic restart", sent)
 		}
-		if i := list(t, p)[0]; i.Notice != nil || i.State != provider.Running {
-			t.Errorf("before: %v", i)
+		if i := listAll(t, p)[0]; i.Notice != nil || i.State != provider.Running {
+			t.Errorf("before preemption: got %v, want running without a notice", i)
 		}
 		s.Preempt("pv-spot")
-		if i := list(t, p)[0]; i.Notice.GetKind() != "spot" || i.State != provider.Running {
-			t.Errorf("in between: %v", i)
+		if i := listAll(t, p)[0]; i.Notice.GetKind() != "spot" || i.State != provider.Running {
+			t.Errorf("during preemption: got %v, want running with a spot notice", i)
 		}
 		time.Sleep(31 * time.Second)
-		if all := list(t, p); len(all) != 0 || len(s.Disks()) != 0 {
-			t.Errorf("after: %v, %d disks", all, len(s.Disks()))
+		if all := listAll(t, p); len(all) != 0 || len(s.Disks()) != 0 {
+			t.Errorf("after preemption: got %v and %d disks, want nothing", all, len(s.Disks()))
 		}
 	})
 }
 
 func TestMaintenanceIsNoticed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
-		if _, err := p.Launch(t.Context(), request(t, p, "m-old", wish())); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
+		if _, err := p.Launch(t.Context(), requestFor(t, p, "m-old", newWish())); err != nil {
 			t.Fatal(err)
 		}
 		at := time.Now().Add(24 * time.Hour).Truncate(time.Second)
 		s.Change("pv-old", func(i *compute.Instance) {
 			i.ResourceStatus = &compute.ResourceStatus{UpcomingMaintenance: &compute.UpcomingMaintenance{
-				Type: "SCHEDULED", MaintenanceStatus: "PENDING", WindowStartTime: at.Format(time.RFC3339), WindowEndTime: at.Add(time.Hour).Format(time.RFC3339),
+				Type: "SCHEDULED", MaintenanceStatus: "PENDING",
+				WindowStartTime: at.Format(time.RFC3339), WindowEndTime: at.Add(time.Hour).Format(time.RFC3339),
 			}}
 		})
-		if n := list(t, p)[0].Notice; n.GetKind() != "migration" || !n.GetAt().AsTime().Equal(at) || !strings.Contains(n.GetMessage(), "scheduled") {
-			t.Errorf("notice %v", n)
+		n := listAll(t, p)[0].Notice
+		if n.GetKind() != "migration" || !n.GetAt().AsTime().Equal(at) || !strings.Contains(n.GetMessage(), "scheduled") {
+			t.Errorf("notice = %v, want a scheduled migration at %s", n, at)
 		}
 		for want, restarts := range map[string]bool{"reboot": true, "maintenance": false} {
 			s.Change("pv-old", func(i *compute.Instance) {
 				i.Scheduling = &compute.Scheduling{OnHostMaintenance: "TERMINATE", AutomaticRestart: &restarts}
 			})
-			if got := list(t, p)[0].Notice.GetKind(); got != want {
+			if got := listAll(t, p)[0].Notice.GetKind(); got != want {
 				t.Errorf("stopped for maintenance with automaticRestart %v: got %s, want %s", restarts, got, want)
 			}
 		}
 		s.Change("pv-old", func(i *compute.Instance) { i.Status, i.ResourceStatus = "TERMINATED", nil })
-		if i := list(t, p)[0]; i.State != provider.Stopped || i.Notice != nil {
-			t.Errorf("a stopped instance: %v", i)
+		if i := listAll(t, p)[0]; i.State != provider.Stopped || i.Notice != nil {
+			t.Errorf("got %v, want a stopped instance without a notice", i)
 		}
 	})
 }
 
 func TestPartialListIsUnknown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
-		if _, err := p.Launch(t.Context(), request(t, p, "m-1", wish())); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
+		if _, err := p.Launch(t.Context(), requestFor(t, p, "m-1", newWish())); err != nil {
 			t.Fatal(err)
 		}
 		s.SetUnreachable(gcetest.Region + "-b")
@@ -287,24 +297,25 @@ func TestPartialListIsUnknown(t *testing.T) {
 			last = err
 		}
 		if provider.KindOf(last) != provider.Unknown {
-			t.Errorf("a list without a zone: %v", last)
+			t.Errorf("List with an unreachable zone: got %v, want Unknown", last)
 		}
 		if err := p.Terminate(t.Context(), "m-2", ""); provider.KindOf(err) != provider.Unknown {
-			t.Errorf("Terminate of what may be in a zone that is unreachable: %v", err)
+			t.Errorf("Terminate of a machine that may be in the unreachable zone: got %v, want Unknown", err)
 		}
-		// Nothing of this region is hidden by another one's fault.
+		// An unreachable zone of another region does not affect the listing.
 		s.SetUnreachable(gcetest.OtherRegion + "-a")
-		if all := list(t, p); len(all) != 1 {
-			t.Errorf("listed %v", all)
+		if all := listAll(t, p); len(all) != 1 {
+			t.Errorf("List = %v, want one instance", all)
 		}
 	})
 }
 
-// TestOtherRegion: two providers of one cluster in one project have nothing to do with each other.
+// TestOtherRegion checks that a cluster's provider for another region of the same project neither sees nor deletes this region's
+// resources.
 func TestOtherRegion(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
-		if _, err := p.Launch(t.Context(), request(t, p, "m-1", wish())); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
+		if _, err := p.Launch(t.Context(), requestFor(t, p, "m-1", newWish())); err != nil {
 			t.Fatal(err)
 		}
 		if err := p.EnsureFirewall(t.Context(), provider.Firewall{ClusterID: cluster, Pool: "web"}); err != nil {
@@ -314,51 +325,55 @@ func TestOtherRegion(t *testing.T) {
 			Project: "test-project", Region: gcetest.OtherRegion, Unauthenticated: true, Compute: &provisionrv1.Endpoint{Url: s.URL},
 		}})
 		pools, err := other.Firewalls(t.Context())
-		if all := list(t, other); len(all) != 0 || err != nil || len(pools) != 0 {
-			t.Errorf("the other region has machines %v and groups %v, %v", all, pools, err)
+		if all := listAll(t, other); len(all) != 0 || err != nil || len(pools) != 0 {
+			t.Errorf("the other region has machines %v and groups %v, %v; want none", all, pools, err)
 		}
 		if err := other.Terminate(t.Context(), "m-1", ""); err != nil || len(s.Instances()) != 1 {
-			t.Errorf("Terminate in the other region: %v", err)
+			t.Errorf("Terminate in the other region: got %v, want no error and the instance untouched", err)
 		}
 	})
 }
 
+// TestKeptDiskIsNoLeftover checks that a disk with Keep survives its machine, and that List does not report it as an orphan.
 func TestKeptDiskIsNoLeftover(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
-		w := wish(func(w *provisionrv1.Wish) {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
+		w := newWish(func(w *provisionrv1.Wish) {
 			w.Hardware = &provisionrv1.Hardware{DiskGib: 20, RootDisk: &provisionrv1.Disk{Type: "pd-ssd"}, Disks: []*provisionrv1.Disk{
 				{SizeGib: 50, Type: "hyperdisk-balanced", Iops: 4000, ThroughputMibps: 200, Keep: true, Encrypted: true}, {SizeGib: 10},
 			}}
 		})
-		if _, err := p.Launch(t.Context(), request(t, p, "m-1", w)); err != nil {
+		if _, err := p.Launch(t.Context(), requestFor(t, p, "m-1", w)); err != nil {
 			t.Fatal(err)
 		}
 		sent := s.Requested("pv-1")[0].Disks
-		if sent[0].InitializeParams.DiskSizeGb != 20 || sent[1].InitializeParams.ProvisionedIops != 4000 || sent[1].AutoDelete || !sent[2].AutoDelete {
-			t.Errorf("disks %+v", sent)
+		settingsOK := sent[0].InitializeParams.DiskSizeGb == 20 && sent[1].InitializeParams.ProvisionedIops == 4000
+		if !settingsOK || sent[1].AutoDelete || !sent[2].AutoDelete {
+			t.Errorf("disks = %+v, want a 20 GiB root disk, a kept disk with 4000 IOPS, and an auto-deleted disk", sent)
 		}
 		if err := p.Terminate(t.Context(), "m-1", ""); err != nil {
 			t.Fatal(err)
 		}
 		if left := s.Disks(); len(left) != 1 || left[0].Name != "pv-1-1" || left[0].Labels["provisionr-kept-of"] != "m-1" {
-			t.Errorf("left are %v", left)
+			t.Errorf("disks = %v, want only pv-1-1, labelled as kept from m-1", left)
 		}
 		time.Sleep(time.Hour)
-		if all := list(t, p); len(all) != 0 {
+		if all := listAll(t, p); len(all) != 0 {
 			t.Errorf("the kept disk is listed: %v", all)
 		}
 	})
 }
 
+// TestSlotInheritsItsLastLegacyDisk launches three successive machines as web-1. The first two use legacy requests, without KeptDisks,
+// so each leaves its own disk behind. The third must attach the most recently used disk.
 func TestSlotInheritsItsLastLegacyDisk(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
-		w := wish(func(w *provisionrv1.Wish) {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
+		w := newWish(func(w *provisionrv1.Wish) {
 			w.Hardware = &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 10, Keep: true}}}
 		})
 		for n, kept := range [][]uint32{nil, nil, {1}} {
-			r := request(t, p, fmt.Sprint("m-", n), w)
+			r := requestFor(t, p, fmt.Sprint("m-", n), w)
 			r.Request.KeptDisks = kept
 			i, err := p.Launch(t.Context(), r)
 			if err := errors.Join(err, p.Terminate(t.Context(), i.MachineID, "")); err != nil {
@@ -373,16 +388,17 @@ func TestSlotInheritsItsLastLegacyDisk(t *testing.T) {
 }
 
 func TestConsoleIsTheTail(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
-		if _, err := p.Launch(t.Context(), request(t, p, "m-1", wish())); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := startFake(t, gcetest.Config{})
+		if _, err := p.Launch(t.Context(), requestFor(t, p, "m-1", newWish())); err != nil {
 			t.Fatal(err)
 		}
 		s.Write("pv-1", strings.Repeat("é", 1<<20)+"the end\n")
 		for _, id := range []string{"", zoneA + "/pv-1"} {
 			text, err := p.Console(t.Context(), "m-1", id)
-			if err != nil || len(text) > 64<<10 || len(text) < 60<<10 || !strings.HasSuffix(text, "éthe end\n") {
-				t.Errorf("%d bytes, %v", len(text), err)
+			sizeOK := len(text) >= 60<<10 && len(text) <= 64<<10
+			if err != nil || !sizeOK || !strings.HasSuffix(text, "éthe end\n") {
+				t.Errorf("got %d bytes, %v; want the last 60 to 64 KiB", len(text), err)
 			}
 		}
 	})
@@ -390,15 +406,15 @@ func TestConsoleIsTheTail(t *testing.T) {
 
 func TestSuspendedInstanceIsResumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, p := start(t, gcetest.Config{})
-		if _, err := p.Launch(t.Context(), request(t, p, "m-1", wish())); err != nil {
+		s, p := startFake(t, gcetest.Config{})
+		if _, err := p.Launch(t.Context(), requestFor(t, p, "m-1", newWish())); err != nil {
 			t.Fatal(err)
 		}
 		for status, resumes := range map[string]bool{"SUSPENDING": false, "SUSPENDED": true} {
 			s.Change("pv-1", func(i *compute.Instance) { i.Status = status })
 			err := p.Start(t.Context(), "m-1", "")
-			if state := list(t, p)[0].State; (err == nil) != resumes || (state == provider.Running) != resumes {
-				t.Errorf("from %s: the instance is %s, with error %v", status, state, err)
+			if state := listAll(t, p)[0].State; (err == nil) != resumes || (state == provider.Running) != resumes {
+				t.Errorf("from %s: the instance is %s, with error %v; want resumed = %t", status, state, err, resumes)
 			}
 		}
 	})

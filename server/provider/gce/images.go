@@ -15,36 +15,41 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// image finds the boot image for a wish (https://cloud.google.com/compute/docs/images, image families).
-func (p connected) image(ctx context.Context, w *provisionrv1.Wish) (*compute.Image, error) {
-	i, architecture := w.GetImage(), architectureOf(w)
-	if i.GetParameter() != "" || i.GetUrl() != "" {
+// findImage returns the boot image for a pool's requirements (the wish). It selects the image by ID, by name pattern, by family, or
+// else by operating system (https://cloud.google.com/compute/docs/images, image families).
+func (p connected) findImage(ctx context.Context, w *provisionrv1.Wish) (*compute.Image, error) {
+	selector, architecture := w.GetImage(), architectureOf(w)
+	if selector.GetParameter() != "" || selector.GetUrl() != "" {
 		return nil, provider.Errorf(provider.Invalid, "gce: images are chosen by id, by family or by name")
 	}
-	key := "image " + strings.Join([]string{i.GetId(), i.GetOwner(), i.GetFamily(), i.GetName(), w.GetOs().GetDistribution(), w.GetOs().GetRelease(), architecture}, " ")
+	key := "image " + strings.Join([]string{
+		selector.GetId(), selector.GetOwner(), selector.GetFamily(), selector.GetName(),
+		w.GetOs().GetDistribution(), w.GetOs().GetRelease(), architecture,
+	}, " ")
 	found, err := provider.Cached(ctx, &p.cache, key, cacheTTL, func() (*compute.Image, error) {
 		switch {
-		case i.GetId() != "":
-			project, name := cmp.Or(i.GetOwner(), p.project), i.GetId()
-			if parts := strings.Split(path(name), "/"); len(parts) == 5 && parts[0] == "projects" {
+		case selector.GetId() != "":
+			project, name := cmp.Or(selector.GetOwner(), p.project), selector.GetId()
+			// The ID may be a full path: projects/PROJECT/global/images/NAME.
+			if parts := strings.Split(resourcePath(name), "/"); len(parts) == 5 && parts[0] == "projects" {
 				project, name = parts[1], parts[4]
 			}
-			found, err := p.api.Images.Get(project, base(name)).Context(ctx).Do()
+			found, err := p.api.Images.Get(project, baseName(name)).Context(ctx).Do()
 			if err == nil && found.Status != "" && found.Status != "READY" {
 				return nil, provider.Errorf(provider.Invalid, "gce: image %s has the status %s", found.Name, found.Status)
 			}
-			return p.imageOrSuggest(ctx, "image", project, base(name), found, err)
-		case i.GetName() != "":
-			return p.imageNamed(ctx, cmp.Or(i.GetOwner(), p.project), i.GetName(), architecture)
-		case i.GetFamily() != "":
-			project := cmp.Or(i.GetOwner(), p.project)
-			return p.newestOf(ctx, project, i.GetFamily(), architecture)
+			return p.imageOrSuggest(ctx, "image", project, baseName(name), found, err)
+		case selector.GetName() != "":
+			return p.imageNamed(ctx, cmp.Or(selector.GetOwner(), p.project), selector.GetName(), architecture)
+		case selector.GetFamily() != "":
+			project := cmp.Or(selector.GetOwner(), p.project)
+			return p.newestInFamily(ctx, project, selector.GetFamily(), architecture)
 		}
 		project, family, err := officialImages(w.GetOs(), architecture)
 		if err != nil {
 			return nil, err
 		}
-		found, err := p.newestOf(ctx, project, family, architecture)
+		found, err := p.newestInFamily(ctx, project, family, architecture)
 		if provider.KindOf(err) == provider.Invalid {
 			err = provider.Errorf(provider.Invalid,
 				"%w; Google withdraws a family when its release is out of support: change os.release, or set image", err)
@@ -54,7 +59,7 @@ func (p connected) image(ctx context.Context, w *provisionrv1.Wish) (*compute.Im
 	if err != nil {
 		return nil, err
 	}
-	// Such an image can be read, but not used (https://cloud.google.com/compute/docs/images/deprecate-custom).
+	// An obsolete or deleted image can be read, but not used (https://cloud.google.com/compute/docs/images/deprecate-custom).
 	if d := found.Deprecated; d != nil && (d.State == "OBSOLETE" || d.State == "DELETED") {
 		return nil, provider.Errorf(provider.Invalid, "gce: image %s is %s", found.Name, strings.ToLower(d.State))
 	}
@@ -79,7 +84,7 @@ func officialImages(os *provisionrv1.OperatingSystem, architecture string) (proj
 		return name + "-cloud", name + "-" + os.GetRelease() + suffix, nil
 	case "rocky":
 		if os.GetRelease() == "8" && suffix != "" {
-			suffix = "-optimized-gcp" + suffix // the only one for this architecture
+			suffix = "-optimized-gcp" + suffix // Rocky 8 has no other arm64 family
 		}
 		return "rocky-linux-cloud", "rocky-linux-" + os.GetRelease() + suffix, nil
 	case "amzn":
@@ -98,19 +103,20 @@ func officialImages(os *provisionrv1.OperatingSystem, architecture string) (proj
 		}
 		return "ubuntu-os-cloud", family, nil
 	}
-	return "", "", provider.Errorf(provider.Invalid, "gce: there is no single image family of %s %s: choose an image, as image: {family: ..., owner: %s-cloud}",
+	return "", "", provider.Errorf(provider.Invalid,
+		"gce: there is no single image family of %s %s: choose an image, as image: {family: ..., owner: %s-cloud}",
 		os.GetDistribution(), os.GetRelease(), os.GetDistribution())
 }
 
-// newestOf returns the newest image of a family.
-func (p connected) newestOf(ctx context.Context, project, family, architecture string) (*compute.Image, error) {
+// newestInFamily returns the newest image of a family.
+func (p connected) newestInFamily(ctx context.Context, project, family, architecture string) (*compute.Image, error) {
 	found, err := p.api.Images.GetFromFamily(project, family).Context(ctx).Do()
-	if err != nil && !absent(err, family) && p.unimplemented(ctx, err, "image families are looked up in the list of images") {
-		all, listErr := p.images(ctx, project, "")
+	if err != nil && !isNotFound(err, family) && p.unimplemented(ctx, err, "image families are looked up in the list of images") {
+		all, listErr := p.listImages(ctx, project, "")
 		if listErr != nil {
 			return nil, p.classify("list the images of project "+project, listErr)
 		}
-		if newest := newest(all, architecture, func(i *compute.Image) bool { return i.Family == family }); newest != nil {
+		if newest := newestUsable(all, architecture, func(i *compute.Image) bool { return i.Family == family }); newest != nil {
 			return newest, nil
 		}
 		return nil, p.unknownName("image family", family, "project "+project, familiesOf(all), nil)
@@ -132,8 +138,8 @@ func deprecated(i *compute.Image) bool {
 	return i.Deprecated != nil && i.Deprecated.State != "ACTIVE" && i.Deprecated.State != ""
 }
 
-// newest of the images that match, are for the architecture and are not deprecated; nil if there is none.
-func newest(all []*compute.Image, architecture string, matches func(*compute.Image) bool) *compute.Image {
+// newestUsable returns the newest matching image that is ready, fits the architecture and is not deprecated, or nil.
+func newestUsable(all []*compute.Image, architecture string, matches func(*compute.Image) bool) *compute.Image {
 	usable := func(i *compute.Image) bool {
 		boots := cmp.Or(i.Status, "READY") == "READY" && cmp.Or(goArch(i.Architecture), architecture) == architecture
 		return matches(i) && boots && !deprecated(i)
@@ -145,10 +151,10 @@ func newest(all []*compute.Image, architecture string, matches func(*compute.Ima
 
 // imageOrSuggest returns the result of an image lookup, turning "not found" into an error with suggestions.
 func (p connected) imageOrSuggest(ctx context.Context, what, project, name string, found *compute.Image, err error) (*compute.Image, error) {
-	if !absent(err, name) {
+	if !isNotFound(err, name) {
 		return found, p.classify("look for "+what+" "+name, err)
 	}
-	all, err := p.images(ctx, project, "")
+	all, err := p.listImages(ctx, project, "")
 	names := familiesOf(all)
 	if what == "image" {
 		names = namesOf(all, func(i *compute.Image) string { return i.Name })
@@ -156,28 +162,30 @@ func (p connected) imageOrSuggest(ctx context.Context, what, project, name strin
 	return nil, p.unknownName(what, name, "project "+project, names, err)
 }
 
-func (p connected) images(ctx context.Context, project, filter string) ([]*compute.Image, error) {
-	return collect(ctx, p.api.Images.List(project).Filter(filter).MaxResults(listPage).Pages, func(page *compute.ImageList) []*compute.Image {
+func (p connected) listImages(ctx context.Context, project, filter string) ([]*compute.Image, error) {
+	list := p.api.Images.List(project).Filter(filter).MaxResults(listPageSize)
+	return collectPages(ctx, list.Pages, func(page *compute.ImageList) []*compute.Image {
 		return page.Items
 	})
 }
 
-// imageNamed is the newest image whose name matches and that is not deprecated.
+// imageNamed returns the newest image whose name matches a glob pattern and that is not deprecated.
 func (p connected) imageNamed(ctx context.Context, project, pattern, architecture string) (*compute.Image, error) {
 	expression := strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*")
 	matches := provider.Glob(pattern)
 	// The filter only reduces the number of pages; names are matched again here.
-	all, err := p.images(ctx, project, "name eq '"+expression+"'")
+	all, err := p.listImages(ctx, project, "name eq '"+expression+"'")
 	if err != nil {
 		return nil, p.classify("list the images of project "+project, err)
 	}
-	if newest := newest(all, architecture, func(i *compute.Image) bool { return matches.MatchString(i.Name) }); newest != nil {
+	if newest := newestUsable(all, architecture, func(i *compute.Image) bool { return matches.MatchString(i.Name) }); newest != nil {
 		return newest, nil
 	}
-	if all, err = p.images(ctx, project, ""); err != nil {
+	if all, err = p.listImages(ctx, project, ""); err != nil {
 		return nil, p.classify("list the images of project "+project, err)
 	}
-	return nil, p.unknownName("image", strings.ReplaceAll(pattern, "*", ""), "project "+project, namesOf(all, func(i *compute.Image) string { return i.Name }), nil)
+	names := namesOf(all, func(i *compute.Image) string { return i.Name })
+	return nil, p.unknownName("image", strings.ReplaceAll(pattern, "*", ""), "project "+project, names, nil)
 }
 
 func architectureOf(w *provisionrv1.Wish) string { return provider.Architecture(w.GetHardware()) }

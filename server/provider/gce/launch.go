@@ -16,14 +16,17 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// foundFields are the fields requested when getting an instance.
-const foundFields = googleapi.Field("id,name,zone,status,labels,networkInterfaces(networkIP,ipv6Address,ipv6AccessConfigs/externalIpv6),scheduling,resourceStatus")
+// getInstanceFields are the fields requested when getting an instance.
+const getInstanceFields = googleapi.Field("id,name,zone,status,labels," +
+	"networkInterfaces(networkIP,ipv6Address,ipv6AccessConfigs/externalIpv6),scheduling,resourceStatus")
 
-// shieldedPolicy is the organisation policy that refuses instances without Secure Boot. Reading policies needs further permissions, so
-// Launch learns of it from the refusal. Secure Boot is off otherwise, because it keeps unsigned kernel modules from loading.
+// shieldedPolicy is the organisation policy that rejects instances without Secure Boot. Reading policies needs additional permissions,
+// so Launch detects the policy from the error and retries with Secure Boot. Secure Boot is off by default, because it prevents unsigned
+// kernel modules from loading.
 const shieldedPolicy = "constraints/compute.requireShieldedVm"
 
-// Launch implements provider.Provider.
+// Launch implements provider.Provider. It creates the machine's instance, attaching any disks kept from the machine that it replaces.
+// It is idempotent, because the request ID and the instance name are derived from the launch request.
 func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (provider.Instance, error) {
 	r := request.Request
 	if err := p.checkLaunch(request); err != nil {
@@ -36,7 +39,7 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 	if r.GetAttempt() > 1 {
 		// The earlier attempt failed, but a stale leader may have repeated it since. Lists may still show the failed instance, so confirm
 		// each entry with a direct lookup.
-		instances, err := cloud.instances(ctx, p.machineFilter(r.GetMachineId()))
+		instances, err := cloud.listInstances(ctx, p.machineFilter(r.GetMachineId()))
 		if err != nil {
 			return provider.Instance{}, err
 		}
@@ -44,7 +47,7 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 			if listed.Labels[machineLabel] != r.GetMachineId() {
 				continue
 			}
-			i, err := cloud.find(ctx, base(listed.Zone), listed.Name)
+			i, err := cloud.getInstance(ctx, baseName(listed.Zone), listed.Name)
 			if err != nil {
 				return provider.Instance{}, err
 			}
@@ -53,49 +56,54 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 			}
 		}
 	}
-	sources, err := cloud.prepareKeptDisks(ctx, r)
+	existingDisks, err := cloud.prepareKeptDisks(ctx, r)
 	if err == nil {
 		err = cloud.checkAddressFree(ctx, r)
 	}
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	body, attempt := instanceFor(request, sources), strconv.FormatUint(uint64(r.GetAttempt()), 10)
-	made, err := cloud.insert(ctx, r, body, requestID(p.cluster, r.GetMachineId(), attempt))
+	body := instanceFor(request, existingDisks)
+	attempt := strconv.FormatUint(uint64(r.GetAttempt()), 10)
+	instance, err := cloud.insert(ctx, r, body, requestID(p.cluster, r.GetMachineId(), attempt))
 	if provider.KindOf(err) == provider.Invalid && strings.Contains(err.Error(), shieldedPolicy) {
 		body.ShieldedInstanceConfig = &compute.ShieldedInstanceConfig{EnableSecureBoot: true, EnableVtpm: true, EnableIntegrityMonitoring: true}
 		return cloud.insert(ctx, r, body, requestID(p.cluster, r.GetMachineId(), attempt, shieldedPolicy))
 	}
-	return made, err
+	return instance, err
 }
 
 // insert creates the machine's instance, or finds the one that the same request created.
 func (p connected) insert(ctx context.Context, r *provisionrv1.LaunchRequest, body *compute.Instance,
 	id string) (provider.Instance, error) {
-	zone, name, verb := r.GetChoice().GetZone(), body.Name, "launch machine "+r.GetMachineId()
+	zone, name := r.GetChoice().GetZone(), body.Name
+	verb := "launch machine " + r.GetMachineId()
 	o, err := p.api.Instances.Insert(p.project, zone, body).RequestId(id).Context(ctx).Do()
 	if err == nil {
 		if o, err = p.awaitOperation(ctx, verb, zone, o); err != nil {
 			return provider.Instance{}, err
 		}
 		err = operationError(verb, o)
-	} else if !conflict(err) {
+	} else if !isConflict(err) {
 		return provider.Instance{}, provider.InvalidIfMissing(p.classify(verb, err))
 	}
-	found, findErr := p.find(ctx, zone, name)
+	shouldExist := err == nil || isConflict(err) || alreadyExists(o)
+	found, findErr := p.getInstance(ctx, zone, name)
 	switch {
 	case findErr != nil:
 		return provider.Instance{}, findErr
 	case found != nil && !p.owns(found, r.GetMachineId()):
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "gce: cannot %s: an instance %s that is not ours exists in %s", verb, name, zone)
-	case found != nil && (err == nil || conflict(err) || alreadyExists(o)):
+		return provider.Instance{}, provider.Errorf(provider.Invalid,
+			"gce: cannot %s: an instance %s that is not ours exists in %s", verb, name, zone)
+	case found != nil && shouldExist:
 		return instanceOf(found), nil
 	case found != nil:
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "%v, but the instance exists", err)
 	case err == nil:
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "gce: cannot %s: it was launched before and was terminated", verb)
-	case conflict(err):
-		return provider.Instance{}, provider.Errorf(provider.Unknown, "gce: cannot %s: %s or its disk exists in %s, but no such instance is found", verb, name, zone)
+	case isConflict(err):
+		return provider.Instance{}, provider.Errorf(provider.Unknown,
+			"gce: cannot %s: %s or its disk exists in %s, but no such instance is found", verb, name, zone)
 	}
 	// The operation has failed and there is no instance.
 	return provider.Instance{}, err
@@ -122,18 +130,19 @@ func (p *Provider) checkLaunch(request provider.LaunchRequest) error {
 	return request.Check(userDataLimit)
 }
 
-// instanceFor returns the body of the insert request. It is a pure function of its arguments.
+// instanceFor returns the body of the insert request. sources contains the URLs of existing disks to attach, by disk number. It is a
+// pure function of its arguments.
 func instanceFor(request provider.LaunchRequest, sources map[int]string) *compute.Instance {
 	r, c := request.Request, request.Request.GetChoice()
 	i := &compute.Instance{
 		Name: instanceName(r.GetMachineId()), Description: "Provisionr machine " + r.GetSlot(),
 		MachineType: "zones/" + c.GetZone() + "/machineTypes/" + c.GetType(),
-		Labels:      labels(r), Tags: &compute.Tags{Items: c.GetGroups()},
+		Labels:      machineLabels(r), Tags: &compute.Tags{Items: c.GetGroups()},
 		Metadata: &compute.Metadata{Items: []*compute.MetadataItems{
 			{Key: "startup-script", Value: new(startupScript(r))}, {Key: "user-data", Value: new(string(request.UserData))},
 		}},
 		NetworkInterfaces: []*compute.NetworkInterface{networkInterface(r)},
-		Disks:             disks(r, sources), Scheduling: scheduling(c),
+		Disks:             attachedDisks(r, sources), Scheduling: scheduling(c),
 	}
 	if c.GetExtra()[blockKeysExtra] != "" {
 		i.Metadata.Items = append(i.Metadata.Items, &compute.MetadataItems{Key: blockKeysItem, Value: new("true")})
@@ -160,7 +169,7 @@ func networkInterface(r *provisionrv1.LaunchRequest) *compute.NetworkInterface {
 		nic.AccessConfigs = []*compute.AccessConfig{{Name: "External NAT", Type: "ONE_TO_ONE_NAT", NatIP: r.GetPublicAddress()}}
 	}
 	if r.GetChoice().GetExtra()[ipv6AccessExtra] != "" {
-		// IPv6 has no other tier, whatever the project's default is.
+		// External IPv6 supports only the premium tier, whatever the project's default tier is.
 		nic.Ipv6AccessConfigs = []*compute.AccessConfig{{Name: "External IPv6", Type: "DIRECT_IPV6", NetworkTier: "PREMIUM"}}
 	}
 	return nic
@@ -177,15 +186,16 @@ func scheduling(c *provisionrv1.Choice) *compute.Scheduling {
 	}
 	return &compute.Scheduling{
 		ProvisioningModel: "SPOT", InstanceTerminationAction: "DELETE", AutomaticRestart: new(false), OnHostMaintenance: "TERMINATE",
-		// Without it the shutdown begins with the notice, and stops the agent before the machine has drained. Only 0 and 120 are allowed.
+		// Without a notice period, the shutdown begins at once and stops the agent before the machine has drained. Only 0 and 120 are
+		// allowed.
 		PreemptionNoticeDuration: &compute.Duration{Seconds: 120},
 	}
 }
 
-// disks returns the root disk followed by the data disks. All are new except those in sources. All are encrypted at rest by the API
+// attachedDisks returns the root disk followed by the data disks. All are new except those in sources. All are encrypted at rest by the API
 // itself (https://cloud.google.com/compute/docs/disks/disk-encryption), so Disk.encrypted needs no setting.
-func disks(r *provisionrv1.LaunchRequest, sources map[int]string) []*compute.AttachedDisk {
-	root := disk(r, r.GetHardware().GetRootDisk(), 0)
+func attachedDisks(r *provisionrv1.LaunchRequest, sources map[int]string) []*compute.AttachedDisk {
+	root := newDisk(r, r.GetHardware().GetRootDisk(), 0)
 	root.Boot, root.InitializeParams.SourceImage = true, r.GetChoice().GetImage()
 	if size := r.GetHardware().GetDiskGib(); size > 0 {
 		root.InitializeParams.DiskSizeGb = int64(size)
@@ -196,15 +206,16 @@ func disks(r *provisionrv1.LaunchRequest, sources map[int]string) []*compute.Att
 			all = append(all, &compute.AttachedDisk{DeviceName: deviceName(n + 1), Source: source})
 			continue
 		}
-		all = append(all, disk(r, d, n+1))
+		all = append(all, newDisk(r, d, n+1))
 	}
 	return all
 }
 
-func disk(r *provisionrv1.LaunchRequest, d *provisionrv1.Disk, n int) *compute.AttachedDisk {
+// newDisk describes disk number n, to be created with the instance. Number 0 is the root disk.
+func newDisk(r *provisionrv1.LaunchRequest, d *provisionrv1.Disk, n int) *compute.AttachedDisk {
 	c := r.GetChoice()
 	init := &compute.AttachedDiskInitializeParams{
-		DiskName: fmt.Sprintf("%s-%d", instanceName(r.GetMachineId()), n), DiskSizeGb: int64(d.GetSizeGib()), Labels: labels(r),
+		DiskName: fmt.Sprintf("%s-%d", instanceName(r.GetMachineId()), n), DiskSizeGb: int64(d.GetSizeGib()), Labels: machineLabels(r),
 		ProvisionedIops: int64(d.GetIops()), ProvisionedThroughput: int64(d.GetThroughputMibps()),
 	}
 	if kind := cmp.Or(d.GetType(), c.GetExtra()[diskExtra]); kind != "" {
@@ -215,7 +226,7 @@ func disk(r *provisionrv1.LaunchRequest, d *provisionrv1.Disk, n int) *compute.A
 		delete(init.Labels, machineLabel)
 	}
 	if slices.Contains(r.GetKeptDisks(), uint32(n)) {
-		init.DiskName = keptName(r, n)
+		init.DiskName = keptDiskName(r, n)
 	}
 	attached := &compute.AttachedDisk{AutoDelete: !d.GetKeep(), DeviceName: deviceName(n), InitializeParams: init}
 	if d.GetKey() != "" {
@@ -231,11 +242,11 @@ func deviceName(n int) string {
 	return fmt.Sprintf("disk-%d", n)
 }
 
-// find returns the instance of that name, or nil if there is none.
-func (p connected) find(ctx context.Context, zone, name string) (*compute.Instance, error) {
-	i, err := p.api.Instances.Get(p.project, zone, name).Fields(foundFields).Context(ctx).Do()
+// getInstance returns the instance of that name, or nil if there is none.
+func (p connected) getInstance(ctx context.Context, zone, name string) (*compute.Instance, error) {
+	i, err := p.api.Instances.Get(p.project, zone, name).Fields(getInstanceFields).Context(ctx).Do()
 	switch {
-	case absent(err, name):
+	case isNotFound(err, name):
 		return nil, nil
 	case err != nil:
 		return nil, inconclusive(p.classify("look for instance "+name, err))

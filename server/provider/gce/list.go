@@ -20,12 +20,12 @@ import (
 
 // Field masks for lists. They omit the metadata, whose user-data makes up most of an instance.
 const (
-	instanceItem = "(id,name,zone,status,labels,creationTimestamp," +
+	instanceFields = "(id,name,zone,status,labels,creationTimestamp," +
 		"networkInterfaces(networkIP,accessConfigs/natIP,ipv6Address,ipv6AccessConfigs/externalIpv6),scheduling,resourceStatus)"
-	diskItem = "(id,name,zone,labels,users,creationTimestamp,lastAttachTimestamp,sizeGb,type)"
-	// scoped and zonal select the paging fields and warnings of aggregated and zonal lists.
-	scoped = googleapi.Field("nextPageToken,unreachables,warning,items/*/warning")
-	zonal  = googleapi.Field("nextPageToken,warning")
+	diskFields = "(id,name,zone,labels,users,creationTimestamp,lastAttachTimestamp,sizeGb,type)"
+	// aggregatedListFields and zonalListFields select the paging fields and the warnings of each kind of list.
+	aggregatedListFields = googleapi.Field("nextPageToken,unreachables,warning,items/*/warning")
+	zonalListFields      = googleapi.Field("nextPageToken,warning")
 	// diskGrace is the age at which a disk counts as orphaned; a younger one may be waiting for its instance.
 	diskGrace = time.Minute
 )
@@ -33,7 +33,8 @@ const (
 // diskPrefix marks the provider id of a leftover disk.
 const diskPrefix = "disks/"
 
-// List implements provider.Provider.
+// List implements provider.Provider. It yields the cluster's instances in the region, and a stopped entry for each machine of which
+// only an orphaned (leftover) disk remains.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 	return provider.ListAll(func() ([]provider.Instance, error) {
 		cloud, err := p.open(ctx)
@@ -46,7 +47,7 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 			return nil, err
 		}
 		var all []provider.Instance
-		instances, err := cloud.instances(ctx, "labels."+clusterLabel+"="+p.cluster)
+		instances, err := cloud.listInstances(ctx, "labels."+clusterLabel+"="+p.cluster)
 		if err != nil {
 			return nil, err
 		}
@@ -57,48 +58,49 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 	})
 }
 
-// leftoverDisks returns the cluster's disks without an instance.
+// leftoverDisks returns the cluster's disks without an instance. The result is cached for Config.Sweep.
 func (p connected) leftoverDisks(ctx context.Context) ([]provider.Instance, error) {
 	return p.leftovers.Leftovers(func() (left []provider.Instance, valid time.Duration, err error) {
 		disks, err := p.unusedDisks(ctx, "(labels."+clusterLabel+"="+p.cluster+") (labels."+machineLabel+":*)")
 		for _, d := range disks {
 			if made, err := time.Parse(time.RFC3339, d.CreationTimestamp); err != nil || time.Since(made) >= diskGrace {
-				left = append(left, provider.Instance{MachineID: d.Labels[machineLabel], ProviderID: base(d.Zone) + "/" + diskPrefix + d.Name})
+				left = append(left, provider.Instance{MachineID: d.Labels[machineLabel], ProviderID: baseName(d.Zone) + "/" + diskPrefix + d.Name})
 			}
 		}
 		return left, p.config.Sweep, err
 	})
 }
 
-// instances returns the cluster's instances of the region that match a filter. Some servers ignore filters, so it rechecks the
+// listInstances returns the cluster's instances of the region that match a filter. Some servers ignore filters, so it rechecks the
 // cluster label, and the caller must recheck the rest.
-func (p connected) instances(ctx context.Context, filter string) ([]*compute.Instance, error) {
-	return p.instancesWith(ctx, filter, instanceItem)
+func (p connected) listInstances(ctx context.Context, filter string) ([]*compute.Instance, error) {
+	return p.listInstanceFields(ctx, filter, instanceFields)
 }
 
-// instancesWith is like instances, but asks for the given fields, which must include the labels.
-func (p connected) instancesWith(ctx context.Context, filter string, fields googleapi.Field) (found []*compute.Instance, _ error) {
-	inAll := func(token string) (page[*compute.Instance], error) {
-		out, err := p.api.Instances.AggregatedList(p.project).Filter(filter).MaxResults(listPage).PageToken(token).
-			Fields(scoped, "items/*/instances"+fields).Context(ctx).Do()
+// listInstanceFields is like listInstances, but requests the given fields, which must include the labels.
+func (p connected) listInstanceFields(ctx context.Context, filter string, fields googleapi.Field) (found []*compute.Instance, _ error) {
+	aggregatedPage := func(token string) (page[*compute.Instance], error) {
+		out, err := p.api.Instances.AggregatedList(p.project).Filter(filter).MaxResults(listPageSize).PageToken(token).
+			Fields(aggregatedListFields, "items/*/instances"+fields).Context(ctx).Do()
 		if err != nil {
 			return page[*compute.Instance]{}, err
 		}
-		of := page[*compute.Instance]{next: out.NextPageToken, unreachables: out.Unreachables, warning: val(out.Warning).Code}
+		result := page[*compute.Instance]{next: out.NextPageToken, unreachables: out.Unreachables, warning: valueOrZero(out.Warning).Code}
 		for scope, list := range out.Items {
-			of.scopes = append(of.scopes, inScope[*compute.Instance]{base(scope), list.Instances, val(list.Warning).Code})
+			result.scopes = append(result.scopes, zoneItems[*compute.Instance]{baseName(scope), list.Instances, valueOrZero(list.Warning).Code})
 		}
-		return of, nil
+		return result, nil
 	}
-	inZone := func(zone, token string) (page[*compute.Instance], error) {
-		out, err := p.api.Instances.List(p.project, zone).Filter(filter).MaxResults(listPage).PageToken(token).
-			Fields(zonal, "items"+fields).Context(ctx).Do()
+	zonalPage := func(zone, token string) (page[*compute.Instance], error) {
+		out, err := p.api.Instances.List(p.project, zone).Filter(filter).MaxResults(listPageSize).PageToken(token).
+			Fields(zonalListFields, "items"+fields).Context(ctx).Do()
 		if err != nil {
 			return page[*compute.Instance]{}, err
 		}
-		return page[*compute.Instance]{next: out.NextPageToken, scopes: []inScope[*compute.Instance]{{zone, out.Items, val(out.Warning).Code}}}, nil
+		items := zoneItems[*compute.Instance]{zone, out.Items, valueOrZero(out.Warning).Code}
+		return page[*compute.Instance]{next: out.NextPageToken, scopes: []zoneItems[*compute.Instance]{items}}, nil
 	}
-	scopes, err := regional(ctx, p, "instances", inAll, inZone)
+	scopes, err := listInRegion(ctx, p, "instances", aggregatedPage, zonalPage)
 	for _, s := range scopes {
 		for _, i := range s.items {
 			i.Zone = cmp.Or(i.Zone, s.zone)
@@ -110,8 +112,8 @@ func (p connected) instancesWith(ctx context.Context, filter string, fields goog
 	return found, err
 }
 
-// unusedDisks returns the cluster's disks of the region that match a filter, that end with their machine, and that no instance
-// uses.
+// unusedDisks returns the cluster's unattached disks in the region that match a filter, except disks that are meant to outlive their
+// machine.
 func (p connected) unusedDisks(ctx context.Context, filter string) ([]*compute.Disk, error) {
 	all, err := p.disksOf(ctx, filter)
 	return slices.DeleteFunc(all, func(d *compute.Disk) bool { return len(d.Users) > 0 || d.Labels[machineLabel] == "" }), err
@@ -119,27 +121,29 @@ func (p connected) unusedDisks(ctx context.Context, filter string) ([]*compute.D
 
 // disksOf returns the cluster's disks of the region that match a filter.
 func (p connected) disksOf(ctx context.Context, filter string) ([]*compute.Disk, error) {
-	inAll := func(token string) (page[*compute.Disk], error) {
-		out, err := p.api.Disks.AggregatedList(p.project).Filter(filter).MaxResults(listPage).PageToken(token).
-			Fields(scoped, "items/*/disks"+diskItem).Context(ctx).Do()
+	aggregatedPage := func(token string) (page[*compute.Disk], error) {
+		out, err := p.api.Disks.AggregatedList(p.project).Filter(filter).MaxResults(listPageSize).PageToken(token).
+			Fields(aggregatedListFields, "items/*/disks"+diskFields).Context(ctx).Do()
 		if err != nil {
 			return page[*compute.Disk]{}, err
 		}
-		of := page[*compute.Disk]{next: out.NextPageToken, unreachables: out.Unreachables, warning: val(out.Warning).Code}
+		result := page[*compute.Disk]{next: out.NextPageToken, unreachables: out.Unreachables, warning: valueOrZero(out.Warning).Code}
 		for scope, list := range out.Items {
-			of.scopes = append(of.scopes, inScope[*compute.Disk]{base(scope), list.Disks, val(list.Warning).Code})
+			result.scopes = append(result.scopes, zoneItems[*compute.Disk]{baseName(scope), list.Disks, valueOrZero(list.Warning).Code})
 		}
-		return of, nil
+		return result, nil
 	}
-	inZone := func(zone, token string) (page[*compute.Disk], error) {
-		out, err := p.api.Disks.List(p.project, zone).Filter(filter).MaxResults(listPage).PageToken(token).Fields(zonal, "items"+diskItem).Context(ctx).Do()
+	zonalPage := func(zone, token string) (page[*compute.Disk], error) {
+		out, err := p.api.Disks.List(p.project, zone).Filter(filter).MaxResults(listPageSize).PageToken(token).
+			Fields(zonalListFields, "items"+diskFields).Context(ctx).Do()
 		if err != nil {
 			return page[*compute.Disk]{}, err
 		}
-		return page[*compute.Disk]{next: out.NextPageToken, scopes: []inScope[*compute.Disk]{{zone, out.Items, val(out.Warning).Code}}}, nil
+		items := zoneItems[*compute.Disk]{zone, out.Items, valueOrZero(out.Warning).Code}
+		return page[*compute.Disk]{next: out.NextPageToken, scopes: []zoneItems[*compute.Disk]{items}}, nil
 	}
 	var found []*compute.Disk
-	scopes, err := regional(ctx, p, "disks", inAll, inZone)
+	scopes, err := listInRegion(ctx, p, "disks", aggregatedPage, zonalPage)
 	for _, s := range scopes {
 		for _, d := range s.items {
 			d.Zone = cmp.Or(d.Zone, s.zone)
@@ -163,7 +167,7 @@ func (p *Provider) inRegion(zone string) bool {
 }
 
 func instanceOf(i *compute.Instance) provider.Instance {
-	x := provider.Instance{MachineID: i.Labels[machineLabel], ProviderID: base(i.Zone) + "/" + i.Name, State: stateOf(i), Notice: noticeOf(i)}
+	x := provider.Instance{MachineID: i.Labels[machineLabel], ProviderID: baseName(i.Zone) + "/" + i.Name, State: stateOf(i), Notice: noticeOf(i)}
 	if len(i.NetworkInterfaces) > 0 {
 		nic := i.NetworkInterfaces[0]
 		x.Address, _ = netip.ParseAddr(nic.NetworkIP)
@@ -176,15 +180,15 @@ func instanceOf(i *compute.Instance) provider.Instance {
 				x.Address6, _ = netip.ParseAddr(a.ExternalIpv6)
 			}
 		}
-		if !x.Address.IsValid() {
+		if !x.Address.IsValid() { // without IPv4, the IPv6 address is the primary address
 			x.Address, x.Address6 = x.Address6, netip.Addr{}
 		}
 	}
 	return x
 }
 
-// stateOf maps the life cycle (https://cloud.google.com/compute/docs/instances/instance-lifecycle). A spot instance that
-// is stopping still runs for the seconds that its notice gives.
+// stateOf converts an instance's status (https://cloud.google.com/compute/docs/instances/instance-lifecycle). A stopping spot instance
+// is reported as running, because it still runs during its preemption notice period.
 func stateOf(i *compute.Instance) provider.State {
 	switch i.Status {
 	case "PENDING", "PROVISIONING", "STAGING":
@@ -192,24 +196,25 @@ func stateOf(i *compute.Instance) provider.State {
 	case "RUNNING", "REPAIRING", "PENDING_STOP":
 		return provider.Running
 	case "STOPPING":
-		if spot(i) {
+		if isSpot(i) {
 			return provider.Running
 		}
 	}
 	return provider.Stopped
 }
 
-func spot(i *compute.Instance) bool {
+func isSpot(i *compute.Instance) bool {
 	return i.Scheduling != nil && (i.Scheduling.ProvisioningModel == "SPOT" || i.Scheduling.Preemptible)
 }
 
 // noticeOf reads announcements of maintenance (Instance.resourceStatus.upcomingMaintenance), and treats a stopping spot instance as
 // preempted.
 func noticeOf(i *compute.Instance) *provisionrv1.Notice {
-	if spot(i) && (i.Status == "STOPPING" || i.Status == "PENDING_STOP" || i.Status == "STOPPED" || i.Status == "TERMINATED") {
+	stoppingOrStopped := slices.Contains([]string{"STOPPING", "PENDING_STOP", "STOPPED", "TERMINATED"}, i.Status)
+	if isSpot(i) && stoppingOrStopped {
 		return &provisionrv1.Notice{Kind: provider.NoticeSpot, Message: "the spot instance is " + strings.ToLower(i.Status)}
 	}
-	m := val(i.ResourceStatus).UpcomingMaintenance
+	m := valueOrZero(i.ResourceStatus).UpcomingMaintenance
 	if m == nil {
 		return nil
 	}
@@ -220,11 +225,12 @@ func noticeOf(i *compute.Instance) *provisionrv1.Notice {
 	return n
 }
 
-// kindOfMaintenance says what maintenance does to an instance (Scheduling.onHostMaintenance and automaticRestart, which default to
-// MIGRATE and true).
+// kindOfMaintenance returns the notice kind for what host maintenance does to an instance: NoticeMigration for a live migration,
+// NoticeReboot for a restart, and NoticeMaintenance if the instance does not run again. That depends on Scheduling.onHostMaintenance
+// and automaticRestart, which default to MIGRATE and true.
 func kindOfMaintenance(i *compute.Instance) string {
 	switch s := i.Scheduling; {
-	case spot(i):
+	case isSpot(i):
 		return provider.NoticeMaintenance
 	case s == nil || s.OnHostMaintenance != "TERMINATE":
 		return provider.NoticeMigration

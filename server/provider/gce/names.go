@@ -13,25 +13,26 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// The labels of instances and disks. A kept disk has keptLabel instead of machineLabel, so that it never counts as a leftover.
+// The labels of instances and disks. A kept disk, which outlives its machine, has the machine ID under keptLabel instead of
+// machineLabel, so that it is never deleted as an orphan.
 const (
-	clusterLabel = provider.TagCluster
-	poolLabel    = provider.TagPool
-	machineLabel = provider.TagMachine
-	slotLabel    = provider.TagSlot
-	nameLabel    = "name"
-	keptLabel    = "provisionr-kept-of"
-	namePrefix   = "pv-"
-	maxLabel     = 63
+	clusterLabel   = provider.TagCluster
+	poolLabel      = provider.TagPool
+	machineLabel   = provider.TagMachine
+	slotLabel      = provider.TagSlot
+	nameLabel      = "name"
+	keptLabel      = "provisionr-kept-of"
+	namePrefix     = "pv-"
+	maxLabelLength = 63
 )
 
-// name1035 is the form of all names and network tags (RFC 1035 section 2.3.1, 63 characters).
-var name1035 = regexp.MustCompile(`^[a-z]([-a-z0-9]{0,61}[a-z0-9])?$`)
+// validName matches valid resource names and network tags (RFC 1035 section 2.3.1, at most 63 characters).
+var validName = regexp.MustCompile(`^[a-z]([-a-z0-9]{0,61}[a-z0-9])?$`)
 
 // instanceName derives a unique instance name from a machine id.
 func instanceName(machineID string) string {
 	name := namePrefix + strings.TrimPrefix(machineID, "m-")
-	if name1035.MatchString(name) {
+	if validName.MatchString(name) {
 		return name
 	}
 	return namePrefix + hash(machineID)[:32]
@@ -41,7 +42,7 @@ func instanceName(machineID string) string {
 func requestID(parts ...string) string {
 	sum := sha256.Sum256([]byte("provisionr gce request\x00" + strings.Join(parts, "\x00")))
 	b := sum[:16]
-	b[6], b[8] = b[6]&0x0f|0x80, b[8]&0x3f|0x80
+	b[6], b[8] = b[6]&0x0f|0x80, b[8]&0x3f|0x80 // the version and variant bits
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
@@ -51,10 +52,10 @@ func hash(parts ...string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// tag is the network tag of a pool's machines, which stands for the pool's group.
-func tag(cluster, pool string) string {
+// poolTag returns the network tag of a pool's machines, which the pool's firewall rules target.
+func poolTag(cluster, pool string) string {
 	name := "provisionr-" + cluster + "-" + pool
-	if name1035.MatchString(name) {
+	if validName.MatchString(name) {
 		return name
 	}
 	return "provisionr-" + hash(cluster, pool)[:32]
@@ -70,7 +71,7 @@ func labelValue(s string) string {
 		}
 		return '-'
 	}, strings.ToLower(s))
-	return s[:min(len(s), maxLabel)]
+	return s[:min(len(s), maxLabelLength)]
 }
 
 // labelKey converts s to a valid label key, which begins with a letter.
@@ -82,8 +83,8 @@ func labelKey(s string) string {
 	return s
 }
 
-// usersLabels converts the labels of a manifest. Of keys that become the same, the last in sorted order wins.
-func usersLabels(given map[string]string) map[string]string {
+// sanitizeLabels converts a manifest's labels to valid Compute Engine labels. If converted keys collide, the last in sorted order wins.
+func sanitizeLabels(given map[string]string) map[string]string {
 	all := map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(given)) {
 		all[labelKey(key)] = labelValue(given[key])
@@ -91,22 +92,25 @@ func usersLabels(given map[string]string) map[string]string {
 	return all
 }
 
-// labels returns a machine's labels. Provisionr's labels override the pool's.
-func labels(r *provisionrv1.LaunchRequest) map[string]string {
-	all := usersLabels(r.GetLabels())
-	all[clusterLabel], all[poolLabel] = labelValue(r.GetClusterId()), labelValue(r.GetPool())
-	all[machineLabel], all[slotLabel], all[nameLabel] = r.GetMachineId(), labelValue(r.GetSlot()), labelValue(r.GetSlot())
+// machineLabels returns a machine's labels. Provisionr's labels override the pool's.
+func machineLabels(r *provisionrv1.LaunchRequest) map[string]string {
+	all := sanitizeLabels(r.GetLabels())
+	all[clusterLabel] = labelValue(r.GetClusterId())
+	all[poolLabel] = labelValue(r.GetPool())
+	all[machineLabel] = r.GetMachineId()
+	all[slotLabel] = labelValue(r.GetSlot())
+	all[nameLabel] = labelValue(r.GetSlot())
 	return all
 }
 
 // splitID parses a provider id, such as europe-west3-a/pv-0123456789abcdef.
 func splitID(providerID string) (zone, name string, ok bool) {
 	zone, name, ok = strings.Cut(providerID, "/")
-	return zone, name, ok && name1035.MatchString(zone) && name1035.MatchString(name)
+	return zone, name, ok && validName.MatchString(zone) && validName.MatchString(name)
 }
 
-// base is the last segment of a resource's URL.
-func base(link string) string { return link[strings.LastIndexByte(link, '/')+1:] }
+// baseName returns the last segment of a resource's URL.
+func baseName(link string) string { return link[strings.LastIndexByte(link, '/')+1:] }
 
 // projectOf returns the project in a resource's URL, or "".
 func projectOf(link string) string {
@@ -115,8 +119,8 @@ func projectOf(link string) string {
 	return project
 }
 
-// path is a resource's URL from projects/ on.
-func path(link string) string {
+// resourcePath returns the part of a resource's URL that begins with "projects/", or all of it if there is no such part.
+func resourcePath(link string) string {
 	if i := strings.Index(link, "projects/"); i >= 0 {
 		return link[i:]
 	}

@@ -18,7 +18,7 @@ const (
 	// defaultNetwork is the network that a new project has
 	// (https://cloud.google.com/vpc/docs/vpc#default-network).
 	defaultNetwork = "default"
-	// metadataServer answers NTP in every network
+	// metadataServer serves NTP in every network
 	// (https://cloud.google.com/compute/docs/instances/configure-ntp).
 	metadataServer = "169.254.169.254"
 )
@@ -29,25 +29,27 @@ type network struct {
 	subnets []*compute.Subnetwork
 }
 
-// EnsureNetwork implements provider.Provider. It makes nothing.
+// EnsureNetwork implements provider.Provider. It returns the network's spec with defaults for the CIDR and the NTP servers. It creates
+// nothing: the network must exist.
 func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	cloud, err := p.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	found, err := cloud.network(ctx, n.GetSpec())
+	found, err := cloud.findNetwork(ctx, n.GetSpec())
 	if err != nil {
 		return nil, err
 	}
 	spec := proto.CloneOf(cmp.Or(n.GetSpec(), &provisionrv1.NetworkSpec{}))
-	covering, err := found.covering()
+	covering, err := found.coveringPrefix()
 	if err != nil {
 		return nil, err
 	}
 	if spec.Cidr == "" {
 		spec.Cidr = covering.String()
 	} else if given, err := netip.ParsePrefix(spec.Cidr); err != nil || !given.Contains(covering.Addr()) || given.Bits() > covering.Bits() {
-		return nil, provider.Errorf(provider.Invalid, "gce: network %s has range %s in %s, which is not within %s", found.Name, covering, p.region, spec.Cidr)
+		return nil, provider.Errorf(provider.Invalid,
+			"gce: network %s has range %s in %s, which is not within %s", found.Name, covering, p.region, spec.Cidr)
 	}
 	if len(spec.NtpServers) == 0 {
 		spec.NtpServers = []string{metadataServer}
@@ -55,19 +57,19 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 	return spec, nil
 }
 
-// network looks up a network and its subnetworks in the region.
-func (p connected) network(ctx context.Context, spec *provisionrv1.NetworkSpec) (*network, error) {
+// findNetwork looks up a network and its subnetworks in the region.
+func (p connected) findNetwork(ctx context.Context, spec *provisionrv1.NetworkSpec) (*network, error) {
 	project, name := p.project, cmp.Or(spec.GetId(), defaultNetwork)
 	if slices.ContainsFunc(append([]string{name}, spec.GetSubnets()...), func(n string) bool { return strings.HasPrefix(n, "tag:") }) {
 		return nil, provider.Errorf(provider.Invalid, "gce: networks are not found by tags: give the names of the network and its subnetworks")
 	}
-	// A shared network is of another project: projects/PROJECT/global/networks/NAME.
-	if parts := strings.Split(path(name), "/"); len(parts) == 5 && parts[0] == "projects" {
+	// A Shared VPC network is in another project, and is given as projects/PROJECT/global/networks/NAME.
+	if parts := strings.Split(resourcePath(name), "/"); len(parts) == 5 && parts[0] == "projects" {
 		project, name = parts[1], parts[4]
 	}
 	found, err := p.api.Networks.Get(project, name).Context(ctx).Do()
-	if absent(err, name) {
-		names, listErr := collect(ctx, p.api.Networks.List(project).Pages, func(page *compute.NetworkList) []string {
+	if isNotFound(err, name) {
+		names, listErr := collectPages(ctx, p.api.Networks.List(project).Pages, func(page *compute.NetworkList) []string {
 			return namesOf(page.Items, func(n *compute.Network) string { return n.Name })
 		})
 		return nil, p.unknownName("network", name, "project "+project, names, listErr)
@@ -75,23 +77,23 @@ func (p connected) network(ctx context.Context, spec *provisionrv1.NetworkSpec) 
 	if err != nil {
 		return nil, p.classify("look for network "+name, err)
 	}
-	all, err := collect(ctx, p.api.Subnetworks.List(project, p.region).MaxResults(listPage).Pages, func(page *compute.SubnetworkList) []*compute.Subnetwork {
-		return page.Items
-	})
+	list := p.api.Subnetworks.List(project, p.region).MaxResults(listPageSize)
+	all, err := collectPages(ctx, list.Pages, func(page *compute.SubnetworkList) []*compute.Subnetwork { return page.Items })
 	if err != nil {
 		return nil, p.classify("list the subnetworks of "+p.region, err)
 	}
 	all = slices.DeleteFunc(all, func(s *compute.Subnetwork) bool {
-		// The discovery document describes both purposes as that of regular subnetworks.
-		return path(s.Network) != path(found.SelfLink) || !slices.Contains([]string{"", "PRIVATE", "PRIVATE_RFC_1918"}, s.Purpose)
+		// Keep only this network's regular subnetworks. According to the discovery document, both PRIVATE purposes mean regular.
+		return resourcePath(s.Network) != resourcePath(found.SelfLink) || !slices.Contains([]string{"", "PRIVATE", "PRIVATE_RFC_1918"}, s.Purpose)
 	})
 	n := &network{found, all}
 	if len(spec.GetSubnets()) > 0 {
 		n.subnets = nil
 		for _, wanted := range spec.GetSubnets() {
-			i := slices.IndexFunc(all, func(s *compute.Subnetwork) bool { return s.Name == base(wanted) })
+			i := slices.IndexFunc(all, func(s *compute.Subnetwork) bool { return s.Name == baseName(wanted) })
 			if i < 0 {
-				return nil, p.unknownName("subnetwork", wanted, "network "+name+" in "+p.region, namesOf(all, func(s *compute.Subnetwork) string { return s.Name }), nil)
+				known := namesOf(all, func(s *compute.Subnetwork) string { return s.Name })
+				return nil, p.unknownName("subnetwork", wanted, "network "+name+" in "+p.region, known, nil)
 			}
 			n.subnets = append(n.subnets, all[i])
 		}
@@ -107,8 +109,8 @@ func (p connected) network(ctx context.Context, spec *provisionrv1.NetworkSpec) 
 // ipv6Only reports whether machines in a subnetwork have IPv6 addresses alone.
 func ipv6Only(s *compute.Subnetwork) bool { return s.StackType == "IPV6_ONLY" }
 
-// covering returns the smallest prefix that contains all subnetworks, or the range of a legacy network. IPv4 is preferred.
-func (n *network) covering() (netip.Prefix, error) {
+// coveringPrefix returns the smallest prefix that contains all subnetworks, or the range of a legacy network. IPv4 is preferred.
+func (n *network) coveringPrefix() (netip.Prefix, error) {
 	var all netip.Prefix
 	ranges := []string{n.IPv4Range}
 	if len(n.subnets) > 0 {
@@ -139,14 +141,14 @@ func (p *Provider) unknownName(what, name, where string, names []string, err err
 	if err != nil {
 		return p.classify("list alternatives to "+what+" "+name, err)
 	}
-	return provider.Errorf(provider.Invalid, "gce: there is no %s %s in %s%s", what, name, where, provider.Suggest(base(name), names))
+	return provider.Errorf(provider.Invalid, "gce: there is no %s %s in %s%s", what, name, where, provider.Suggest(baseName(name), names))
 }
 
 // maxPages bounds a list at 100,000 items.
 const maxPages = 200
 
-// collect returns the items of all pages. pages is the Pages method of a list call.
-func collect[P, T any](ctx context.Context, pages func(context.Context, func(P) error) error, items func(P) []T) ([]T, error) {
+// collectPages returns the items of all pages. pages is the Pages method of a list call.
+func collectPages[P, T any](ctx context.Context, pages func(context.Context, func(P) error) error, items func(P) []T) ([]T, error) {
 	var all []T
 	n := 0
 	err := pages(ctx, func(page P) error {

@@ -10,22 +10,22 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// The pause between two calls of operations.wait, which itself waits for up to two minutes but may return at once
-// (zoneOperations.wait: on a best-effort basis).
+// The range of the pause between two calls of operations.wait. That method blocks for up to two minutes, but only on a best-effort
+// basis, so it may return at once (API reference, zoneOperations.wait).
 const (
-	firstPause = 100 * time.Millisecond
-	longPause  = 5 * time.Second
+	minPause = 100 * time.Millisecond
+	maxPause = 5 * time.Second
 )
 
-// awaitOperation waits for a zonal operation, or a global one if zone is "", and returns its final state. Errors other than RateLimited and
-// Unauthorized are Unknown.
+// awaitOperation waits for a zonal operation, or a global operation if zone is "", and returns its final state. verb describes the
+// operation for error messages. Errors have the kind Unknown (the outcome is uncertain), except for RateLimited and Unauthorized.
 func (p connected) awaitOperation(ctx context.Context, verb, zone string, o *compute.Operation) (*compute.Operation, error) {
 	if o.Status == "DONE" {
 		return o, nil
 	}
 	// A global operation may be in the host project of a shared network.
 	name, project := o.Name, cmp.Or(projectOf(o.SelfLink), p.project)
-	err := provider.Await(ctx, firstPause, longPause, func() (done bool, err error) {
+	err := provider.Await(ctx, minPause, maxPause, func() (done bool, err error) {
 		if zone != "" {
 			o, err = p.api.ZoneOperations.Wait(p.project, zone, name).Context(ctx).Do()
 		} else {
@@ -44,8 +44,9 @@ func (p connected) awaitOperation(ctx context.Context, verb, zone string, o *com
 	return o, err
 }
 
-// finish waits for the operation that a call has begun, which must succeed. err is that of the call.
-func (p connected) finish(ctx context.Context, verb, zone string, o *compute.Operation, err error) error {
+// awaitSuccess takes the results o and err of a call that starts an operation. It waits for the operation, and returns an error if the
+// call or the operation failed.
+func (p connected) awaitSuccess(ctx context.Context, verb, zone string, o *compute.Operation, err error) error {
 	if err != nil {
 		return p.classify(verb, err)
 	}

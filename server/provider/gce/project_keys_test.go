@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/api/compute/v1"
 
@@ -13,16 +14,17 @@ import (
 	"github.com/provisionr/provisionr/server/provider/gce"
 )
 
-// withAndWithoutKeys launches web-1 from a request that admits the project's keys, as those of earlier releases do, and web-2 from one with
-// the defaults. Each is sent by the provider with the other setting.
-func withAndWithoutKeys(t *testing.T) (s *gcetest.Server, blocking, allowing *gce.Provider) {
+// launchWithAndWithoutKeys launches two machines. The request for web-1 (instance pv-1) allows project-wide SSH keys, like the requests
+// of earlier releases. The request for web-2 (pv-2) blocks them, which is the default. Each request is sent by a provider with the
+// opposite setting, to show that the request decides.
+func launchWithAndWithoutKeys(t *testing.T) (s *gcetest.Server, blocking, allowing *gce.Provider) {
 	t.Helper()
-	s, blocking = start(t, gcetest.Config{})
+	s, blocking = startFake(t, gcetest.Config{})
 	allowing = newProvider(t, s, gce.Config{Spec: &provisionrv1.GceProvider{
 		Project: "test-project", Region: gcetest.Region, Unauthenticated: true, Compute: &provisionrv1.Endpoint{Url: s.URL},
 		AllowProjectSshKeys: true,
 	}})
-	first, second := request(t, allowing, "m-1", wish()), request(t, blocking, "m-2", wish())
+	first, second := requestFor(t, allowing, "m-1", newWish()), requestFor(t, blocking, "m-2", newWish())
 	second.Request.Slot = "web-2"
 	for p, r := range map[*gce.Provider]provider.LaunchRequest{blocking: first, allowing: second} {
 		if _, err := p.Launch(t.Context(), r); err != nil {
@@ -34,8 +36,8 @@ func withAndWithoutKeys(t *testing.T) (s *gcetest.Server, blocking, allowing *gc
 
 // Safeguard: a new machine blocks the project's SSH keys, unless its provider allowed them when the launch was committed.
 func TestLaunchBlocksProjectKeys(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, _, _ := withAndWithoutKeys(t)
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _ := launchWithAndWithoutKeys(t)
 		blocks := func(item *compute.MetadataItems) bool {
 			return item.Key == "block-project-ssh-keys" && *item.Value == "true"
 		}
@@ -48,12 +50,12 @@ func TestLaunchBlocksProjectKeys(t *testing.T) {
 }
 
 func TestCheckNamesMachinesThatDifferInProjectKeys(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s, blocking, allowing := withAndWithoutKeys(t)
+	synctest.Test(t, func(t *testing.T) {
+		s, blocking, allowing := launchWithAndWithoutKeys(t)
 		expect := func(p *gce.Provider, parts ...string) {
 			t.Helper()
 			got := ""
-			for _, f := range p.Check(t.Context(), wish(), nil) {
+			for _, f := range p.Check(t.Context(), newWish(), nil) {
 				if f.GetSubject() == "project SSH keys" {
 					got += f.GetDetail() + "\n" + f.GetRemedy()
 				}

@@ -22,39 +22,40 @@ const (
 	smallestImageGib = 10
 )
 
-// withinQuota returns the choices for which the region's quota allows the pool's missing machines
-// (https://cloud.google.com/compute/resource-usage). If there are none the error names the limit.
+// withinQuota returns the launch choices for which the region's quotas have room for the machines that the pool still needs
+// (https://cloud.google.com/compute/resource-usage). If there are none, the error names the exceeded quota.
 func (p connected) withinQuota(ctx context.Context, region *compute.Region, w *provisionrv1.Wish,
 	image *compute.Image, all []*provisionrv1.Choice) ([]*provisionrv1.Choice, error) {
 	count := int64(max(1, w.GetCount()))
 	limits := byMetric(region.Quotas)
 	quotas := func(c *provisionrv1.Choice) (all []driver.Quota) {
-		one := needs(limits, w, image.DiskSizeGb, c)
-		for _, metric := range slices.Sorted(maps.Keys(one)) {
-			// A limit is a float, and one that no int64 holds is none.
+		perMachine := quotaUsage(limits, w, image.DiskSizeGb, c)
+		for _, metric := range slices.Sorted(maps.Keys(perMachine)) {
+			// Limits are floats. Treat a limit that overflows int64 as unlimited.
 			if q := limits[metric]; q != nil && q.Limit < math.MaxInt64 {
-				all = append(all, driver.Quota{Name: metric, Used: int64(q.Usage), Limit: int64(q.Limit), Each: one[metric]})
+				all = append(all, driver.Quota{Name: metric, Used: int64(q.Usage), Limit: int64(q.Limit), Each: perMachine[metric]})
 			}
 		}
 		return all
 	}
-	choices, short := driver.WithinQuota(all, count, quotas)
+	choices, shortage := driver.WithinQuota(all, count, quotas)
 	if len(choices) == 0 && count > 1 {
 		// The count includes existing machines, which are already part of the usage.
-		existing, err := p.machinesOf(ctx, w.GetPool())
+		existing, err := p.countInstances(ctx, w.GetPool())
 		if err != nil {
 			return nil, err
 		}
-		choices, short = driver.WithinQuota(all, count-existing, quotas)
+		choices, shortage = driver.WithinQuota(all, count-existing, quotas)
 	}
 	if len(choices) == 0 {
-		return nil, provider.Errorf(provider.QuotaExceeded, "gce: the quota of region %s in project %s does not allow this: %s", p.region, p.project, short)
+		return nil, provider.Errorf(provider.QuotaExceeded,
+			"gce: the quota of region %s in project %s does not allow this: %s", p.region, p.project, shortage)
 	}
 	return choices, nil
 }
 
-// needs returns the usage of one machine by quota metric. The caller ignores metrics that the region does not report.
-func needs(quotas map[string]*compute.Quota, w *provisionrv1.Wish, imageGib int64, c *provisionrv1.Choice) map[string]int64 {
+// quotaUsage returns the usage of one machine by quota metric. The caller ignores metrics that the region does not report.
+func quotaUsage(quotas map[string]*compute.Quota, w *provisionrv1.Wish, imageGib int64, c *provisionrv1.Choice) map[string]int64 {
 	sum := map[string]int64{"INSTANCES": 1}
 	family, _, _ := strings.Cut(c.GetType(), "-")
 	metric := strings.ToUpper(family) + "_CPUS"
@@ -70,7 +71,7 @@ func needs(quotas map[string]*compute.Quota, w *provisionrv1.Wish, imageGib int6
 	if w.GetPlacement().GetPublicAddress() {
 		sum["IN_USE_ADDRESSES"]++
 	}
-	add := func(kind string, size int64) {
+	addDisk := func(kind string, size int64) {
 		switch cmp.Or(kind, defaultDiskType(c.GetType())) {
 		case "", "pd-standard":
 			sum["DISKS_TOTAL_GB"] += size
@@ -81,9 +82,9 @@ func needs(quotas map[string]*compute.Quota, w *provisionrv1.Wish, imageGib int6
 		}
 	}
 	h := w.GetHardware()
-	add(h.GetRootDisk().GetType(), max(int64(h.GetDiskGib()), imageGib))
+	addDisk(h.GetRootDisk().GetType(), max(int64(h.GetDiskGib()), imageGib))
 	for _, d := range h.GetDisks() {
-		add(d.GetType(), int64(d.GetSizeGib()))
+		addDisk(d.GetType(), int64(d.GetSizeGib()))
 	}
 	return sum
 }
@@ -96,9 +97,9 @@ func byMetric(all []*compute.Quota) map[string]*compute.Quota {
 	return quotas
 }
 
-// machinesOf counts the instances of a pool.
-func (p connected) machinesOf(ctx context.Context, pool string) (n int64, err error) {
-	instances, err := p.instances(ctx, "(labels."+clusterLabel+"="+p.cluster+") (labels."+poolLabel+"="+labelValue(pool)+")")
+// countInstances counts the instances of a pool.
+func (p connected) countInstances(ctx context.Context, pool string) (n int64, err error) {
+	instances, err := p.listInstances(ctx, "(labels."+clusterLabel+"="+p.cluster+") (labels."+poolLabel+"="+labelValue(pool)+")")
 	if err != nil {
 		return 0, err
 	}
@@ -119,12 +120,12 @@ func (p connected) projectQuotas(ctx context.Context, project string) (map[strin
 	return byMetric(found.Quotas), nil
 }
 
-// roomForRules returns QuotaExceeded if a project is known to have no room for so many more firewall rules.
-func (p connected) roomForRules(ctx context.Context, project string, more int) error {
+// checkFirewallQuota returns QuotaExceeded if a project is known to have no room for the given number of additional firewall rules.
+func (p connected) checkFirewallQuota(ctx context.Context, project string, more int) error {
 	if more <= 0 {
 		return nil
 	}
-	quotas, _ := p.projectQuotas(ctx, project) // the API has the last word anyway
+	quotas, _ := p.projectQuotas(ctx, project) // best effort: the API enforces the quota anyway
 	if q := quotas[firewallQuota]; q != nil && q.Limit >= 0 && q.Usage+float64(more) > q.Limit {
 		return provider.Errorf(provider.QuotaExceeded,
 			"gce: the quota %s of project %s is limited to %g, of which %g are used and %d more are needed: "+

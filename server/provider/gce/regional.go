@@ -9,26 +9,27 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// page is one page of a list over zones.
+// page is one page of an aggregated or zonal list response, in a form common to both.
 type page[T any] struct {
-	scopes       []inScope[T]
-	next         string
-	unreachables []string
-	warning      string // its code
+	scopes       []zoneItems[T]
+	next         string   // the token of the next page
+	unreachables []string // the zones and regions that the API could not read
+	warning      string   // the warning's code, or ""
 }
 
-// inScope holds a page's items for one zone or other scope.
-type inScope[T any] struct {
+// zoneItems contains a page's items for one zone or other scope.
+type zoneItems[T any] struct {
 	zone    string
 	items   []T
-	warning string // its code
+	warning string // the warning's code, or ""
 }
 
-// regional returns the items in the region's zones, using an aggregated list or, if the server has none, one list per zone.
-func regional[T any](ctx context.Context, p connected, what string,
-	inAll func(token string) (page[T], error), inZone func(zone, token string) (page[T], error),
-) ([]inScope[T], error) {
-	all, err := scopesOf(p, what, inAll)
+// listInRegion returns the items in the region's zones, using an aggregated list or, if the server does not implement that, one list
+// per zone. The callbacks fetch one page. what names the resource type in messages, such as "disks".
+func listInRegion[T any](ctx context.Context, p connected, what string,
+	aggregatedPage func(token string) (page[T], error), zonalPage func(zone, token string) (page[T], error),
+) ([]zoneItems[T], error) {
+	all, err := readAllPages(p, what, aggregatedPage)
 	if !p.unimplemented(ctx, err, what+" are listed zone by zone") {
 		return all, inconclusive(p.classify("list "+what, err))
 	}
@@ -37,46 +38,49 @@ func regional[T any](ctx context.Context, p connected, what string,
 		err = provider.Errorf(provider.Unknown, "gce: cannot list %s: region %s has no zones", what, p.region)
 	}
 	for _, zone := range zones {
-		some, err := scopesOf(p, what, func(token string) (page[T], error) { return inZone(zone, token) })
+		items, err := readAllPages(p, what, func(token string) (page[T], error) { return zonalPage(zone, token) })
 		if err != nil {
 			return nil, inconclusive(p.classify("list "+what, err))
 		}
-		all = append(all, some...)
+		all = append(all, items...)
 	}
 	return all, inconclusive(err)
 }
 
-// scopesOf reads all pages of a list, or fails.
-func scopesOf[T any](p connected, what string, next func(token string) (page[T], error)) (all []inScope[T], _ error) {
+// readAllPages returns the region's items from all pages of a list. It fails if any page may be incomplete.
+func readAllPages[T any](p connected, what string, fetch func(token string) (page[T], error)) (all []zoneItems[T], _ error) {
 	token := ""
 	for range maxPages {
-		of, err := next(token)
-		err = cmp.Or(err, p.checkComplete(what, of.unreachables, of.warning))
-		slices.SortFunc(of.scopes, func(a, b inScope[T]) int { return cmp.Compare(a.zone, b.zone) })
-		for _, s := range of.scopes {
+		current, err := fetch(token)
+		err = cmp.Or(err, p.checkComplete(what, current.unreachables, current.warning))
+		slices.SortFunc(current.scopes, func(a, b zoneItems[T]) int { return cmp.Compare(a.zone, b.zone) })
+		for _, s := range current.scopes {
 			if p.inRegion(s.zone) {
-				all, err = append(all, s), cmp.Or(err, p.checkComplete(what, nil, s.warning))
+				all = append(all, s)
+				err = cmp.Or(err, p.checkComplete(what, nil, s.warning))
 			}
 		}
 		if err != nil {
 			return nil, err
 		}
-		if token = of.next; token == "" {
+		if token = current.next; token == "" {
 			return all, nil
 		}
 	}
 	return nil, provider.Errorf(provider.Unknown, "gce: the list of %s has more than %d pages", what, maxPages)
 }
 
-// val returns what an optional field points to, or the zero value.
-func val[T any](field *T) T { return *cmp.Or(field, new(T)) }
+// valueOrZero returns what an optional field points to, or the zero value.
+func valueOrZero[T any](field *T) T { return *cmp.Or(field, new(T)) }
 
-// checkComplete returns an error if a page may be missing items of this region. Other regions and their zones are ignored. Since
-// version 2026-09-01 of the API, which the client library asks for or exceeds, an aggregated list names them without being told to.
+// checkComplete returns an error if a page may be missing items of this region. It ignores other regions and their zones being
+// unreachable. An aggregated list reports unreachable scopes by default since API version 2026-09-01, and the client library requests
+// that version or a later one.
 func (p *Provider) checkComplete(what string, unreachables []string, warning string) error {
 	for _, u := range unreachables {
-		elsewhere := strings.Contains(u, "zones/") && !p.inRegion(base(u)) || strings.Contains(u, "regions/") && base(u) != p.region
-		if !elsewhere {
+		zoneOfOtherRegion := strings.Contains(u, "zones/") && !p.inRegion(baseName(u))
+		otherRegion := strings.Contains(u, "regions/") && baseName(u) != p.region
+		if !zoneOfOtherRegion && !otherRegion {
 			return provider.Errorf(provider.Unknown, "gce: the list of %s is not complete: %s is unreachable", what, u)
 		}
 	}

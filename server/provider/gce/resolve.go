@@ -15,18 +15,18 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
+// The keys of Choice.extra, through which Resolve passes settings that are specific to Compute Engine to Launch.
 const (
-	// policyExtra is the key in Choice.extra of the placement group's resource policy.
-	policyExtra = "resource_policy"
-	// stackExtra is set for IPv6-only subnetworks, and maintenanceExtra for types without live migration.
-	stackExtra, maintenanceExtra = "stack_type", "on_host_maintenance"
-	// diskExtra is set if the machine type needs a default disk type other than the API's.
-	diskExtra = "disk_type"
-	// ipv6AccessExtra is set if the machine's IPv6 address is public, and startupExtra is the version of the startup script.
-	ipv6AccessExtra, startupExtra = "ipv6_access", "startup_script"
+	policyExtra      = "resource_policy"     // the placement group's resource policy
+	stackExtra       = "stack_type"          // set for IPv6-only subnetworks
+	maintenanceExtra = "on_host_maintenance" // set for machine types without live migration
+	diskExtra        = "disk_type"           // set if the machine type needs a default disk type other than the API's
+	ipv6AccessExtra  = "ipv6_access"         // set if the machine's IPv6 address is public
+	startupExtra     = "startup_script"      // the version of the startup script
 )
 
-// Resolve implements provider.Provider.
+// Resolve implements provider.Provider. It turns a pool's requirements (the wish) into an offer: a list of launch choices, each with an
+// image, a machine type, a zone and a subnetwork, in order of preference.
 func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if w.GetPlacement().GetKeyPair() != "" {
 		return nil, provider.Errorf(provider.Invalid, "gce: there are no key pairs here: give ssh keys in the pool's users")
@@ -39,11 +39,11 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if err != nil {
 		return nil, err
 	}
-	network, err := cloud.network(ctx, w.GetNetwork().GetSpec())
+	network, err := cloud.findNetwork(ctx, w.GetNetwork().GetSpec())
 	if err != nil {
 		return nil, err
 	}
-	image, err := cloud.image(ctx, w)
+	image, err := cloud.findImage(ctx, w)
 	if err != nil {
 		return nil, err
 	}
@@ -53,11 +53,11 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if err := cloud.checkPlacement(ctx, w.GetPlacement()); err != nil {
 		return nil, err
 	}
-	policy, err := cloud.policy(ctx, w.GetPlacement().GetGroup())
+	policy, err := cloud.findPlacementPolicy(ctx, w.GetPlacement().GetGroup())
 	if err != nil {
 		return nil, err
 	}
-	types, err := cloud.hardware(ctx, w, zones)
+	types, err := cloud.findTypes(ctx, w, zones)
 	if err != nil {
 		return nil, err
 	}
@@ -76,36 +76,38 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 			"sees in its startup script: let the proxy admit the machines by address instead")
 	}
 	var bases []*provisionrv1.Choice
-	for _, subnet := range subnetsOf(network, w) {
+	for _, subnet := range usableSubnets(network, w) {
 		bases = append(bases, &provisionrv1.Choice{
-			Image: path(image.SelfLink), ImageName: image.Name, Network: path(network.SelfLink), Subnet: path(subnet.SelfLink),
-			Groups: p.tagsOf(w), Extra: p.extraOf(w, subnet, policy),
+			Image: resourcePath(image.SelfLink), ImageName: image.Name,
+			Network: resourcePath(network.SelfLink), Subnet: resourcePath(subnet.SelfLink),
+			Groups: p.tagsOf(w), Extra: p.commonExtra(w, subnet, policy),
 		})
 	}
 	all := driver.Choices(w, types, bases...)
 	if len(all) == 0 {
-		return nil, provider.Errorf(provider.Invalid, "gce: no subnetwork of network %s in %s has what placement asks for: IPv6, or IPv4 for a public address", network.Name, p.region)
+		return nil, provider.Errorf(provider.Invalid,
+			"gce: no subnetwork of network %s in %s has what placement asks for: IPv6, or IPv4 for a public address", network.Name, p.region)
 	}
 	if offer.Choices, err = cloud.withinQuota(ctx, region, w, image, all); err != nil {
 		return nil, err
 	}
-	if left := len(all) - len(offer.Choices); left > 0 {
-		offer.Warnings = append(offer.Warnings, fmt.Sprintf("the quota of %s does not allow %d of %d choices", p.region, left, len(all)))
+	if dropped := len(all) - len(offer.Choices); dropped > 0 {
+		offer.Warnings = append(offer.Warnings, fmt.Sprintf("the quota of %s does not allow %d of %d choices", p.region, dropped, len(all)))
 	}
 	offer.Warnings = append(offer.Warnings, cloud.egressWarnings(ctx, w, network)...)
 	offer.Choices = driver.Shorten(offer.Choices)
-	offer.Misfits = misfits(offer.Choices)
+	offer.Misfits = incompatibleDiskTypes(offer.Choices)
 	return offer, nil
 }
 
-// tagsOf returns the network tags of a wish's machines.
+// tagsOf returns the network tags of a pool's machines.
 func (p *Provider) tagsOf(w *provisionrv1.Wish) []string {
-	return append([]string{tag(p.cluster, w.GetPool())}, w.GetPlacement().GetFirewallGroups()...)
+	return append([]string{poolTag(p.cluster, w.GetPool())}, w.GetPlacement().GetFirewallGroups()...)
 }
 
-// subnetsOf returns the usable subnetworks: those with IPv6 if requested, and with IPv4 if a public address is. A legacy network
-// yields one empty subnetwork.
-func subnetsOf(n *network, w *provisionrv1.Wish) []*compute.Subnetwork {
+// usableSubnets returns the subnetworks that a pool can use. They must have IPv6 if the pool requests IPv6, and IPv4 if it sets
+// publicAddress. A legacy network yields one empty subnetwork.
+func usableSubnets(n *network, w *provisionrv1.Wish) []*compute.Subnetwork {
 	if len(n.subnets) == 0 && !w.GetPlacement().GetIpv6() {
 		return []*compute.Subnetwork{{}}
 	}
@@ -117,8 +119,8 @@ func subnetsOf(n *network, w *provisionrv1.Wish) []*compute.Subnetwork {
 	})
 }
 
-// extraOf returns the part of Choice.extra that all types have.
-func (p *Provider) extraOf(w *provisionrv1.Wish, subnet *compute.Subnetwork, policy string) map[string]string {
+// commonExtra returns the entries of Choice.extra that do not depend on the machine type.
+func (p *Provider) commonExtra(w *provisionrv1.Wish, subnet *compute.Subnetwork, policy string) map[string]string {
 	extra := map[string]string{startupExtra: startupVersion}
 	if !p.config.Spec.GetAllowProjectSshKeys() {
 		extra[blockKeysExtra] = "true"
@@ -137,7 +139,7 @@ func (p *Provider) extraOf(w *provisionrv1.Wish, subnet *compute.Subnetwork, pol
 
 // regionAndZones returns the region with its current quotas, and the zones to use in order.
 func (p connected) regionAndZones(ctx context.Context, w *provisionrv1.Wish) (*compute.Region, []string, error) {
-	region, err := p.regionOf(ctx)
+	region, err := p.getRegion(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -152,10 +154,10 @@ func (p connected) regionAndZones(ctx context.Context, w *provisionrv1.Wish) (*c
 	return region, zones, err
 }
 
-func (p connected) regionOf(ctx context.Context) (*compute.Region, error) {
+func (p connected) getRegion(ctx context.Context) (*compute.Region, error) {
 	region, err := p.api.Regions.Get(p.project, p.region).Context(ctx).Do()
-	if absent(err, p.region) {
-		names, listErr := collect(ctx, p.api.Regions.List(p.project).Pages, func(page *compute.RegionList) []string {
+	if isNotFound(err, p.region) {
+		names, listErr := collectPages(ctx, p.api.Regions.List(p.project).Pages, func(page *compute.RegionList) []string {
 			return namesOf(page.Items, func(r *compute.Region) string { return r.Name })
 		})
 		return nil, p.unknownName("region", p.region, "project "+p.project, names, listErr)
@@ -166,10 +168,10 @@ func (p connected) regionOf(ctx context.Context) (*compute.Region, error) {
 	return region, p.classify("look for region "+p.region, err)
 }
 
-// zones of the region.
+// zones returns the names of the region's zones.
 func (p connected) zones(ctx context.Context) ([]string, error) {
 	return provider.Cached(ctx, &p.cache, "zones", cacheTTL, func() ([]string, error) {
-		region, err := p.regionOf(ctx)
+		region, err := p.getRegion(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -180,18 +182,19 @@ func (p connected) zones(ctx context.Context) ([]string, error) {
 // zonesOf returns a region's zones. If the server omits them, it lists all zones and selects them by name.
 func (p connected) zonesOf(ctx context.Context, region *compute.Region) ([]string, error) {
 	if len(region.Zones) > 0 {
-		return namesOf(region.Zones, base), nil
+		return namesOf(region.Zones, baseName), nil
 	}
-	zones, err := collect(ctx, p.api.Zones.List(p.project).MaxResults(listPage).Pages, func(page *compute.ZoneList) []*compute.Zone {
+	zones, err := collectPages(ctx, p.api.Zones.List(p.project).MaxResults(listPageSize).Pages, func(page *compute.ZoneList) []*compute.Zone {
 		return page.Items
 	})
-	names := slices.DeleteFunc(namesOf(zones, func(z *compute.Zone) string { return z.Name }), func(name string) bool { return !p.inRegion(name) })
+	names := namesOf(zones, func(z *compute.Zone) string { return z.Name })
+	names = slices.DeleteFunc(names, func(name string) bool { return !p.inRegion(name) })
 	slices.Sort(names)
 	return names, p.classify("list zones", err)
 }
 
-// largestDisk returns the most GiB that a disk of a type can have ("About Persistent Disk", "About Hyperdisk").
-func largestDisk(diskType string) uint32 {
+// maxDiskGiB returns the most GiB that a disk of a type can have ("About Persistent Disk", "About Hyperdisk").
+func maxDiskGiB(diskType string) uint32 {
 	if diskType == "hyperdisk-throughput" {
 		return 32 << 10
 	}
@@ -209,7 +212,7 @@ func (p connected) checkDisks(ctx context.Context, w *provisionrv1.Wish, image *
 		if n == 0 {
 			field, gib = "hardware.diskGib", w.GetHardware().GetDiskGib()
 		}
-		if most := largestDisk(d.GetType()); gib > most {
+		if most := maxDiskGiB(d.GetType()); gib > most {
 			return provider.Errorf(provider.Invalid, "gce: %s: a disk of this type has at most %d GiB, not %d", field, most, gib)
 		}
 		if err := p.checkKey(d.GetKey()); err != nil {
@@ -219,7 +222,8 @@ func (p connected) checkDisks(ctx context.Context, w *provisionrv1.Wish, image *
 			continue
 		}
 		known, err := provider.Cached(ctx, &p.cache, "disk types "+zone, cacheTTL, func() ([]string, error) {
-			names, err := collect(ctx, p.api.DiskTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.DiskTypeList) []string {
+			list := p.api.DiskTypes.List(p.project, zone).MaxResults(listPageSize)
+			names, err := collectPages(ctx, list.Pages, func(page *compute.DiskTypeList) []string {
 				return namesOf(page.Items, func(t *compute.DiskType) string { return t.Name })
 			})
 			if p.unimplemented(ctx, err, "disk types are not checked") {
@@ -238,15 +242,15 @@ func (p connected) checkDisks(ctx context.Context, w *provisionrv1.Wish, image *
 	return nil
 }
 
-// policy finds the resource policy that is a placement group, by name or URL.
-func (p connected) policy(ctx context.Context, group string) (string, error) {
+// findPlacementPolicy returns the path of the resource policy that a placement group refers to by name or URL, or "" if group is "".
+func (p connected) findPlacementPolicy(ctx context.Context, group string) (string, error) {
 	if group == "" {
 		return "", nil
 	}
-	name := base(strings.TrimSuffix(group, "/"))
+	name := baseName(strings.TrimSuffix(group, "/"))
 	found, err := p.api.ResourcePolicies.Get(p.project, p.region, name).Context(ctx).Do()
-	if absent(err, name) {
-		names, listErr := collect(ctx, p.api.ResourcePolicies.List(p.project, p.region).Pages, func(page *compute.ResourcePolicyList) []string {
+	if isNotFound(err, name) {
+		names, listErr := collectPages(ctx, p.api.ResourcePolicies.List(p.project, p.region).Pages, func(page *compute.ResourcePolicyList) []string {
 			return namesOf(page.Items, func(r *compute.ResourcePolicy) string { return r.Name })
 		})
 		return "", p.unknownName("resource policy", name, "region "+p.region, names, listErr)
@@ -254,5 +258,5 @@ func (p connected) policy(ctx context.Context, group string) (string, error) {
 	if err != nil {
 		return "", p.classify("look for resource policy "+name, err)
 	}
-	return path(found.SelfLink), nil
+	return resourcePath(found.SelfLink), nil
 }

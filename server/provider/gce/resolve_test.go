@@ -9,54 +9,110 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
+// TestResolve checks which launch choices a pool's requirements (the wish) resolve to, and in which order.
 func TestResolve(t *testing.T) {
 	s := gcetest.Start(t, gcetest.Config{})
 	h := &harness{Server: s}
-	p := h.new(t, cluster, true)
+	p := h.newProvider(t, cluster, true)
 	hardware := func(h *provisionrv1.Hardware) func(*provisionrv1.Wish) {
 		return func(w *provisionrv1.Wish) { w.Hardware = h }
 	}
+	zones := func(letters ...string) func(*provisionrv1.Wish) {
+		return func(w *provisionrv1.Wish) {
+			w.Placement = &provisionrv1.Placement{}
+			for _, letter := range letters {
+				w.Placement.Zones = append(w.Placement.Zones, gcetest.Region+"-"+letter)
+			}
+		}
+	}
+	spotWithFallback := func(w *provisionrv1.Wish) { w.Spot = &provisionrv1.Spot{Fallback: true} }
 	for _, test := range []struct {
-		name string
-		wish *provisionrv1.Wish
-		// want is type, zone and market of each choice, or what the error says
-		want []string
-		kind provider.ErrorKind
+		name    string
+		wish    *provisionrv1.Wish
+		want    []string // each choice as "TYPE ZONE-LETTER", plus "spot" for a spot instance
+		wantErr string   // part of the expected Invalid error
 	}{
-		{"nothing said", wish(), []string{"e2-micro a", "e2-micro b", "e2-micro c", "e2-small a", "e2-small b", "e2-small c", "e2-medium a", "e2-medium b", "e2-medium c"}, ""},
-		{"processors are not shared", wish(hardware(&provisionrv1.Hardware{Cpus: 2, MemoryMib: 8000}), func(w *provisionrv1.Wish) {
-			w.Placement = &provisionrv1.Placement{Zones: []string{gcetest.Region + "-b"}}
-		}), []string{"e2-standard-2 b", "n2-standard-2 b", "e2-highmem-2 b"}, ""},
-		{"types and zones in order", wish(hardware(&provisionrv1.Hardware{Types: []string{"n2-standard-2", "e2-medium"}}), func(w *provisionrv1.Wish) {
-			w.Placement = &provisionrv1.Placement{Zones: []string{gcetest.Region + "-c", gcetest.Region + "-a"}}
-		}), []string{"n2-standard-2 c", "n2-standard-2 a", "e2-medium c", "e2-medium a"}, ""},
-		{"a type of one zone", wish(hardware(&provisionrv1.Hardware{Types: []string{"c3-standard-4"}})), []string{"c3-standard-4 a"}, ""},
-		{"a custom type", wish(hardware(&provisionrv1.Hardware{Types: []string{"n2-custom-4-8192"}}), func(w *provisionrv1.Wish) {
-			w.Placement = &provisionrv1.Placement{Zones: []string{gcetest.Region + "-a"}}
-		}), []string{"n2-custom-4-8192 a"}, ""},
-		{"spot, then not", wish(hardware(&provisionrv1.Hardware{Types: []string{"c3-standard-4"}}), func(w *provisionrv1.Wish) { w.Spot = &provisionrv1.Spot{Fallback: true} }),
-			[]string{"c3-standard-4 a spot", "c3-standard-4 a"}, ""},
-		{"arm64", wish(hardware(&provisionrv1.Hardware{Architecture: "arm64", Cpus: 2})), []string{"t2a-standard-2 a", "t2a-standard-2 b", "t2a-standard-2 c"}, ""},
-		{"a type of another architecture", wish(hardware(&provisionrv1.Hardware{Types: []string{"t2a-standard-1"}})), []string{"arm64"}, provider.Invalid},
-		{"too much", wish(hardware(&provisionrv1.Hardware{Cpus: 1000})), []string{"no general machine type"}, provider.Invalid},
-		{"a type too small", wish(hardware(&provisionrv1.Hardware{Types: []string{"e2-micro"}, MemoryMib: 2048})), []string{"less than"}, provider.Invalid},
-		{"a root disk too large", wish(hardware(&provisionrv1.Hardware{DiskGib: 65537})), []string{"at most 65536 GiB"}, provider.Invalid},
-		{"a root disk too small", wish(hardware(&provisionrv1.Hardware{DiskGib: 5})), []string{"no room for image"}, provider.Invalid},
-		{"key pair", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{KeyPair: "me"} }), []string{"key pairs"}, provider.Invalid},
-		{"IPv6 if there is none", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Ipv6: true} }), []string{"IPv6"}, provider.Invalid},
-		{"an obsolete image", wish(func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Id: "golden-0"} }), []string{"is obsolete"}, provider.Invalid},
-		{"an image's parameter", wish(func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Parameter: "/x"} }), []string{"images are chosen"}, provider.Invalid},
+		{
+			name: "no requirements",
+			wish: newWish(),
+			want: []string{
+				"e2-micro a", "e2-micro b", "e2-micro c", "e2-small a", "e2-small b", "e2-small c", "e2-medium a", "e2-medium b", "e2-medium c",
+			},
+		},
+		{
+			name: "a CPU count excludes shared-core types",
+			wish: newWish(hardware(&provisionrv1.Hardware{Cpus: 2, MemoryMib: 8000}), zones("b")),
+			want: []string{"e2-standard-2 b", "n2-standard-2 b", "e2-highmem-2 b"},
+		},
+		{
+			name: "types and zones in order",
+			wish: newWish(hardware(&provisionrv1.Hardware{Types: []string{"n2-standard-2", "e2-medium"}}), zones("c", "a")),
+			want: []string{"n2-standard-2 c", "n2-standard-2 a", "e2-medium c", "e2-medium a"},
+		},
+		{
+			name: "a type offered in one zone",
+			wish: newWish(hardware(&provisionrv1.Hardware{Types: []string{"c3-standard-4"}})),
+			want: []string{"c3-standard-4 a"},
+		},
+		{
+			name: "a custom type",
+			wish: newWish(hardware(&provisionrv1.Hardware{Types: []string{"n2-custom-4-8192"}}), zones("a")),
+			want: []string{"n2-custom-4-8192 a"},
+		},
+		{
+			name: "spot, then on demand",
+			wish: newWish(hardware(&provisionrv1.Hardware{Types: []string{"c3-standard-4"}}), spotWithFallback),
+			want: []string{"c3-standard-4 a spot", "c3-standard-4 a"},
+		},
+		{
+			name: "arm64",
+			wish: newWish(hardware(&provisionrv1.Hardware{Architecture: "arm64", Cpus: 2})),
+			want: []string{"t2a-standard-2 a", "t2a-standard-2 b", "t2a-standard-2 c"},
+		},
+		{
+			name:    "a type of another architecture",
+			wish:    newWish(hardware(&provisionrv1.Hardware{Types: []string{"t2a-standard-1"}})),
+			wantErr: "arm64",
+		},
+		{
+			name:    "a type too small",
+			wish:    newWish(hardware(&provisionrv1.Hardware{Types: []string{"e2-micro"}, MemoryMib: 2048})),
+			wantErr: "less than",
+		},
+		{name: "too many CPUs", wish: newWish(hardware(&provisionrv1.Hardware{Cpus: 1000})), wantErr: "no general machine type"},
+		{name: "a root disk too large", wish: newWish(hardware(&provisionrv1.Hardware{DiskGib: 65537})), wantErr: "at most 65536 GiB"},
+		{name: "a root disk too small", wish: newWish(hardware(&provisionrv1.Hardware{DiskGib: 5})), wantErr: "no room for image"},
+		{
+			name:    "key pair",
+			wish:    newWish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{KeyPair: "me"} }),
+			wantErr: "key pairs",
+		},
+		{
+			name:    "IPv6 in an IPv4-only network",
+			wish:    newWish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Ipv6: true} }),
+			wantErr: "IPv6",
+		},
+		{
+			name:    "an obsolete image",
+			wish:    newWish(func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Id: "golden-0"} }),
+			wantErr: "is obsolete",
+		},
+		{
+			name:    "an image selected by parameter",
+			wish:    newWish(func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Parameter: "/x"} }),
+			wantErr: "images are chosen",
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			offer, err := p.Resolve(t.Context(), test.wish)
-			if provider.KindOf(err) != test.kind {
-				t.Fatalf("%v, want %s", err, test.kind)
-			}
-			if err != nil {
-				if !strings.Contains(err.Error(), test.want[0]) {
-					t.Errorf("%q does not say %q", err, test.want[0])
+			if test.wantErr != "" {
+				if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), test.wantErr) {
+					t.Errorf("got %v, want an Invalid error with %q", err, test.wantErr)
 				}
 				return
+			}
+			if err != nil {
+				t.Fatal(err)
 			}
 			var got []string
 			for _, c := range offer.Choices {
@@ -75,7 +131,7 @@ func TestResolve(t *testing.T) {
 
 func TestResolveImages(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-	p := h.new(t, cluster, true)
+	p := h.newProvider(t, cluster, true)
 	const debian = "projects/debian-cloud/global/images/"
 	for _, test := range []struct {
 		image *provisionrv1.Image
@@ -89,18 +145,18 @@ func TestResolveImages(t *testing.T) {
 		{&provisionrv1.Image{Name: "debian-12-*", Owner: "debian-cloud"}, debian + gcetest.NewestImage},
 		{&provisionrv1.Image{Family: "golden"}, "projects/test-project/global/images/golden-2"},
 	} {
-		offer, err := p.Resolve(t.Context(), wish(func(w *provisionrv1.Wish) { w.Image = test.image }))
+		offer, err := p.Resolve(t.Context(), newWish(func(w *provisionrv1.Wish) { w.Image = test.image }))
 		if err != nil || offer.Choices[0].Image != test.want {
-			t.Errorf("%v: %s, %v", test.image, offer.GetChoices(), err)
+			t.Errorf("%v: got %s, %v; want image %s", test.image, offer.GetChoices(), err, test.want)
 		}
 	}
 }
 
 func TestResolveWarnsOfProxyCredentials(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-	p := h.new(t, cluster, true)
+	p := h.newProvider(t, cluster, true)
 	for proxy, wantWarnings := range map[string]int{"http://proxy.test:3128": 0, "http://ann:hunter2@proxy.test:3128": 1} {
-		offer, err := p.Resolve(t.Context(), wish(func(w *provisionrv1.Wish) {
+		offer, err := p.Resolve(t.Context(), newWish(func(w *provisionrv1.Wish) {
 			w.Network = &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{HttpProxy: proxy}}
 		}))
 		if err != nil || len(offer.Warnings) != wantWarnings {
@@ -109,68 +165,81 @@ func TestResolveWarnsOfProxyCredentials(t *testing.T) {
 	}
 }
 
+// TestQuota checks that Resolve drops the machine types whose CPU quota is too small for three machines of 4 CPUs.
 func TestQuota(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-	p := h.new(t, cluster, true)
-	n2 := wish(public, func(w *provisionrv1.Wish) {
+	p := h.newProvider(t, cluster, true)
+	n2 := newWish(withPublicIP, func(w *provisionrv1.Wish) {
 		w.Hardware, w.Count = &provisionrv1.Hardware{Types: []string{"n2-standard-4", "e2-standard-4"}}, 3
 	})
 	h.SetQuota(gcetest.Region, "N2_CPUS", 11)
 	offer, err := p.Resolve(t.Context(), n2)
-	if err != nil || len(offer.Choices) != 3 || offer.Choices[0].Type != "e2-standard-4" || len(offer.Warnings) != 1 {
-		t.Errorf("one family is short: %v, %v", offer, err)
+	onlyE2 := len(offer.GetChoices()) == 3 && offer.Choices[0].Type == "e2-standard-4"
+	if err != nil || !onlyE2 || len(offer.Warnings) != 1 {
+		t.Errorf("N2 quota too small: got %v, %v; want e2-standard-4 in three zones, and one warning", offer, err)
 	}
 	h.SetQuota(gcetest.Region, "CPUS", 4)
 	if _, err = p.Resolve(t.Context(), n2); provider.KindOf(err) != provider.QuotaExceeded ||
 		!strings.Contains(err.Error(), "N2_CPUS: 12 more are needed, 0 of 11 are in use") {
-		t.Errorf("both are short: %v", err)
+		t.Errorf("both quotas too small: got %v, want QuotaExceeded with the N2 figures", err)
 	}
-	// What the pool has counts for it.
-	if _, err := p.Launch(t.Context(), request(t, p, "m-1", wish(func(w *provisionrv1.Wish) { w.Hardware = &provisionrv1.Hardware{Types: []string{"n2-standard-4"}} }))); err != nil {
+	// The pool's existing machines need no additional quota.
+	oneN2 := newWish(func(w *provisionrv1.Wish) { w.Hardware = &provisionrv1.Hardware{Types: []string{"n2-standard-4"}} })
+	if _, err := p.Launch(t.Context(), requestFor(t, p, "m-1", oneN2)); err != nil {
 		t.Fatal(err)
 	}
 	n2.Count = 2
 	if offer, err := p.Resolve(t.Context(), n2); err != nil || offer.Choices[0].Type != "n2-standard-4" {
-		t.Errorf("one of two is there: %v, %v", offer, err)
+		t.Errorf("one of two machines exists: got %v, %v; want n2-standard-4 first", offer, err)
 	}
 	if err := p.Terminate(t.Context(), "m-1", ""); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestPlacement is everything that a machine's attachment may have.
+// TestPlacement launches a machine with IPv6, a public address, a placement group and a service account, and checks the insert request.
 func TestPlacement(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-	p := h.new(t, cluster, true)
+	p := h.newProvider(t, cluster, true)
 	network := &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Id: gcetest.DualNetwork}}
 	spec, err := p.EnsureNetwork(t.Context(), network)
 	if err != nil || spec.Cidr != "10.10.0.0/20" || spec.Managed {
-		t.Fatalf("network %v, %v", spec, err)
+		t.Fatalf("EnsureNetwork = %v, %v; want an unmanaged network with 10.10.0.0/20", spec, err)
 	}
-	if _, err := p.EnsureNetwork(t.Context(), &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Id: gcetest.DualNetwork, Cidr: "10.11.0.0/16"}}); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("another range: %v", err)
+	wrongCIDR := &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Id: gcetest.DualNetwork, Cidr: "10.11.0.0/16"}}
+	if _, err := p.EnsureNetwork(t.Context(), wrongCIDR); provider.KindOf(err) != provider.Invalid {
+		t.Errorf("wrong CIDR: got %v, want Invalid", err)
 	}
-	r := request(t, p, "m-1", wish(func(w *provisionrv1.Wish) {
+	r := requestFor(t, p, "m-1", newWish(func(w *provisionrv1.Wish) {
 		w.Network = network
-		w.Placement = &provisionrv1.Placement{Ipv6: true, PublicAddress: true, Group: gcetest.Policy, Identity: "robot@test-project.iam.gserviceaccount.com"}
+		w.Placement = &provisionrv1.Placement{
+			Ipv6: true, PublicAddress: true, Group: gcetest.Policy, Identity: "robot@test-project.iam.gserviceaccount.com",
+		}
 	}))
 	i, err := p.Launch(t.Context(), r)
 	if err != nil || !i.Address.Is4() || !i.Address6.Is6() {
-		t.Fatalf("%+v, %v", i, err)
+		t.Fatalf("Launch = %+v, %v; want an IPv4 and an IPv6 address", i, err)
 	}
 	sent := h.Requested("pv-1")[0]
-	if sent.Labels["team"] != "data-eng" || sent.Labels["provisionr-cluster"] != cluster || sent.Labels["provisionr-slot"] != "web-1" || sent.Labels["name"] != "web-1" {
-		t.Errorf("labels %v", sent.Labels)
+	for key, want := range map[string]string{"team": "data-eng", "provisionr-cluster": cluster, "provisionr-slot": "web-1", "name": "web-1"} {
+		if got := sent.Labels[key]; got != want {
+			t.Errorf("label %s = %q, want %q", key, got, want)
+		}
 	}
-	if sent.ServiceAccounts[0].Email != r.Request.Placement.Identity || len(sent.ResourcePolicies) != 1 || len(sent.NetworkInterfaces[0].AccessConfigs) != 1 {
-		t.Errorf("sent %+v", sent)
+	hasIdentity := sent.ServiceAccounts[0].Email == r.Request.Placement.Identity
+	if !hasIdentity || len(sent.ResourcePolicies) != 1 || len(sent.NetworkInterfaces[0].AccessConfigs) != 1 {
+		t.Errorf("sent %+v, want the service account, one resource policy and one access config", sent)
 	}
 	keys := map[string]string{}
 	for _, item := range sent.Metadata.Items {
 		keys[item.Key] = *item.Value
 	}
-	if keys["user-data"] != string(r.UserData) || keys["serial-port-enable"] != "" || !strings.Contains(keys["startup-script"], "cloud-init init") || sent.Hostname != "web-1.provisionr.internal" {
-		t.Errorf("metadata %v, hostname %s", keys, sent.Hostname)
+	runsCloudInit := strings.Contains(keys["startup-script"], "cloud-init init")
+	if keys["user-data"] != string(r.UserData) || keys["serial-port-enable"] != "" || !runsCloudInit {
+		t.Errorf("metadata = %v, want the user-data, a startup script that runs cloud-init, and no serial-port-enable", keys)
+	}
+	if want := "web-1.provisionr.internal"; sent.Hostname != want {
+		t.Errorf("hostname = %s, want %s", sent.Hostname, want)
 	}
 	if err := p.Terminate(t.Context(), "m-1", i.ProviderID); err != nil {
 		t.Fatal(err)

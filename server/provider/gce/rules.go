@@ -19,19 +19,21 @@ const (
 	denyPriority  = 1001
 	// icmp6 has no name in the API, just its number (IANA protocol numbers).
 	icmp6 = "58"
-	// poolSource marks a source that is a pool's tag, denySource a rule that denies.
+	// A rule's description records its source. poolSource is the prefix for a source pool, and denySource the prefix for a deny rule's
+	// range.
 	poolSource = "pool:"
 	denySource = "deny:"
-	// rangesSource marks a rule that allows ranges.
+	// rangesSource is the recorded source of a rule that allows address ranges.
 	rangesSource = "ranges"
-	// rangesPerRule is half of the 5,000 that a rule may have (https://cloud.google.com/vpc/docs/quota), so that its old and its new
-	// ranges fit together.
+	// rangesPerRule is half of the 5,000 source ranges that a rule may have (https://cloud.google.com/vpc/docs/quota), so that a rule
+	// can contain both its old and its new ranges during an update.
 	rangesPerRule = 2500
-	// sourceDigits end the name of a rule.
+	// sourceDigits is the number of hex digits at the end of a rule's name, taken from the hash of its network and source.
 	sourceDigits = 12
 )
 
-// wantedRules returns the rules of a group: one for each source pool, one for all ranges with the same ports, and the deny rules.
+// wantedRules converts a pool's firewall to VPC firewall rules that target the pool's network tag: one for each source pool, one for
+// each set of source ranges with the same ports, and the rules that deny everything else.
 func (p *Provider) wantedRules(f provider.Firewall) []*compute.Firewall {
 	network := p.networkLink(f.Network)
 	bySource := map[string]*compute.Firewall{}
@@ -43,9 +45,9 @@ func (p *Provider) wantedRules(f provider.Firewall) []*compute.Firewall {
 		}
 		x := bySource[source]
 		if x == nil {
-			x = p.rule(f.Pool, network, source, allowPriority)
+			x = p.newRule(f.Pool, network, source, allowPriority)
 			if r.Pool != "" {
-				x.SourceTags = []string{tag(p.cluster, r.Pool)}
+				x.SourceTags = []string{poolTag(p.cluster, r.Pool)}
 			} else {
 				x.SourceRanges = []string{source}
 			}
@@ -54,13 +56,16 @@ func (p *Provider) wantedRules(f provider.Firewall) []*compute.Firewall {
 		}
 		protocol := protocolOf(r)
 		var ports []string
+		hasPorts := protocol == "tcp" || protocol == "udp"
+		allPorts := r.First == 0 && r.Last == 0
 		switch {
-		case protocol != "tcp" && protocol != "udp" || r.First == 0 && r.Last == 0:
+		case !hasPorts || allPorts:
 		case r.First == r.Last:
 			ports = []string{strconv.Itoa(int(r.First))}
 		default:
 			ports = []string{fmt.Sprintf("%d-%d", r.First, r.Last)}
 		}
+		// Do not merge specific ports into an entry without ports, which means all ports.
 		i := slices.IndexFunc(x.Allowed, func(a *compute.FirewallAllowed) bool {
 			return a.IPProtocol == protocol && (len(a.Ports) > 0) == (len(ports) > 0)
 		})
@@ -77,51 +82,53 @@ func (p *Provider) wantedRules(f provider.Firewall) []*compute.Firewall {
 			a.Ports = slices.Compact(a.Ports)
 		}
 	}
-	return append(p.shareRanges(f.Pool, network, all), p.denials(f.Pool, network)...)
+	return append(p.mergeRangeRules(f.Pool, network, all), p.denyRules(f.Pool, network)...)
 }
 
-// shareRanges merges the rules of single ranges that allow the same, because a project may have only a few hundred rules.
-func (p *Provider) shareRanges(pool, network string, all []*compute.Firewall) (merged []*compute.Firewall) {
-	open := map[string]*compute.Firewall{}
+// mergeRangeRules merges single-range rules that allow the same protocols and ports, because a project may have only a few hundred
+// rules.
+func (p *Provider) mergeRangeRules(pool, network string, all []*compute.Firewall) (merged []*compute.Firewall) {
+	current := map[string]*compute.Firewall{} // the merged rule being filled for each key
 	for _, x := range all {
 		if len(x.SourceRanges) == 0 {
 			merged = append(merged, x)
 			continue
 		}
 		key := portsAndFamily(x)
-		if open[key] == nil || len(open[key].SourceRanges) == rangesPerRule {
-			open[key] = p.rule(pool, network, rangesSource, allowPriority)
-			open[key].Name, open[key].Allowed = x.Name, x.Allowed
-			merged = append(merged, open[key])
+		if current[key] == nil || len(current[key].SourceRanges) == rangesPerRule {
+			current[key] = p.newRule(pool, network, rangesSource, allowPriority)
+			current[key].Name, current[key].Allowed = x.Name, x.Allowed
+			merged = append(merged, current[key])
 		}
-		open[key].SourceRanges = append(open[key].SourceRanges, x.SourceRanges...)
+		current[key].SourceRanges = append(current[key].SourceRanges, x.SourceRanges...)
 	}
 	return merged
 }
 
-// portsAndFamily is equal for the rules whose ranges can share one. A rule cannot mix IPv4 and IPv6.
+// portsAndFamily returns a key that is equal for rules that can be merged: their ports and their IP family, because a rule cannot mix
+// IPv4 and IPv6.
 func portsAndFamily(x *compute.Firewall) string {
-	return fmt.Sprint(strings.Contains(x.SourceRanges[0], ":"), slices.Sorted(slices.Values(allowed(x))))
+	return fmt.Sprint(strings.Contains(x.SourceRanges[0], ":"), slices.Sorted(slices.Values(allowedPorts(x))))
 }
 
-// denials returns the rules that deny all other inbound traffic.
-func (p *Provider) denials(pool, network string) []*compute.Firewall {
+// denyRules returns the rules that deny all other inbound traffic.
+func (p *Provider) denyRules(pool, network string) []*compute.Firewall {
 	var all []*compute.Firewall
 	for _, everywhere := range []string{"0.0.0.0/0", "::/0"} {
-		x := p.rule(pool, network, denySource+everywhere, denyPriority)
+		x := p.newRule(pool, network, denySource+everywhere, denyPriority)
 		x.SourceRanges, x.Denied = []string{everywhere}, []*compute.FirewallDenied{{IPProtocol: "all"}}
 		all = append(all, x)
 	}
 	return all
 }
 
-// rule returns a rule without sources and protocols. Its name is derived from the immutable fields.
-func (p *Provider) rule(pool, network, source string, priority int64) *compute.Firewall {
+// newRule returns a rule without sources and protocols. Its name is derived from the immutable fields.
+func (p *Provider) newRule(pool, network, source string, priority int64) *compute.Firewall {
 	owner := p.owner(network)
 	return &compute.Firewall{
 		Name:        namePrefix + hash(p.cluster, owner)[:10] + "-" + hash(pool)[:10] + "-" + hash(network, source)[:sourceDigits],
 		Description: fmt.Sprintf("provisionr cluster=%s region=%s pool=%s from=%s", p.cluster, owner, pool, source),
-		Network:     network, Direction: "INGRESS", Priority: priority, TargetTags: []string{tag(p.cluster, pool)},
+		Network:     network, Direction: "INGRESS", Priority: priority, TargetTags: []string{poolTag(p.cluster, pool)},
 		ForceSendFields: []string{"Disabled"},
 	}
 }
@@ -134,18 +141,19 @@ func (p *Provider) owner(network string) string {
 	return p.project + "/" + p.region
 }
 
-// description is the parsed description of a rule.
+// description contains the fields of a rule's description, "provisionr cluster=ID region=OWNER pool=POOL from=SOURCE". Ownership is
+// recorded there because rules cannot have labels.
 type description struct{ pool, from string }
 
-// parseDescription reads the description of a rule of this cluster, project and region.
+// parseDescription parses a rule's description, and reports whether the rule belongs to this cluster, project and region.
 func (p *Provider) parseDescription(x *compute.Firewall) (description, bool) {
 	words := strings.Fields(x.Description)
-	if len(words) != 5 || words[0] != "provisionr" || words[1] != "cluster="+p.cluster || words[2] != "region="+p.owner(x.Network) {
+	if len(words) != 5 || !slices.Equal(words[:3], []string{"provisionr", "cluster=" + p.cluster, "region=" + p.owner(x.Network)}) {
 		return description{}, false
 	}
-	pool, one := strings.CutPrefix(words[3], "pool=")
-	from, two := strings.CutPrefix(words[4], "from=")
-	return description{pool, from}, one && two && slices.Equal(x.TargetTags, []string{tag(p.cluster, pool)})
+	pool, hasPool := strings.CutPrefix(words[3], "pool=")
+	from, hasFrom := strings.CutPrefix(words[4], "from=")
+	return description{pool, from}, hasPool && hasFrom && slices.Equal(x.TargetTags, []string{poolTag(p.cluster, pool)})
 }
 
 // ofOtherRegion reports whether another provider of this cluster made a rule.
@@ -159,9 +167,9 @@ func (p *Provider) poolsByTag(all []*compute.Firewall) map[string]string {
 	pools := map[string]string{}
 	for _, x := range all {
 		if d, ok := p.parseDescription(x); ok {
-			pools[tag(p.cluster, d.pool)] = d.pool
+			pools[poolTag(p.cluster, d.pool)] = d.pool
 			if source, ok := strings.CutPrefix(d.from, poolSource); ok {
-				pools[tag(p.cluster, source)] = source
+				pools[poolTag(p.cluster, source)] = source
 			}
 		}
 	}
@@ -201,8 +209,8 @@ func rulesOf(x *compute.Firewall, pools map[string]string) []provider.FirewallRu
 	return rules
 }
 
-// normal is a rule as rulesOf would return it.
-func normal(r provider.FirewallRule) provider.FirewallRule {
+// normalizeRule returns a rule in the form that rulesOf would return after a round trip through the API.
+func normalizeRule(r provider.FirewallRule) provider.FirewallRule {
 	if r.Pool != "" {
 		r.From = netip.Prefix{}
 	} else {
@@ -217,25 +225,27 @@ func normal(r provider.FirewallRule) provider.FirewallRule {
 	return r
 }
 
-// protocolOf is the API's name: ICMP of an IPv6 source is another protocol.
+// protocolOf returns the API's name for a rule's protocol. ICMP from an IPv6 range becomes ICMPv6.
 func protocolOf(r provider.FirewallRule) string {
-	if r.Protocol == "icmp6" || r.Protocol == "icmp" && r.Pool == "" && r.From.Addr().Is6() {
+	icmpFromIPv6 := r.Protocol == "icmp" && r.Pool == "" && r.From.Addr().Is6()
+	if r.Protocol == "icmp6" || icmpFromIPv6 {
 		return icmp6
 	}
 	return r.Protocol
 }
 
-// same reports whether an API rule equals the wanted one, ignoring order.
-func same(x, wanted *compute.Firewall) bool {
-	identity := x.Priority == wanted.Priority && x.Description == wanted.Description && path(x.Network) == path(wanted.Network)
+// sameRule reports whether an API rule equals the wanted one, ignoring order.
+func sameRule(x, wanted *compute.Firewall) bool {
+	identity := x.Priority == wanted.Priority && x.Description == wanted.Description && resourcePath(x.Network) == resourcePath(wanted.Network)
 	sources := sameElements(x.SourceRanges, wanted.SourceRanges) && sameElements(x.SourceTags, wanted.SourceTags)
 	targets := sameElements(x.TargetTags, wanted.TargetTags)
-	traffic := sameElements(allowed(x), allowed(wanted)) && len(x.Denied) == len(wanted.Denied)
+	traffic := sameElements(allowedPorts(x), allowedPorts(wanted)) && len(x.Denied) == len(wanted.Denied)
 	editedByHand := x.Disabled || len(x.SourceServiceAccounts)+len(x.TargetServiceAccounts)+len(x.DestinationRanges) > 0
 	return identity && sources && targets && traffic && !editedByHand
 }
 
-func allowed(x *compute.Firewall) []string {
+// allowedPorts returns a rule's allowed protocols and ports as comparable strings, such as "tcp 22,80".
+func allowedPorts(x *compute.Firewall) []string {
 	return namesOf(x.Allowed, func(a *compute.FirewallAllowed) string {
 		return provider.Protocol(a.IPProtocol) + " " + strings.Join(slices.Sorted(slices.Values(a.Ports)), ",")
 	})
@@ -245,11 +255,11 @@ func sameElements(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// networkLink is the URL of a network from projects/ on.
+// networkLink returns a network's path, projects/PROJECT/global/networks/NAME.
 func (p *Provider) networkLink(n *provisionrv1.Network) string {
 	id := cmp.Or(n.GetSpec().GetId(), defaultNetwork)
 	if strings.Contains(id, "projects/") {
-		return path(id)
+		return resourcePath(id)
 	}
-	return "projects/" + p.project + "/global/networks/" + base(id)
+	return "projects/" + p.project + "/global/networks/" + baseName(id)
 }

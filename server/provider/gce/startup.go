@@ -5,8 +5,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// startupVersion is the value of startupExtra in new choices. A committed request must always yield the same script, so a change to
-// the script needs a new version.
+// startupVersion is the script version that new launch requests record under startupExtra. Retrying a stored request must send the same
+// script, so any change to the script needs a new version.
 const startupVersion = "2"
 
 // startupScript returns the script that installs and runs cloud-init on images that lack it, as Google's Debian, RHEL and Rocky Linux
@@ -19,8 +19,9 @@ func startupScript(r *provisionrv1.LaunchRequest) string {
 	return "#!/bin/sh\nproxy=" + text.ShellQuote(r.GetHttpProxy()) + "\n" + installCloudInit
 }
 
-// installCloudInit uses the proxy for nothing but the packages, and never prints it, because it may hold a password. A repository that
-// the proxy does not serve is no obstacle. The index of Google's SDK is skipped, since dnf needs much memory for it.
+// installCloudInit is the body of the startup script. It uses the proxy only to install packages, and never prints the proxy's URL,
+// which may contain a password. It tolerates repositories that the proxy does not serve. It disables the Google Cloud SDK repository,
+// because dnf needs a lot of memory for its index.
 const installCloudInit = `command -v cloud-init >/dev/null && exit 0
 mkdir -p /etc/cloud/cloud.cfg.d
 printf 'datasource_list: [GCE]\nnetwork: {config: disabled}\n' >/etc/cloud/cloud.cfg.d/99-provisionr.cfg
@@ -46,7 +47,7 @@ cloud-init modules --mode=config
 cloud-init modules --mode=final
 `
 
-// firstStartupScript is that of the requests that version 0.2.0 committed.
+// firstStartupScript is the script for launch requests stored by release 0.2.0, which record no script version.
 const firstStartupScript = `#!/bin/sh
 command -v cloud-init >/dev/null && exit 0
 mkdir -p /etc/cloud/cloud.cfg.d

@@ -17,8 +17,8 @@ import (
 func scriptOf(t *testing.T, change func(provider.LaunchRequest)) string {
 	t.Helper()
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-	p := h.new(t, cluster, true)
-	r := request(t, p, "m-1", wish())
+	p := h.newProvider(t, cluster, true)
+	r := requestFor(t, p, "m-1", newWish())
 	change(r)
 	for range 2 {
 		if _, err := p.Launch(t.Context(), r); err != nil {
@@ -28,13 +28,15 @@ func scriptOf(t *testing.T, change func(provider.LaunchRequest)) string {
 	return *h.Requested("pv-1")[0].Metadata.Items[0].Value
 }
 
-// The script runs in a real shell that finds only stand-ins. Their first installation fails.
+// TestStartupScript runs the script in a real shell whose PATH contains only stub commands. The script must retry a failed installation
+// of cloud-init, pass the proxy only to the package manager, and do nothing at the second boot.
 func TestStartupScript(t *testing.T) {
 	const proxy = "http://me:it's$(true)`x`\\s3cret@proxy.test:3128"
 	script := scriptOf(t, func(r provider.LaunchRequest) { r.Request.HttpProxy = proxy })
 	for _, manager := range []string{"apt-get", "dnf"} {
 		dir := t.TempDir()
 		const log = `printf '%s\n' "${0##*/} $1 [$http_proxy] [$https_proxy]" >>log` + "\n"
+		// The stub package manager fails every command except its second install, which links the stub "package" as cloud-init.
 		for name, body := range map[string]string{
 			"mkdir": "", "sleep": "", "package": log,
 			manager: log + `[ $1 = install ] || exit 100; [ -e tried ] || { : >tried; exit 1; }; /bin/ln -s package cloud-init`,
@@ -53,10 +55,10 @@ func TestStartupScript(t *testing.T) {
 			return string(console)
 		}
 		if console := boot(); !strings.Contains(console, "waiting for the package mirrors") || strings.Contains(console, "s3cret") {
-			t.Errorf("%s: the console shows %q", manager, console)
+			t.Errorf("%s: the console shows %q, want a retry message and no password", manager, console)
 		}
 		if console := boot(); console != "" {
-			t.Errorf("%s: the second boot shows %q", manager, console)
+			t.Errorf("%s: the second boot shows %q, want nothing", manager, console)
 		}
 		want := manager + " install [" + proxy + "] [" + proxy + "]\ncloud-init init [] []\ncloud-init modules [] []\ncloud-init modules [] []\n"
 		if got, err := os.ReadFile(filepath.Join(dir, "log")); err != nil || !strings.HasSuffix(string(got), want) {
@@ -65,7 +67,7 @@ func TestStartupScript(t *testing.T) {
 	}
 }
 
-// A request that version 0.2.0 committed is repeated with the script that it was first sent with.
+// A launch request stored by version 0.2.0 has no Choice.Extra. A retry must send exactly the script of that version.
 func TestOlderRequestKeepsItsScript(t *testing.T) {
 	script := scriptOf(t, func(r provider.LaunchRequest) { r.Request.Choice.Extra, r.Request.HttpProxy = nil, "http://proxy.test" })
 	if got, want := fmt.Sprintf("%x", sha256.Sum256([]byte(script))),

@@ -10,19 +10,19 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/gcetest"
 )
 
-// TestSlowSweep has a list look for disks at an API that does not answer: a machine's end must not wait for that.
+// TestSlowSweep checks that Terminate is not blocked while List's search for orphaned disks hangs in an API call.
 func TestSlowSweep(t *testing.T) {
 	h := newHarness(t, gcetest.Config{})
-	var asked atomic.Bool
+	var delayed atomic.Bool
 	began := make(chan struct{})
 	h.SetFault(func(c gcetest.Call) (f gcetest.Fault) {
-		if strings.Contains(c.Method, "disks") && asked.CompareAndSwap(false, true) {
+		if strings.Contains(c.Method, "disks") && delayed.CompareAndSwap(false, true) {
 			close(began)
 			f.Delay = time.Hour
 		}
 		return f
 	})
-	p := h.new(t, "c-sweep", true)
+	p := h.newProvider(t, "c-sweep", true)
 	ctx, cancel := context.WithCancel(t.Context())
 	listed := make(chan struct{})
 	go func() {
@@ -31,15 +31,15 @@ func TestSlowSweep(t *testing.T) {
 		}
 	}()
 	<-began
-	ended := make(chan error, 1)
-	go func() { ended <- p.Terminate(t.Context(), "m-0123456789abcdef", "") }()
+	terminated := make(chan error, 1)
+	go func() { terminated <- p.Terminate(t.Context(), "m-0123456789abcdef", "") }()
 	select {
-	case err := <-ended:
+	case err := <-terminated:
 		if err != nil {
 			t.Error(err)
 		}
 	case <-time.After(30 * time.Second):
-		t.Error("the machine's end waits for the list")
+		t.Error("Terminate is blocked by the hanging List")
 	}
 	cancel()
 	<-listed

@@ -57,7 +57,9 @@ func classOf(r *http.Request) string {
 	return readClass
 }
 
-// tokenMarker is the transport above the credentials. It marks failures to get an access token.
+// tokenMarker is an http.RoundTripper that turns failures to get an access token into a *tokenError. A request passes through
+// tokenMarker, then Google's authenticating transport, then sentMarker. If it fails before it reaches sentMarker, getting the token
+// failed.
 type tokenMarker struct{ base http.RoundTripper }
 
 func (m tokenMarker) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -72,7 +74,7 @@ func (m tokenMarker) RoundTrip(r *http.Request) (*http.Response, error) {
 // sentKey is the context key of the flag that sentMarker sets.
 type sentKey struct{}
 
-// sentMarker is the transport below the credentials. A request that fails before reaching it could not get a token.
+// sentMarker is an http.RoundTripper that records, for tokenMarker, that a request has passed the authenticating transport.
 type sentMarker struct{ base http.RoundTripper }
 
 func (n *sentMarker) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -105,13 +107,14 @@ func (e *tokenError) temporary() bool {
 	return status >= 500 || status == http.StatusTooManyRequests
 }
 
-// endpointOf returns the base of the API's paths, or "" for the vendor's.
+// endpointOf validates a custom endpoint and returns the API's base URL, or "" to use Google's.
 func endpointOf(e *provisionrv1.Endpoint) (string, error) {
 	if e.GetUrl() == "" {
 		return "", nil
 	}
 	u, err := url.Parse(e.GetUrl())
-	if err != nil || u.Host == "" || u.RawQuery != "" || u.Scheme != "http" && u.Scheme != "https" {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Host == "" || u.RawQuery != "" {
 		return "", provider.Errorf(provider.Invalid, "gce: %q is not an endpoint such as https://compute.example.com/compute/v1/", e.GetUrl())
 	}
 	if strings.Trim(u.Path, "/") == "" {
@@ -120,17 +123,17 @@ func endpointOf(e *provisionrv1.Endpoint) (string, error) {
 	return strings.TrimSuffix(u.String(), "/") + "/", nil
 }
 
-// base is the transport below the credentials.
-func (p *Provider) base() (http.RoundTripper, error) {
+// baseTransport returns the transport that sends requests after credentials have been added.
+func (p *Provider) baseTransport() (http.RoundTripper, error) {
 	if p.config.HTTP != nil {
 		return cmp.Or(p.config.HTTP.Transport, http.DefaultTransport), nil
 	}
 	return provider.Transport(p.config.Spec.GetCompute())
 }
 
-// client returns a rate-limited client whose tokens have a scope.
+// client returns a rate-limited HTTP client whose access tokens have the given OAuth scope.
 func (p *Provider) client(scope string) (*http.Client, error) {
-	base, err := p.base()
+	base, err := p.baseTransport()
 	if err != nil {
 		return nil, provider.Errorf(provider.Invalid, "gce: cannot reach the endpoint: %w", err)
 	}
@@ -163,12 +166,14 @@ func (p *Provider) newService() (*compute.Service, error) {
 	return service, nil
 }
 
-// chain lists where the client library looks for credentials, in order
+// credentialSources lists where the client library looks for credentials, in order
 // (https://cloud.google.com/docs/authentication/application-default-credentials).
-const chain = "application default credentials: the file that GOOGLE_APPLICATION_CREDENTIALS names, gcloud's application_default_credentials.json, the metadata server"
+const credentialSources = "application default credentials: the file that GOOGLE_APPLICATION_CREDENTIALS names, " +
+	"gcloud's application_default_credentials.json, the metadata server"
 
-// credentialsError omits the cause, which may quote credential files or the token issuer's response.
+// credentialsError returns the error for missing or unusable credentials. It omits the cause, which may quote credential files or the
+// token issuer's response.
 func credentialsError() error {
 	return provider.Errorf(provider.Unauthorized, "gce: no usable credentials (%s); set GOOGLE_APPLICATION_CREDENTIALS on the servers, "+
-		"run `gcloud auth application-default login` there, or give their hosts a service account", chain)
+		"run `gcloud auth application-default login` there, or give their hosts a service account", credentialSources)
 }

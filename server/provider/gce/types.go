@@ -23,17 +23,16 @@ var families = map[string][]string{
 	"arm64": {"n4a", "c4a", "t2a"},
 }
 
-// plain matches types without accelerators or local disks, whose price depends only on processors and memory.
-var plain = regexp.MustCompile(`^([a-z0-9]+)-(micro|small|medium|(standard|highmem|highcpu)-[0-9]+)$`)
+// plainType matches types without accelerators or local disks, whose price depends only on processors and memory.
+var plainType = regexp.MustCompile(`^([a-z0-9]+)-(micro|small|medium|(standard|highmem|highcpu)-[0-9]+)$`)
 
 type typesByName = map[string]*compute.MachineType
 
-// types of a zone.
-func (p connected) types(ctx context.Context, zone string) (typesByName, error) {
+// zoneTypes returns the usable machine types of a zone.
+func (p connected) zoneTypes(ctx context.Context, zone string) (typesByName, error) {
 	return provider.Cached(ctx, &p.cache, "types "+zone, cacheTTL, func() (typesByName, error) {
-		all, err := collect(ctx, p.api.MachineTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.MachineTypeList) []*compute.MachineType {
-			return page.Items
-		})
+		list := p.api.MachineTypes.List(p.project, zone).MaxResults(listPageSize)
+		all, err := collectPages(ctx, list.Pages, func(page *compute.MachineTypeList) []*compute.MachineType { return page.Items })
 		if err != nil {
 			return nil, p.classify("list the machine types of "+zone, err)
 		}
@@ -50,20 +49,24 @@ func (p connected) types(ctx context.Context, zone string) (typesByName, error) 
 // cannotMigrate reports whether a type lacks live migration, so that host maintenance restarts its machines
 // (https://cloud.google.com/compute/docs/instances/live-migration-process, limitations).
 func cannotMigrate(t *compute.MachineType) bool {
-	disks := val(t.BundledLocalSsds).PartitionCount
-	return len(t.Accelerators) > 0 || strings.HasSuffix(t.Name, "-metal") || strings.HasPrefix(t.Name, "h4d-") ||
-		strings.HasPrefix(t.Name, "z3-") && disks > 6 || strings.HasPrefix(t.Name, "z4") && disks > 14 // of 3,000 GiB each
+	if len(t.Accelerators) > 0 || strings.HasSuffix(t.Name, "-metal") || strings.HasPrefix(t.Name, "h4d-") {
+		return true
+	}
+	localSSDs := valueOrZero(t.BundledLocalSsds).PartitionCount // of 3,000 GiB each
+	largeZ3 := strings.HasPrefix(t.Name, "z3-") && localSSDs > 6
+	largeZ4 := strings.HasPrefix(t.Name, "z4") && localSSDs > 14
+	return largeZ3 || largeZ4
 }
 
-// series reads the generation of a machine series, as 4 of n4-standard-2 and c4a-highcpu-8.
-var series = regexp.MustCompile(`^[a-z]+([0-9]+)`)
+// seriesGeneration captures the generation of a machine series, such as the 4 in n4-standard-2 and c4a-highcpu-8.
+var seriesGeneration = regexp.MustCompile(`^[a-z]+([0-9]+)`)
 
 // defaultDiskType returns the default disk type of a machine type, or "" for the API's default, pd-standard. The third generation does
 // not support pd-standard, and later ones support only Hyperdisk (https://cloud.google.com/compute/docs/general-purpose-machines,
 // supported disk types of each series).
 func defaultDiskType(machineType string) string {
 	generation := 0
-	if m := series.FindStringSubmatch(machineType); m != nil {
+	if m := seriesGeneration.FindStringSubmatch(machineType); m != nil {
 		generation, _ = strconv.Atoi(m[1])
 	}
 	switch {
@@ -80,22 +83,28 @@ var diskTypes = []string{
 	"pd-standard", "pd-balanced", "pd-ssd", "pd-extreme", "hyperdisk-balanced", "hyperdisk-extreme", "hyperdisk-throughput", "hyperdisk-ml",
 }
 
-// cannotAttach reports whether machines of a type are known not to take disks of a type. E2 takes no Hyperdisk, and the other general
-// series before the third no Hyperdisk Balanced (https://cloud.google.com/compute/docs/disks/hyperdisks, machine series support).
+// cannotAttach reports whether a machine type is known not to support a disk type. E2 does not support any Hyperdisk, and the other
+// general-purpose series before the third generation do not support Hyperdisk Balanced
+// (https://cloud.google.com/compute/docs/disks/hyperdisks, machine series support).
 func cannotAttach(machineType, diskType string) bool {
 	family, _, _ := strings.Cut(machineType, "-")
-	switch usual := defaultDiskType(machineType); {
+	switch defaultDisk := defaultDiskType(machineType); {
 	case strings.HasPrefix(diskType, "pd-"):
-		return usual == "hyperdisk-balanced" || usual != "" && diskType == "pd-standard"
+		hyperdiskOnly := defaultDisk == "hyperdisk-balanced"
+		unsupportedStandard := defaultDisk != "" && diskType == "pd-standard"
+		return hyperdiskOnly || unsupportedStandard
 	case family == "e2":
 		return strings.HasPrefix(diskType, "hyperdisk-")
 	}
 	return diskType == "hyperdisk-balanced" && slices.Contains([]string{"n1", "custom", "n2", "n2d", "t2a", "t2d"}, family)
 }
 
-// misfits lists the disk types that the choices cannot attach. A slot's disk has the default type of the machine that it was made for.
-func misfits(choices []*provisionrv1.Choice) (all []*provisionrv1.Misfit) {
-	for _, machineType := range slices.Compact(slices.Sorted(slices.Values(namesOf(choices, (*provisionrv1.Choice).GetType)))) {
+// incompatibleDiskTypes returns, for each machine type among the choices, the disk types that it cannot attach. This matters for a disk
+// kept from an earlier machine, which may have the default disk type of a different machine type.
+func incompatibleDiskTypes(choices []*provisionrv1.Choice) (all []*provisionrv1.Misfit) {
+	machineTypes := namesOf(choices, (*provisionrv1.Choice).GetType)
+	slices.Sort(machineTypes)
+	for _, machineType := range slices.Compact(machineTypes) {
 		for _, diskType := range diskTypes {
 			if cannotAttach(machineType, diskType) {
 				all = append(all, &provisionrv1.Misfit{Type: machineType, DiskType: diskType})
@@ -105,23 +114,25 @@ func misfits(choices []*provisionrv1.Choice) (all []*provisionrv1.Misfit) {
 	return all
 }
 
-// hardware returns the types for a wish, in order of preference.
-func (p connected) hardware(ctx context.Context, w *provisionrv1.Wish, zones []string) ([]driver.Type, error) {
-	all, sites := typesByName{}, map[string][]string{}
+// findTypes returns the machine types that meet a pool's requirements (the wish), in order of preference. It tries the general-purpose
+// types other than N1 first, and then the whole catalogue.
+func (p connected) findTypes(ctx context.Context, w *provisionrv1.Wish, zones []string) ([]driver.Type, error) {
+	all, zonesByType := typesByName{}, map[string][]string{}
 	for _, zone := range zones {
-		types, err := p.typesWith(ctx, zone, w.GetHardware().GetTypes())
+		types, err := p.typesWithCustom(ctx, zone, w.GetHardware().GetTypes())
 		if err != nil {
 			return nil, err
 		}
 		for name, t := range types {
-			all[name], sites[name] = t, append(sites[name], zone)
+			all[name] = t
+			zonesByType[name] = append(zonesByType[name], zone)
 		}
 	}
 	var general, catalogue []driver.Type
 	for name, info := range all {
 		t := typeOf(name, info, w)
-		t.Places = driver.Places(sites[name])
-		// A pool that counts its processors wants all of their time.
+		t.Places = driver.Places(zonesByType[name])
+		// A pool that specifies a CPU count expects whole vCPUs, so shared-core types do not qualify.
 		shared := info.IsSharedCpu && w.GetHardware().GetCpus() > 0
 		if !shared && familyRank(name, w) >= 0 && !strings.HasPrefix(name, "n1-") {
 			general = append(general, t)
@@ -135,9 +146,9 @@ func (p connected) hardware(ctx context.Context, w *provisionrv1.Wish, zones []s
 	return driver.PickTypes(catalogue, w.GetHardware())
 }
 
-// typesWith returns the types of a zone with the custom ones among names, which are not listed.
-func (p connected) typesWith(ctx context.Context, zone string, names []string) (typesByName, error) {
-	listed, err := p.types(ctx, zone)
+// typesWithCustom returns the machine types of a zone, plus the custom types among names, which the API does not list.
+func (p connected) typesWithCustom(ctx context.Context, zone string, names []string) (typesByName, error) {
+	listed, err := p.zoneTypes(ctx, zone)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +159,7 @@ func (p connected) typesWith(ctx context.Context, zone string, names []string) (
 		}
 		t, err := provider.Cached(ctx, &p.cache, "type "+zone+" "+name, cacheTTL, func() (*compute.MachineType, error) {
 			t, err := p.api.MachineTypes.Get(p.project, zone, name).Context(ctx).Do()
-			if absent(err, name) {
+			if isNotFound(err, name) {
 				return nil, nil
 			}
 			return t, p.classify("look for machine type "+name, err)
@@ -165,13 +176,14 @@ func (p connected) typesWith(ctx context.Context, zone string, names []string) (
 
 // familyRank returns the position of a plain type's family in families, or -1.
 func familyRank(name string, w *provisionrv1.Wish) int {
-	if m := plain.FindStringSubmatch(name); m != nil {
+	if m := plainType.FindStringSubmatch(name); m != nil {
 		return slices.Index(families[architectureOf(w)], m[1])
 	}
 	return -1
 }
 
-// typeOf describes a type for a wish.
+// typeOf converts a machine type to a driver.Type, with its suitability and rank for a pool's requirements. A type marked Special is
+// used only if the pool names it.
 func typeOf(name string, info *compute.MachineType, w *provisionrv1.Wish) driver.Type {
 	t := driver.Type{
 		MachineType: provider.MachineType{Name: name, CPUs: uint32(info.GuestCpus), MemoryMiB: uint32(info.MemoryMb)},
@@ -179,10 +191,12 @@ func typeOf(name string, info *compute.MachineType, w *provisionrv1.Wish) driver
 		Rank:        []float64{driver.LastIf(!info.IsSharedCpu), price(info), float64(familyRank(name, w))},
 		Extra:       map[string]string{},
 	}
-	// A type without an architecture is probably amd64, but a pool that names it is believed.
+	// A type without an architecture is probably amd64. Accept it for another architecture only if the pool names the type.
 	t.Architecture = cmp.Or(goArch(info.Architecture), architectureOf(w))
-	doubtful := goArch(info.Architecture) == "" && t.Architecture != "amd64"
-	t.Special = doubtful || info.MemoryMb < leastMemory(w.GetOs()) || len(info.Accelerators) > 0 || info.Deprecated != nil
+	doubtfulArch := goArch(info.Architecture) == "" && t.Architecture != "amd64"
+	tooSmall := info.MemoryMb < minMemoryMiB(w.GetOs())
+	acceleratedOrDeprecated := len(info.Accelerators) > 0 || info.Deprecated != nil
+	t.Special = doubtfulArch || tooSmall || acceleratedOrDeprecated
 	for _, d := range provider.AllDisks(w.GetHardware()) {
 		if cannotAttach(name, d.GetType()) {
 			t.Unfit = "it does not support disks of type " + d.GetType() + ": use " + cmp.Or(defaultDiskType(name), "pd-balanced")
@@ -207,8 +221,9 @@ func price(t *compute.MachineType) float64 {
 	return sum
 }
 
-// leastMemory returns the MiB that a system needs. RHEL asks for 1.5 GiB (its installation guide, "System requirements").
-func leastMemory(os *provisionrv1.OperatingSystem) int64 {
+// minMemoryMiB returns the minimum memory for an operating system. RHEL requires 1.5 GiB (its installation guide, "System
+// requirements").
+func minMemoryMiB(os *provisionrv1.OperatingSystem) int64 {
 	if slices.Contains([]string{"rhel", "rocky", "almalinux"}, os.GetDistribution()) {
 		return 1536
 	}
