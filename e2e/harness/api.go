@@ -97,11 +97,11 @@ func (c *Cluster) TLSConfig(certificate *tls.Certificate, protocols ...string) *
 	if certificate != nil {
 		config.Certificate = func() (*tls.Certificate, error) { return certificate, nil }
 	}
-	own, err := pki.ClientTLS(config)
+	tlsConfig, err := pki.ClientTLS(config)
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	return own
+	return tlsConfig
 }
 
 // Dial returns a gRPC connection to one server. Its backoff is short, so that it reconnects soon after the server restarts.

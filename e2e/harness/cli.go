@@ -103,7 +103,7 @@ func (c *Cluster) Eventually(what string, within time.Duration, f func() error) 
 			return
 		}
 		if time.Since(start) > within {
-			c.T.Fatalf("not so within %s: %s: %v", within, what, err)
+			c.T.Fatalf("timed out after %s waiting until %s: %v", within, what, err)
 		}
 		select {
 		case <-time.After(min(pause, within-time.Since(start)+1500*time.Millisecond)):

@@ -35,15 +35,15 @@ type PoolImage struct{ URL, Sha256 string }
 // BuildImage builds an image for the qemu provider by running scripts of testdata/lookalikes on Debian's image. The image boots its own
 // kernel, with the given kernel arguments.
 func BuildImage(t testing.TB, arguments string, scripts ...string) PoolImage {
-	const quickToEmulate = " mitigations=off norandmaps no5lvl noxsave clearcpuid=smap,smep,erms"
+	const fastEmulationArgs = " mitigations=off norandmaps no5lvl noxsave clearcpuid=smap,smep,erms"
 	disk, path := lookalikeDisk(t, append([]string{"partitioned"}, scripts...)...), filepath.Join(t.TempDir(), "image.qcow2")
-	RunOnHost(t, filepath.Join(imageScripts, "bootable"), disk.Path, path, arguments+quickToEmulate)
+	RunOnHost(t, filepath.Join(imageScripts, "bootable"), disk.Path, path, arguments+fastEmulationArgs)
 	sum := strings.Fields(RunOnHost(t, "sha256sum", path))[0]
-	t.Cleanup(func() { _ = os.Remove(filepath.Join(HostCache, "images", sum)) }) // The provider's copy, if it got that far.
+	t.Cleanup(func() { _ = os.Remove(filepath.Join(HostCache, "images", sum)) }) // The provider may have cached a copy.
 	return PoolImage{path, sum}
 }
 
-// lookalikeDisk returns the image that scripts of testdata/lookalikes make, each on top of the one before.
+// lookalikeDisk applies the named scripts of testdata/lookalikes to Debian's image, in order, and returns the resulting image.
 func lookalikeDisk(t testing.TB, names ...string) image.Image {
 	disk := DebianImage(t)
 	for _, script := range slices.Compact(names) {

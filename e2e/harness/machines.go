@@ -59,13 +59,13 @@ func (c *Cluster) Machines(pool string) []Machine {
 		}
 		all = append(append(all, list.Machines...), list.Items...)
 	}
-	var of []Machine
+	var inPool []Machine
 	for _, m := range all {
 		if m.Spec.Pool == pool {
-			of = append(of, m)
+			inPool = append(inPool, m)
 		}
 	}
-	return of
+	return inPool
 }
 
 // MachinesBySlot returns the machines of a pool by the names of their slots, such as "web-1".
@@ -98,7 +98,7 @@ func (c *Cluster) WaitReady(pool string, n int) {
 // WaitProven waits up to a minute until `provisionr verify` succeeds for a pool. It also checks that the command's JSON output parses.
 func (c *Cluster) WaitProven(pool string) {
 	c.T.Helper()
-	c.Eventually("every proof of "+pool+" holds", time.Minute, func() error {
+	c.Eventually("every proof of "+pool+" passes", time.Minute, func() error {
 		if table, err := c.TryCLI("verify", pool); err != nil {
 			return fmt.Errorf("%w\n%s", err, table)
 		}
@@ -145,7 +145,7 @@ func (c *Cluster) RebootAndCheck(t *testing.T, pool, slot string, size int) {
 	})
 	c.WaitReady(pool, size)
 	if after := c.MachinesBySlot(pool)[slot].Metadata.Name; after != before {
-		t.Errorf("%s was %s and is %s", slot, before, after)
+		t.Errorf("the reboot replaced the machine in %s: it was %s and is %s", slot, before, after)
 	}
 }
 

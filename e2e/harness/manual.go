@@ -23,7 +23,7 @@ var statedOutput = regexp.MustCompile(` # .*prints "([^"]+)"`)
 
 var needsConfirmation = regexp.MustCompile(`^provisionr (apply|unprotect|delete \w+|rollout undo|machine (remove|replace)|backup restore)`)
 
-// FollowPage saves a page's manifests and runs its commands, in a directory that holds a copy of the examples. Both the page and the
+// FollowPage saves a page's manifests and runs its commands, in a directory that contains a copy of the examples. Both the page and the
 // examples are passed through edit. docs/contributing/manual.md describes the conventions.
 func (c *Cluster) FollowPage(t *testing.T, page string, edit *strings.Replacer) {
 	dir := t.TempDir()
@@ -78,7 +78,8 @@ func (c *Cluster) RunScript(t *testing.T, lines string) {
 	}
 }
 
-// RunLine runs one shell line and checks the exit code and output that its comment states.
+// RunLine runs one shell line in dir. A comment on the line states the expected result, as in `# exits with 1 and prints "in use"`; by
+// default the line must succeed. Commands that would ask for confirmation get --yes.
 func (c *Cluster) RunLine(t *testing.T, dir, line string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()

@@ -15,8 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// StartClusterWithMirror starts a cluster whose machines reach no repository while off is true. It bakes no images, so that each
-// machine installs its packages itself.
+// StartClusterWithMirror starts a cluster whose machines download packages through a proxy, which fails every request while off is
+// true. The cluster bakes no images, so that each machine installs its packages itself.
 func StartClusterWithMirror(t testing.TB) (c *Cluster, off *atomic.Bool) {
 	c, off = StartCluster(t), new(atomic.Bool)
 	c.DisableBaking()
@@ -49,7 +49,7 @@ func (c *Cluster) InstalledPackages(slot string) string {
 	return c.CLI("exec", slot, "--", "dpkg-query", "--show")
 }
 
-// ExpectPackages expects that a pool is proven, and that dpkg-query prints the same list on all its machines.
+// ExpectPackages checks that a pool is proven, and that InstalledPackages returns want for all its machines.
 func (c *Cluster) ExpectPackages(want, pool string) {
 	c.T.Helper()
 	c.WaitProven(pool)

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// PrintResult prints a measurement beside its goal, which is an upper bound.
+// PrintResult prints a measurement beside its goal, which is an upper bound. The line ends with "short" if the value misses the goal.
 func PrintResult(name string, value float64, unit string, goal float64) {
 	verdict := "ok"
 	if value > goal {

@@ -74,7 +74,7 @@ func (s *Servers) WaitForVoters() {
 			}
 		}
 		if voters != 3 {
-			return fmt.Errorf("%d do", voters)
+			return fmt.Errorf("there are %d live voters", voters)
 		}
 		return nil
 	})
