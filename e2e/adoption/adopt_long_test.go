@@ -22,13 +22,14 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/labtest"
 )
 
-// livedIn is a machine with the history of testdata/adopt/history.sh.
-type livedIn struct {
+// machineInUse is a machine that testdata/adopt/history.sh has set up like a server that has long been in use. It runs nginx, Redis and
+// Docker, has its own firewall, and has two users: alice logs in with a password, and bob with a key.
+type machineInUse struct {
 	*harness.UnmanagedMachine
 	logins map[string]ssh.AuthMethod
 }
 
-func moveIn(t *testing.T, b *harness.UnmanagedMachine) *livedIn {
+func setUpMachineInUse(t *testing.T, b *harness.UnmanagedMachine) *machineInUse {
 	_, private, _ := ed25519.GenerateKey(nil)
 	key, err := ssh.NewSignerFromKey(private)
 	if err != nil {
@@ -37,11 +38,11 @@ func moveIn(t *testing.T, b *harness.UnmanagedMachine) *livedIn {
 	password := rand.Text()
 	b.Shell(t, fmt.Sprintf("ADDRESS=%s PASSWORD=%s KEY='%s'\n%s",
 		b.Address, password, ssh.MarshalAuthorizedKey(key.PublicKey()), harness.ReadFile(t, "testdata/adopt/history.sh")))
-	return &livedIn{b, map[string]ssh.AuthMethod{"alice": ssh.Password(password), "bob": ssh.PublicKeys(key)}}
+	return &machineInUse{b, map[string]ssh.AuthMethod{"alice": ssh.Password(password), "bob": ssh.PublicKeys(key)}}
 }
 
-// reached returns the ports and the logins that work from outside.
-func (l *livedIn) reached() string {
+// reachable returns the ports that accept connections from the host and the users who can log in over SSH, such as "80 8080 bob".
+func (l *machineInUse) reachable() string {
 	var open []string
 	for _, number := range []string{"80", "6379", "8080", "9000"} {
 		if conn, err := net.DialTimeout("tcp", net.JoinHostPort(l.Address, number), 2*time.Second); err == nil {
@@ -61,9 +62,10 @@ func (l *livedIn) reached() string {
 }
 
 const (
-	// showWorkload prints what no step may change: the processes, the data, and the rules of Docker, ufw and fail2ban.
+	// showWorkload prints the state that adoption must never change: the services' PIDs, the data in Redis, and the iptables rules of
+	// Docker, ufw and fail2ban.
 	showWorkload = `systemctl show -p MainPID nginx redis-server cron docker fail2ban; redis-cli get orders; iptables -S; iptables -t nat -S`
-	// showSettings prints the files, and the settings that are in force.
+	// showSettings prints the machine's active settings, and the modes, owners and checksums of its files.
 	showSettings = `hostname; hostname -f; nft list tables; resolvectl dns; date +%Z
 		dirs="/etc /home /root /usr/local /var/spool /var/www /var/lib/redis"
 		find $dirs ! -type d -printf '%p %m %u:%g %l\n'; find $dirs -type f -exec sha256sum {} +`
@@ -80,7 +82,8 @@ func changedLines(before, after string) (changed []string) {
 	return changed
 }
 
-// adoptMachine runs the printed line on a machine, and waits until that has found a difference.
+// adoptMachine runs the `machine adopt` command in args, and runs the install command that it prints on the machine. It returns when
+// the agent, in audit mode, has reported a difference from the desired state.
 func adoptMachine(t *testing.T, b *harness.UnmanagedMachine, d *harness.Cluster, args ...string) {
 	t.Helper()
 	d.WaitForOutput("curl", args...)
@@ -88,7 +91,7 @@ func adoptMachine(t *testing.T, b *harness.UnmanagedMachine, d *harness.Cluster,
 	d.WaitForOutput("not changed in audit mode", "describe", "machine", args[2])
 }
 
-func awaitNoAgent(t *testing.T, b *harness.UnmanagedMachine, d *harness.Cluster) {
+func awaitAgentRemoved(t *testing.T, b *harness.UnmanagedMachine, d *harness.Cluster) {
 	t.Helper()
 	d.Eventually("the agent is gone", time.Minute, func() error {
 		_, err := b.TryShell(t, "test ! -e /etc/provisionr")
@@ -96,38 +99,41 @@ func awaitNoAgent(t *testing.T, b *harness.UnmanagedMachine, d *harness.Cluster)
 	})
 }
 
+// TestAdoptServerInUse takes a working server through audit mode (the agent only reports differences), enforcement (the agent applies
+// the manifest) and leaving the pool. The losses are the ports and logins that enforcement closes.
+//
 // Safeguard: An adopted machine's losses are named before enforcement, and leaving restores its settings.
 func TestAdoptServerInUse(t *testing.T) {
 	t.Parallel()
-	b := harness.PrepareUnmanagedMachine(t, "t-lived", "m-livedaaaaaaaaaaa")
-	b.Boot(t, "#cloud-config\nlocale: false\n")
-	d := harness.StartCluster(t, "--no-local", "--network-host", "rack="+b.Subnet.Gateway())
-	b.WaitForBoot(t, d)
-	l := moveIn(t, b)
-	const everything = "80 6379 8080 alice bob"
-	workload, settings := b.Shell(t, showWorkload), b.Shell(t, showSettings)
-	serves := func(step, want string) {
+	machine := harness.PrepareUnmanagedMachine(t, "t-lived", "m-livedaaaaaaaaaaa")
+	machine.Boot(t, "#cloud-config\nlocale: false\n")
+	d := harness.StartCluster(t, "--no-local", "--network-host", "rack="+machine.Subnet.Gateway())
+	machine.WaitForBoot(t, d)
+	inUse := setUpMachineInUse(t, machine)
+	const allPortsAndLogins = "80 6379 8080 alice bob"
+	workload, settings := machine.Shell(t, showWorkload), machine.Shell(t, showSettings)
+	expectServing := func(step, want string) {
 		t.Helper()
 		d.Eventually(step+": ports and logins are "+want, time.Minute, func() error {
-			if got := l.reached(); got != want {
+			if got := inUse.reachable(); got != want {
 				return errors.New(got)
 			}
 			return nil
 		})
-		if changed := changedLines(workload, b.Shell(t, showWorkload)); changed != nil {
+		if changed := changedLines(workload, machine.Shell(t, showWorkload)); changed != nil {
 			t.Fatalf("%s has changed %q", step, changed)
 		}
 	}
-	asBefore := func(step string, except ...string) {
+	expectUnchanged := func(step string, except ...string) {
 		t.Helper()
-		serves(step, everything)
-		for _, line := range changedLines(settings, b.Shell(t, showSettings)) {
+		expectServing(step, allPortsAndLogins)
+		for _, line := range changedLines(settings, machine.Shell(t, showSettings)) {
 			if !slices.ContainsFunc(except, func(own string) bool { return strings.Contains(line, own) }) {
 				t.Errorf("%s has changed %s", step, line)
 			}
 		}
 	}
-	namesLosses := func(out string, err error) {
+	expectFailureListsLosses := func(out string, err error) {
 		t.Helper()
 		out = fmt.Sprint(out, err)
 		for loss, want := range map[string]bool{
@@ -141,51 +147,57 @@ func TestAdoptServerInUse(t *testing.T) {
 		}
 	}
 	agentFiles := []string{"/etc/provisionr/", "/usr/local/lib/provisionr/", "/provisionr-agent.service", "/provisionr-bootstrap.service"}
-	pool := harness.MinimalStaticPoolManifest(b) + "  timezone: Asia/Tokyo\n  firewall: {rules: [{name: web, ports: [\"80\", \"9000\"], from: [any]}]}\n"
-	serves("its history", everything)
+	pool := harness.MinimalStaticPoolManifest(machine) +
+		"  timezone: Asia/Tokyo\n  firewall: {rules: [{name: web, ports: [\"80\", \"9000\"], from: [any]}]}\n"
+	expectServing("its history", allPortsAndLogins)
 
+	// While the pool is in audit mode, the commands list the losses and nothing changes.
 	d.CLI("apply", "-f", d.WriteManifest(pool+"  mode: audit\n"), "--yes", "--no-wait")
-	adoptMachine(t, b, d, "machine", "adopt", "db-1", "--address", b.Address)
-	namesLosses(d.TryCLI(doctest.Args(t, "how-to/pools/adopt.md: plan")...))
-	namesLosses(b.TryShell(t, installedAgent+" check"))
-	namesLosses(d.TryCLI("apply", "-f", d.WriteManifest(pool)))
+	adoptMachine(t, machine, d, "machine", "adopt", "db-1", "--address", machine.Address)
+	expectFailureListsLosses(d.TryCLI(doctest.Args(t, "how-to/pools/adopt.md: plan")...))
+	expectFailureListsLosses(machine.TryShell(t, installedAgent+" check"))
+	expectFailureListsLosses(d.TryCLI("apply", "-f", d.WriteManifest(pool)))
+	// A saved plan is refused while the machine listens on a port that the plan did not list.
 	saved := filepath.Join(d.Dir, "enforce.plan")
-	namesLosses(d.TryCLI("plan", "-f", d.WriteManifest(pool), "--out", saved))
-	b.Shell(t, "busybox httpd -p 9001")
+	expectFailureListsLosses(d.TryCLI("plan", "-f", d.WriteManifest(pool), "--out", saved))
+	machine.Shell(t, "busybox httpd -p 9001")
 	if _, err := d.TryCLI("apply", saved); err == nil {
 		t.Fatal("a plan was applied that closes one more port than it named")
 	}
-	b.Shell(t, "kill $(ss -Hltnp sport 9001 | grep -oP 'pid=\\K[0-9]+')")
-	asBefore("auditing", agentFiles...)
+	machine.Shell(t, "kill $(ss -Hltnp sport 9001 | grep -oP 'pid=\\K[0-9]+')")
+	expectUnchanged("auditing", agentFiles...)
 
+	// Enforcement closes Redis's port and alice's login. Docker and fail2ban keep working.
 	d.CLI("apply", saved, "--timeout", "3m")
-	serves("enforcing", "80 8080 bob")
-	b.Shell(t, `test "$(hostname) $(date +%Z)" = "db-1 JST"`)
-	b.Shell(t, "timeout 10 docker exec web /bin/busybox wget -O /dev/null http://172.17.0.1/")
-	b.Shell(t, "fail2ban-client set sshd banip "+b.Subnet.Gateway())
+	expectServing("enforcing", "80 8080 bob")
+	machine.Shell(t, `test "$(hostname) $(date +%Z)" = "db-1 JST"`)
+	machine.Shell(t, "timeout 10 docker exec web /bin/busybox wget -O /dev/null http://172.17.0.1/")
+	machine.Shell(t, "fail2ban-client set sshd banip "+machine.Subnet.Gateway())
 	d.Eventually("fail2ban bans", time.Minute, func() error {
-		if got := l.reached(); got != "80 8080" {
+		if got := inUse.reachable(); got != "80 8080" {
 			return errors.New(got)
 		}
 		return nil
 	})
-	b.Shell(t, "fail2ban-client set sshd unbanip "+b.Subnet.Gateway())
+	machine.Shell(t, "fail2ban-client set sshd unbanip "+machine.Subnet.Gateway())
 
+	// The machine can leave while the server is down, but only with a confirmation.
 	d.Kill()
-	if out, err := b.TryShell(t, doctest.Line(t, "how-to/pools/adopt.md: sudo")+" </dev/null"); err == nil ||
+	if out, err := machine.TryShell(t, doctest.Line(t, "how-to/pools/adopt.md: sudo")+" </dev/null"); err == nil ||
 		!strings.Contains(out, "nothing was changed") {
-		t.Fatalf("it left without an answer: %s", out)
+		t.Fatalf("leave without a confirmation: want a failure that changes nothing, got: %s", out)
 	}
-	b.Shell(t, "touch /etc/.hosts.J7VCAPZQ.tmp") // as a kill during a write leaves it
-	// Each attempt is killed a little later than the last.
-	t.Log("attempts to leave:", b.Shell(t, `n=0; while [ -e `+installedAgent+` ]; do
+	machine.Shell(t, "touch /etc/.hosts.J7VCAPZQ.tmp") // An agent that is killed during a write leaves such a file.
+	// Leaving can be resumed after an interruption. Each attempt is killed 20 ms later than the previous attempt.
+	t.Log("attempts to leave:", machine.Shell(t, `n=0; while [ -e `+installedAgent+` ]; do
 		n=$((n+1)); [ $n -lt 300 ] || exit 1; timeout -s KILL $((n*20))e-3 `+installedAgent+` leave --yes; done >/dev/null 2>&1; echo $n`))
-	asBefore("leaving")
+	expectUnchanged("leaving")
 
+	// Adopt the machine again, as the manual does: the pool enforces, and only this machine is in audit mode.
 	d.Start()
 	d.CLI(append(doctest.Args(t, "how-to/pools/adopt.md: delete machine"), "--yes")...)
 	d.CLI(append(doctest.Args(t, "how-to/pools/adopt.md: apply", "db.yaml", d.WriteManifest(pool)), "--yes")...)
-	adoptMachine(t, b, d, doctest.Args(t, "how-to/pools/adopt.md: machine adopt", "192.0.2.11", b.Address)...)
+	adoptMachine(t, machine, d, doctest.Args(t, "how-to/pools/adopt.md: machine adopt", "192.0.2.11", machine.Address)...)
 	d.WaitForOutput("only audits", "get", "machines")
 	change := []string{"apply", "-f", d.WriteManifest(pool + "  keepHostname: true\n"), "--yes", "--timeout", "5s"}
 	for _, args := range [][]string{{"status"}, {"why", "db-1"}, change} {
@@ -196,69 +208,73 @@ func TestAdoptServerInUse(t *testing.T) {
 		}
 	}
 	enforce := doctest.Args(t, "how-to/pools/adopt.md: machine enforce")
-	namesLosses(d.TryCLI(enforce...))
-	asBefore("adopting again", agentFiles...)
+	expectFailureListsLosses(d.TryCLI(enforce...))
+	expectUnchanged("adopting again", agentFiles...)
 	d.CLI(append(enforce, "--yes")...)
 	d.CLI(doctest.Args(t, "how-to/pools/adopt.md: wait")...)
 	d.CLI(doctest.Args(t, "how-to/pools/adopt.md: verify db")...)
-	serves("enforcing again", "80 8080 bob")
-	b.Shell(t, `test "$(hostname) $(hostname -f)" = "shop shop.example.com" && grep -q www.example.com /etc/hosts`)
+	expectServing("enforcing again", "80 8080 bob")
+	machine.Shell(t, `test "$(hostname) $(hostname -f)" = "shop shop.example.com" && grep -q www.example.com /etc/hosts`)
 
+	// Leaving through the server fails while sshd's configuration is invalid, and succeeds once it is fixed.
 	leave := append(doctest.Args(t, "how-to/pools/adopt.md: machine leave"), "--yes")
-	b.Shell(t, "echo Nonsense yes >>/etc/ssh/sshd_config")
+	machine.Shell(t, "echo Nonsense yes >>/etc/ssh/sshd_config")
 	if _, err := d.TryCLI(leave...); err == nil || !strings.Contains(err.Error(), "cannot restore the sshd settings") {
-		t.Fatalf("with a configuration that sshd refuses: %v", err)
+		t.Fatalf("leave with an invalid sshd_config: got %v, want an error about the sshd settings", err)
 	}
-	b.Shell(t, "sed -i /Nonsense/d /etc/ssh/sshd_config")
+	machine.Shell(t, "sed -i /Nonsense/d /etc/ssh/sshd_config")
 	d.CLI(leave...)
-	awaitNoAgent(t, b, d)
-	asBefore("leaving for the cluster")
+	awaitAgentRemoved(t, machine, d)
+	expectUnchanged("leaving through the server")
 	d.WaitForOutput("machine adopt db-1", "get", "machines")
-	d.RunScript(t, "script -qec 'exec provisionr machine adopt db-1 --address "+b.Address+"' /dev/null | grep -q 'sh -s audit'")
+	// At a terminal, `machine adopt` prints a command that installs the agent in audit mode.
+	d.RunScript(t, "script -qec 'exec provisionr machine adopt db-1 --address "+machine.Address+"' /dev/null | grep -q 'sh -s audit'")
 }
 
-// TestAdoptByScript: a user with sudo adopts a machine on which she has only a password, and which has a time daemon of its own.
+// TestAdoptByScript has a user adopt a machine with sudo. She has only a password, so the adoption must not lock her out unless she
+// passes --audit=false. The machine's own time daemon must be restored when it leaves.
 func TestAdoptByScript(t *testing.T) {
 	t.Parallel()
-	b := harness.PrepareUnmanagedMachine(t, "t-script", "m-scriptaaaaaaaaaa")
-	b.Boot(t, "#cloud-config\nlocale: false\n")
-	d := harness.StartCluster(t, "--no-local", "--network-host", "rack="+b.Subnet.Gateway())
-	b.WaitForBoot(t, d)
-	timeServer := labtest.Address(b.Subnet)
-	b.Shell(t, `set -e; apt-get -qq update; apt-get -qq install --purge systemd-timesyncd
+	machine := harness.PrepareUnmanagedMachine(t, "t-script", "m-scriptaaaaaaaaaa")
+	machine.Boot(t, "#cloud-config\nlocale: false\n")
+	d := harness.StartCluster(t, "--no-local", "--network-host", "rack="+machine.Subnet.Gateway())
+	machine.WaitForBoot(t, d)
+	timeServer := labtest.Address(machine.Subnet)
+	machine.Shell(t, `set -e; apt-get -qq update; apt-get -qq install --purge systemd-timesyncd
 		echo NTP=`+timeServer+` >>/etc/systemd/timesyncd.conf
 		useradd -m alice; echo alice:`+rand.Text()+` | chpasswd; echo 'alice ALL=NOPASSWD: ALL' >/etc/sudoers.d/alice
 		echo PasswordAuthentication yes >/etc/ssh/sshd_config.d/20-own.conf`)
-	d.CLI("apply", "-f", d.WriteManifest(harness.MinimalStaticPoolManifest(b)), "--yes", "--no-wait")
+	d.CLI("apply", "-f", d.WriteManifest(harness.MinimalStaticPoolManifest(machine)), "--yes", "--no-wait")
 	adopt := func(flags ...string) {
-		line := d.WaitForOutput("curl", append([]string{"machine", "adopt", "db-1", "--address", b.Address}, flags...)...)
-		b.Shell(t, "runuser -u alice sh <<'END'\n"+line+"\nEND")
+		line := d.WaitForOutput("curl", append([]string{"machine", "adopt", "db-1", "--address", machine.Address}, flags...)...)
+		machine.Shell(t, "runuser -u alice sh <<'END'\n"+line+"\nEND")
 	}
 	leave := func() {
 		t.Log(d.CLI("machine", "leave", "db-1", "--yes"))
-		awaitNoAgent(t, b, d)
-		b.Shell(t, "test ! -e /usr/sbin/chronyd && systemctl is-enabled systemd-timesyncd")
+		awaitAgentRemoved(t, machine, d)
+		machine.Shell(t, "test ! -e /usr/sbin/chronyd && systemctl is-enabled systemd-timesyncd")
 	}
 
 	adopt()
 	d.WaitForOutput("account alice", "describe", "machine", "db-1")
-	b.Shell(t, "sshd -T | grep 'passwordauthentication yes'")
+	machine.Shell(t, "sshd -T | grep 'passwordauthentication yes'")
 	leave()
 
 	adopt("--audit=false")
 	d.WaitReady("db", 1)
-	if got := b.Shell(t, "chronyd -p | grep -E '^(server|pool) '"); got != "server "+timeServer+" iburst prefer" {
-		t.Errorf("its time sources are\n%s", got)
+	if got := machine.Shell(t, "chronyd -p | grep -E '^(server|pool) '"); got != "server "+timeServer+" iburst prefer" {
+		t.Errorf("chrony's sources are\n%s\nwant only %s", got, timeServer)
 	}
 	warnings := func() int { return strings.Count(d.CLI("events", "--limit", "1000", "-o", "json"), `"warning": true`) }
 	before := warnings()
 	leave()
 	if after := warnings(); before == 0 || after != before {
-		t.Errorf("%d warnings before it left, and %d afterwards:\n%s", before, after, d.CLI("events"))
+		t.Errorf("%d warnings before leaving and %d afterwards, want the same nonzero number:\n%s", before, after, d.CLI("events"))
 	}
 }
 
-// TestAdoptOneByOne: a machine that audits outlasts its deadline, and does not keep a peer from being ready.
+// TestAdoptOneByOne checks that a machine may stay in audit mode past its converge deadline, and that it does not prevent another
+// machine of the pool from becoming ready.
 func TestAdoptOneByOne(t *testing.T) {
 	t.Parallel()
 	first := harness.PrepareUnmanagedMachine(t, "t-two", "m-firstaaaaaaaaaaa")
@@ -266,7 +282,7 @@ func TestAdoptOneByOne(t *testing.T) {
 		Address: first.Subnet.Address(21), Request: proto.CloneOf(first.Request), Lab: first.Lab}
 	second.Request.MachineId, second.Request.Address = second.ID, second.Address
 	d := harness.StartCluster(t, "--no-local", "--network-host", "rack="+first.Subnet.Gateway())
-	// The deadline is short so that the machines outlast it while they audit.
+	// The converge deadline is short, so that it expires while the machines are in audit mode.
 	pool := strings.Replace(harness.MinimalStaticPoolManifest(first), "size: 1", "size: 2", 1) + `  safety: {convergeDeadline: 20s}
   vpn: {name: mesh}
   timers: [{name: tidy, schedule: "0 1 * * *", run: "true"}]
@@ -279,7 +295,7 @@ func TestAdoptOneByOne(t *testing.T) {
 		b.Boot(t, "#cloud-config\nlocale: false\n")
 		b.WaitForBoot(t, d)
 	}
-	// The first has a plain resolv.conf, and Debian's usual time daemon.
+	// Give the first machine a plain resolv.conf and Debian's default time daemon.
 	first.Shell(t, `set -e; apt-get -qq update; apt-get -qq install --purge systemd-timesyncd
 		echo NTP=`+labtest.Address(first.Subnet)+` >>/etc/systemd/timesyncd.conf
 		cp --remove-destination /run/systemd/resolve/resolv.conf /etc/resolv.conf; systemctl disable --now systemd-resolved`)
@@ -296,27 +312,30 @@ func TestAdoptOneByOne(t *testing.T) {
 		})
 	}
 	awaitPhases("degraded degraded")
+	// Enforce the whole pool, then leave. The resolver and the time daemon are restored, and the manifest's timer still works.
 	d.CLI("apply", "-f", d.WriteManifest(pool), "--yes", "--timeout", "4m")
 
 	d.CLI("machine", "leave", "db-1", "db-2", "--yes")
-	awaitNoAgent(t, first, d)
-	awaitNoAgent(t, second, d)
+	awaitAgentRemoved(t, first, d)
+	awaitAgentRemoved(t, second, d)
 	if got := first.Shell(t, "cat /etc/resolv.conf"); got != resolver {
 		t.Errorf("its resolver is\n%s\nwant\n%s", got, resolver)
 	}
 	first.Shell(t, "systemctl start timer-tidy.service && ! ip link show pvn0 && ! systemctl list-unit-files | grep provisionr")
 	first.Shell(t, "test ! -e /usr/sbin/chronyd && systemctl is-enabled systemd-timesyncd")
 
+	// Adopt both machines again, and enforce them one at a time.
 	adoptMachine(t, first, d, "machine", "adopt", "db-1", "--address", first.Address, "--audit")
 	adoptMachine(t, second, d, "machine", "adopt", "db-2", "--address", second.Address, "--audit")
 	awaitPhases("degraded degraded")
 	d.CLI("machine", "enforce", "db-1", "--yes")
 	awaitPhases("ready degraded")
 
+	// A machine cannot be enforced until the rollout has delivered the current generation to it.
 	d.CLI("rollout", "pause", "db")
 	d.CLI("apply", "-f", d.WriteManifest(pool+"  timezone: Asia/Tokyo\n"), "--yes", "--no-wait")
 	if _, err := d.TryCLI("machine", "enforce", "db-2", "--yes"); err == nil || !strings.Contains(err.Error(), "has not reached it") {
-		t.Fatalf("it enforces an outdated generation: %v", err)
+		t.Fatalf("enforcing an outdated generation: got %v, want a refusal", err)
 	}
 	d.CLI("rollout", "resume", "db")
 	d.WaitForOutput("now follows", "machine", "enforce", "db-2", "--yes")
@@ -324,45 +343,46 @@ func TestAdoptOneByOne(t *testing.T) {
 	second.Shell(t, "date +%Z | grep JST")
 }
 
-// TestAdoptedByRelease: a machine that version 0.3.0 adopted and renamed can leave once its agent is upgraded.
+// TestAdoptedByRelease checks that a machine that version 0.3.0 adopted and renamed can leave once its agent is upgraded.
 // Safeguard: A machine that an earlier release adopted can still leave.
 func TestAdoptedByRelease(t *testing.T) {
 	t.Parallel()
-	b := harness.PrepareUnmanagedMachine(t, "t-former", "m-formeraaaaaaaaaa")
-	b.Boot(t, "#cloud-config\nlocale: false\n")
+	machine := harness.PrepareUnmanagedMachine(t, "t-former", "m-formeraaaaaaaaaa")
+	machine.Boot(t, "#cloud-config\nlocale: false\n")
 	d := harness.NewCluster(t)
 	d.ServerBinary = harness.Binary("released/0.3.0/provisionr")
-	d.Args = append([]string{"dev", "--no-local", "--network-host", "rack=" + b.Subnet.Gateway(), "--dns-port", fmt.Sprint(d.DNSPort(1))},
+	d.Args = append([]string{"dev", "--no-local", "--network-host", "rack=" + machine.Subnet.Gateway(), "--dns-port", fmt.Sprint(d.DNSPort(1))},
 		d.IsolationFlags()...)
 	t.Cleanup(d.Remove)
 	d.Start()
-	b.WaitForBoot(t, d)
-	b.Shell(t, "hostname shop; hostname >/etc/hostname; echo 127.0.1.1 shop >/etc/hosts; mkdir /var/www /var/lib/redis")
-	settings := b.Shell(t, showSettings)
+	machine.WaitForBoot(t, d)
+	machine.Shell(t, "hostname shop; hostname >/etc/hostname; echo 127.0.1.1 shop >/etc/hosts; mkdir /var/www /var/lib/redis")
+	settings := machine.Shell(t, showSettings)
 	// The agent of that release proves its clock only against servers that the manifest names.
-	pool := harness.MinimalStaticPoolManifest(b) + "  ntp: {servers: [" + labtest.Address(b.Subnet) + "]}\n"
+	pool := harness.MinimalStaticPoolManifest(machine) + "  ntp: {servers: [" + labtest.Address(machine.Subnet) + "]}\n"
 	d.CLI("apply", "-f", d.WriteManifest(pool), "--yes", "--no-wait")
-	d.WaitForOutput("curl", "machine", "adopt", "db-1", "--address", b.Address)
-	b.Shell(t, d.CLI("machine", "adopt", "db-1"))
+	d.WaitForOutput("curl", "machine", "adopt", "db-1", "--address", machine.Address)
+	machine.Shell(t, d.CLI("machine", "adopt", "db-1"))
 	d.WaitReady("db", 1)
 
+	// Upgrade only the server. The old agent can neither leave nor report what enforcement would close.
 	d.Kill()
 	d.ServerBinary = ""
 	d.Start()
 	d.WaitForOutput("db-1", "exec", "db-1", "--", "hostname")
 	if _, err := d.TryCLI("machine", "leave", "db-1", "--yes"); err == nil || !strings.Contains(err.Error(), "too old") {
-		t.Fatalf("with the old agent: %v", err)
+		t.Fatalf("leave with the old agent: got %v, want an error that it is too old", err)
 	}
 	d.CLI("apply", "-f", d.WriteManifest(pool+"  mode: audit\n"), "--yes")
 	if out, _ := d.TryCLI("plan", "-f", d.WriteManifest(pool)); !strings.Contains(out, "which ones is unknown, because the agent is too old") {
-		t.Errorf("the plan to enforce is\n%s", out)
+		t.Errorf("the plan to enforce does not say that the agent is too old:\n%s", out)
 	}
 	d.CLI("agents", "upgrade", "pool/db")
 	if out := d.CLI("machine", "leave", "db-1", "--yes"); !strings.Contains(out, "shop was taken from the former /etc/hosts") {
-		t.Errorf("it does not say that the name is a guess: %s", out)
+		t.Errorf("leave does not say that the restored hostname is a guess: %s", out)
 	}
-	awaitNoAgent(t, b, d)
-	if changed := changedLines(settings, b.Shell(t, showSettings)); changed != nil {
-		t.Errorf("these have changed: %q", changed)
+	awaitAgentRemoved(t, machine, d)
+	if changed := changedLines(settings, machine.Shell(t, showSettings)); changed != nil {
+		t.Errorf("leaving did not restore these settings: %q", changed)
 	}
 }

@@ -10,26 +10,28 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// existingServer describes a server before its adoption. Its scripts can use what testdata/adopt/inuse.sh defines.
+// existingServer is a test case that describes a server before its adoption. Its shell scripts can call the functions of
+// testdata/adopt/inuse.sh.
 type existingServer struct {
 	name string
-	// setUp runs on the server and installs its service.
+	// setUp is a script that installs the server's software, and service is the name of that software's systemd unit.
 	setUp, service string
 	// request runs on the client, and must print answer at every stage.
 	request, answer string
 	// spec replaces the software and ports in the manual's pool.
 	spec string
-	// conflict is how the commands name what keeps this server from being proven, and remedy does what they advise.
+	// conflict, if set, is the CLI's description of a problem that prevents this server from being proven. remedy is a script that
+	// fixes the problem as the CLI advises.
 	conflict, remedy string
-	// These optional functions test what is particular to this server.
-	whileAuditing, whileEnforced, afterLeaving func(*office)
+	// These optional callbacks run checks that are specific to this server.
+	whileAuditing, whileEnforced, afterLeaving func(*officeNetwork)
 }
 
 // TestServersInUse takes servers with different set-ups through audit, enforce, a reboot and leave. Their clients work at every stage.
 func TestServersInUse(t *testing.T) {
 	t.Parallel()
-	page := doctest.Manifest(t, adoptionPage)
-	software := strings.Index(page, "  packages:")
+	manualManifest := doctest.Manifest(t, adoptionPage)
+	packagesOffset := strings.Index(manualManifest, "  packages:")
 	for n, c := range []existingServer{
 		{
 			name:    "nginx proxies to a name",
@@ -38,12 +40,12 @@ func TestServersInUse(t *testing.T) {
 			request: "curl -fsS http://$SERVER/",
 			answer:  "from the backend",
 			spec:    `  firewall: {rules: [{name: web, ports: ["80"], from: [network]}]}`,
-			whileEnforced: func(o *office) {
+			whileEnforced: func(o *officeNetwork) {
 				o.onServer("systemctl stop provisionr-agent")
 				o.expectService("with the agent stopped")
 				o.onServer("systemctl start provisionr-agent; echo search example.com >>/etc/resolv.conf")
 			},
-			afterLeaving: func(o *office) { o.onServer("getent hosts client") },
+			afterLeaving: func(o *officeNetwork) { o.onServer("getent hosts client") },
 		},
 		{
 			name: "PostgreSQL admits by reverse DNS",
@@ -54,7 +56,7 @@ func TestServersInUse(t *testing.T) {
 			request: `command -v psql >/dev/null || install_packages postgresql-client
 				psql -h $SERVER -U postgres -Atc "select 'admitted'"`,
 			answer: "admitted",
-			spec:   page[software:],
+			spec:   manualManifest[packagesOffset:],
 		},
 		{
 			name: "alias in hosts with resolved and timesyncd",
@@ -66,11 +68,11 @@ func TestServersInUse(t *testing.T) {
 			request: "curl -fsS http://$SERVER/",
 			answer:  "from the alias",
 			spec:    `  firewall: {rules: [{name: web, ports: ["80", "8000"], from: [network]}]}`,
-			whileEnforced: func(o *office) {
+			whileEnforced: func(o *officeNetwork) {
 				o.onServer("test -e /usr/sbin/chronyd") // Otherwise leaving has no chrony to remove.
 				o.onServer("echo $SERVER invoices >>/etc/hosts")
 			},
-			afterLeaving: func(o *office) { o.onServer("getent hosts invoices") },
+			afterLeaving: func(o *officeNetwork) { o.onServer("getent hosts invoices") },
 		},
 		{
 			name: "sshd on 2222 without sudo",
@@ -97,38 +99,38 @@ func TestServersInUse(t *testing.T) {
       - {name: dns-tcp, ports: ["53"], from: [network]}`,
 			conflict: "dnsmasq.service listens on port 53",
 			remedy:   "echo bind-interfaces >/etc/dnsmasq.d/bind; restart dnsmasq",
-			whileAuditing: func(o *office) {
+			whileAuditing: func(o *officeNetwork) {
 				o.onServer("systemctl stop dnsmasq; restart provisionr-agent") // The agent opens its ports when it starts.
 				o.awaitAgent()
 				o.onServer("restart dnsmasq")
 			},
-			afterLeaving: func(o *office) { o.onServer("rm /etc/dnsmasq.d/bind; restart dnsmasq") },
+			afterLeaving: func(o *officeNetwork) { o.onServer("rm /etc/dnsmasq.d/bind; restart dnsmasq") },
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := newOffice(t, fmt.Sprintf("t-inuse%c", 'a'+n), c)
+			o := newOfficeNetwork(t, fmt.Sprintf("t-inuse%c", 'a'+n), c)
 			timeDaemon := o.onServer("show_time_daemon")
 			o.expectService("before the adoption")
 
-			o.audit(page[:software] + c.spec)
+			o.adoptInAuditMode(manualManifest[:packagesOffset] + c.spec)
 			o.runOptional(c.whileAuditing)
 			o.expectService("in audit mode")
 
-			o.d.CLI(append(o.manual("machine enforce"), "--yes")...)
+			o.cluster.CLI(append(o.manualArgs("machine enforce"), "--yes")...)
 			if c.conflict != "" {
-				o.liveWithConflict()
+				o.expectServiceDespiteConflict()
 				o.onServer(c.remedy)
 			}
-			o.d.CLI(o.manual("wait")...)
-			o.d.CLI(o.manual("verify db")...)
+			o.cluster.CLI(o.manualArgs("wait")...)
+			o.cluster.CLI(o.manualArgs("verify db")...)
 			o.expectService("enforced")
 			o.runOptional(c.whileEnforced)
 
 			o.reboot()
 			o.expectService("after a reboot")
 			o.awaitAgent()
-			o.d.WaitProven("db")
-			o.d.CLI(o.manual("wait")...)
+			o.cluster.WaitProven("db")
+			o.cluster.CLI(o.manualArgs("wait")...)
 
 			o.leave()
 			o.expectService("after leaving")

@@ -11,13 +11,14 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/labtest"
 )
 
-// servingDatabase has cloud-init set up the server that the page on adoption starts from: PostgreSQL, open to its network.
-const servingDatabase = `runcmd:
+// postgresCloudConfig makes cloud-init set up the server that the manual's page on adoption assumes: PostgreSQL, open to its network.
+const postgresCloudConfig = `runcmd:
   - apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq install postgresql
   - pg_conftool set listen_addresses '*' && systemctl restart postgresql
 `
 
-// TestStaticManifests proves the manifests that a user starts from on adopted machines, with only their addresses filled in.
+// TestStaticManifests checks that manifests from `provisionr init`, the manual and the examples are proven on adopted machines. It
+// changes only their addresses.
 func TestStaticManifests(t *testing.T) {
 	t.Parallel()
 	fromInit := func(recipe string) func(*harness.Cluster) string {
@@ -35,7 +36,7 @@ func TestStaticManifests(t *testing.T) {
 		{"zookeeper", "zk", 3, fromInit("zookeeper"), ""},
 		{"starter", "app", 2, fromInit("starter"), ""},
 		{"tutorial", "app", 1, fromPage("tutorial/three-servers.md"), ""},
-		{"adoption", "db", 1, fromPage("how-to/pools/adopt.md"), servingDatabase},
+		{"adoption", "db", 1, fromPage("how-to/pools/adopt.md"), postgresCloudConfig},
 		{"example", "db", 3, func(*harness.Cluster) string { return harness.ExampleManifest(t, "static") }, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
