@@ -23,9 +23,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
-// agents join with tokens that are wrong, foreign or early, and call what is not theirs. It returns the tokens.
-func agents(t *testing.T, d *harness.Cluster) (secrets []string) {
-	authority := authorityOf(t, d)
+// checkBadAgents checks that the server refuses to let agents join with invalid tokens, and that an agent's certificate gives no access
+// to the API or the servers' own port. It returns the tokens that it sent, so that the caller can search the log for them.
+func checkBadAgents(t *testing.T, d *harness.Cluster) (secrets []string) {
+	authority := openClusterCA(t, d)
 	var machineID string
 	d.Eventually("the pool has its machine", 10*time.Second, func() error {
 		for _, m := range d.Machines("lone") {
@@ -52,20 +53,21 @@ func agents(t *testing.T, d *harness.Cluster) (secrets []string) {
 	}
 	random := make([]byte, 32)
 	_, _ = rand.Read(random)
-	foreign := base64.RawURLEncoding.EncodeToString(random)
-	secrets = append(secrets, foreign)
-	const unknown = "m-aaaaaaaaaaaaaaaa"
+	foreignToken := base64.RawURLEncoding.EncodeToString(random)
+	secrets = append(secrets, foreignToken)
+	const unknownMachine = "m-aaaaaaaaaaaaaaaa"
 	client := agentv1.NewAgentServiceClient(d.Dial(d.AgentAddress(1), nil))
+	// Each case is named after the token that the agent presents.
 	for _, tt := range []struct {
 		name, machine, token string
 		attempt              uint32
 		kind                 errs.Kind
 	}{
-		{"of another cluster", machineID, foreign, 1, errs.Unauthenticated},
-		{"of another machine", machineID, token(unknown, 1), 1, errs.Unauthenticated},
+		{"of another cluster", machineID, foreignToken, 1, errs.Unauthenticated},
+		{"of another machine", machineID, token(unknownMachine, 1), 1, errs.Unauthenticated},
 		{"of another attempt", machineID, token(machineID, 2), 1, errs.Unauthenticated},
 		{"none", machineID, "", 1, errs.Unauthenticated},
-		{"of an unknown machine", unknown, token(unknown, 1), 1, errs.Denied},
+		{"of an unknown machine", unknownMachine, token(unknownMachine, 1), 1, errs.Denied},
 		{"of a later attempt", machineID, token(machineID, 2), 2, errs.Denied},
 		{"before the launch", machineID, token(machineID, 0), 0, errs.Denied},
 	} {
@@ -81,6 +83,7 @@ func agents(t *testing.T, d *harness.Cluster) (secrets []string) {
 			}
 		})
 	}
+	// Issue a valid agent certificate, and present it where agents are not allowed.
 	chain, err := authority.Issue(pki.ID{Cluster: d.ClusterID(), Kind: pki.Agent, Name: machineID}, key.Public(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
@@ -90,26 +93,26 @@ func agents(t *testing.T, d *harness.Cluster) (secrets []string) {
 		t.Fatal(err)
 	}
 	_, err = provisionrv1.NewPoolServiceClient(d.Dial(d.APIAddress(1), certificate)).ListPools(t.Context(), &provisionrv1.ListPoolsRequest{})
-	refused(t, "an agent calls the API", errs.FromRPC(err), errs.Denied)
+	expectRefused(t, "an agent calls the API", errs.FromRPC(err), errs.Denied)
 	status, body := callREST(t, d, http.MethodGet, "/v1/pools", "", certificate, "")
-	refusedREST(t, status, body, http.StatusForbidden, errs.Denied)
+	expectRefusedREST(t, status, body, http.StatusForbidden, errs.Denied)
 	if err := handshake(d.MemberAddress(1), d.TLSConfig(certificate, "h2")); err == nil {
-		t.Error("the members' port takes an agent's certificate")
+		t.Error("the members' port accepts an agent's certificate")
 	}
-	// The authority signed it, but the machine never joined with this key.
+	// The cluster's CA signed the certificate, but the machine never joined with this key.
 	session, err := agentv1.NewAgentServiceClient(d.Dial(d.AgentAddress(1), certificate)).Session(t.Context())
 	if err == nil {
 		_ = session.Send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: &agentv1.Hello{}}})
 		_, err = session.Recv()
 	}
 	if !errs.Is(errs.FromRPC(err), errs.Denied) {
-		t.Errorf("a session with a key that is not the machine's: %v", err)
+		t.Errorf("a session with a key that is not the machine's: got %v, want it denied", err)
 	}
 	return secrets
 }
 
-// authorityOf opens the authority of a cluster with what only its server has: its state and its key.
-func authorityOf(t *testing.T, d *harness.Cluster) *ca.CA {
+// openClusterCA opens the cluster's certificate authority from a snapshot of the state and the server's sealing key.
+func openClusterCA(t *testing.T, d *harness.Cluster) *ca.CA {
 	t.Helper()
 	path := filepath.Join(d.Dir, "state")
 	d.CLI("cluster", "snapshot", "save", path)

@@ -26,8 +26,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// lone is a pool whose one machine stays pending: nobody runs its provider.
-const lone = `
+// pendingPoolManifest has a user, and a pool whose only machine stays pending because no server runs its provider.
+const pendingPoolManifest = `
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: absent}
@@ -53,19 +53,20 @@ metadata: {name: ann}
 spec: {role: operator}
 `
 
-// TestBadInput is what strangers, guests and broken clients try at one server.
+// TestBadInput sends malformed, unauthenticated and unauthorised requests to a server. The server must refuse them, log no secret, and
+// keep working.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
 	d := harness.StartServers(t, "", 1)
-	d.CLI("apply", "--yes", "--no-wait", "-f", d.WriteManifest(lone))
-	// Every secret that the server is shown; none may be in its log.
+	d.CLI("apply", "--yes", "--no-wait", "-f", d.WriteManifest(pendingPoolManifest))
+	// secrets collects the tokens that the subtests send. None may appear in the server's log.
 	var secrets []string
-	t.Run("noise on every port", func(t *testing.T) { noise(t, d) })
-	t.Run("nobody", func(t *testing.T) { nobody(t, d) })
-	t.Run("foreign certificate", func(t *testing.T) { foreign(t, d) })
-	t.Run("tokens", func(t *testing.T) { secrets = append(secrets, tokens(t, d)...) })
-	t.Run("manifests and exit codes", func(t *testing.T) { manifests(t, d) })
-	t.Run("agents", func(t *testing.T) { secrets = append(secrets, agents(t, d)...) })
+	t.Run("noise on every port", func(t *testing.T) { checkRandomBytes(t, d) })
+	t.Run("nobody", func(t *testing.T) { checkUnauthenticated(t, d) })
+	t.Run("foreign certificate", func(t *testing.T) { checkForeignCertificates(t, d) })
+	t.Run("tokens", func(t *testing.T) { secrets = append(secrets, checkTokenLimits(t, d)...) })
+	t.Run("manifests and exit codes", func(t *testing.T) { checkBadManifests(t, d) })
+	t.Run("agents", func(t *testing.T) { secrets = append(secrets, checkBadAgents(t, d)...) })
 	t.Run("no secret is logged", func(t *testing.T) {
 		log := d.FullLog()
 		for _, secret := range secrets {
@@ -74,14 +75,14 @@ func TestBadInput(t *testing.T) {
 			}
 		}
 		if strings.Contains(log, "panic") {
-			t.Error("the log tells of a panic")
+			t.Error("the log mentions a panic")
 		}
 	})
-	healthy(t, d)
+	expectServerHealthy(t, d)
 }
 
-// healthy checks that all that the server offers works.
-func healthy(t *testing.T, d *harness.Cluster) {
+// expectServerHealthy checks that the server is still running, and answers on its API, DNS, agent and member ports.
+func expectServerHealthy(t *testing.T, d *harness.Cluster) {
 	t.Helper()
 	select {
 	case err := <-d.Exited:
@@ -90,13 +91,13 @@ func healthy(t *testing.T, d *harness.Cluster) {
 	default:
 	}
 	if status, body := callREST(t, d, http.MethodGet, "/healthz", "", nil, ""); status != http.StatusOK {
-		t.Errorf("health: %d %s", status, body)
+		t.Errorf("/healthz answers %d %s, want 200", status, body)
 	}
 	d.CLI("get", "pools")
 	for _, protocol := range []string{"+notcp", "+tcp"} {
 		if got := harness.RunOnHost(t, "dig", "+short", "+tries=1", protocol, "-p", fmt.Sprint(d.DNSPort(1)),
 			"@127.0.0.1", "provisionr.internal", "SOA"); !strings.Contains(got, "hostmaster") {
-			t.Errorf("dns %s: %q", protocol, got)
+			t.Errorf("dig %s = %q, want the SOA record", protocol, got)
 		}
 	}
 	for _, address := range []string{d.AgentAddress(1), d.MemberAddress(1)} {
@@ -132,18 +133,19 @@ func callREST(t *testing.T, d *harness.Cluster, method, path, body string, certi
 	return resp.StatusCode, string(text)
 }
 
-// noise sends random bytes, alone and after what each protocol begins with.
-func noise(t *testing.T, d *harness.Cluster) {
+// checkRandomBytes sends random bytes to every port, both alone and after the header of a protocol, and checks that the server
+// survives.
+func checkRandomBytes(t *testing.T, d *harness.Cluster) {
 	random := func(n int) []byte {
 		b := make([]byte, n)
 		_, _ = rand.Read(b)
 		return b
 	}
-	record := append([]byte{22, 3, 1, 64, 0}, random(16384)...)
-	preface := append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), random(4096)...)
-	say := func(conn net.Conn, err error, data []byte) {
+	tlsRecord := append([]byte{22, 3, 1, 64, 0}, random(16384)...)
+	http2Preface := append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), random(4096)...)
+	send := func(conn net.Conn, err error, data []byte) {
 		if err != nil {
-			return // refused within the handshake
+			return // The server refused the TLS handshake.
 		}
 		defer conn.Close()
 		_ = conn.SetDeadline(time.Now().Add(500 * time.Millisecond))
@@ -152,20 +154,21 @@ func noise(t *testing.T, d *harness.Cluster) {
 		_, _ = io.Copy(io.Discard, io.LimitReader(conn, 1<<20))
 	}
 	for _, address := range []string{d.APIAddress(1), d.AgentAddress(1), d.MemberAddress(1), d.DNSAddress(1)} {
-		for _, data := range [][]byte{random(1), random(100), random(100_000), record, preface, append([]byte{0xff, 0xff}, random(65535)...)} {
+		for _, data := range [][]byte{random(1), random(100), random(100_000), tlsRecord, http2Preface,
+			append([]byte{0xff, 0xff}, random(65535)...)} {
 			conn, err := net.Dial("tcp", address)
 			if err != nil {
 				t.Fatalf("%s does not listen: %v", address, err)
 			}
-			say(conn, nil, data)
+			send(conn, nil, data)
 		}
 	}
 	for _, address := range []string{d.APIAddress(1), d.AgentAddress(1), d.MemberAddress(1)} {
 		for _, certificate := range []*tls.Certificate{nil, d.AdminCertificate()} {
 			for _, protocols := range [][]string{nil, {"h2"}, {"http/1.1"}, {"provisionr-raft"}} {
-				for _, data := range [][]byte{random(1000), preface, []byte("GET / HTTP/1.1\r\nHost: \x00\r\n" + string(random(2000)))} {
+				for _, data := range [][]byte{random(1000), http2Preface, []byte("GET / HTTP/1.1\r\nHost: \x00\r\n" + string(random(2000)))} {
 					conn, err := tls.Dial("tcp", address, d.TLSConfig(certificate, protocols...))
-					say(conn, err, data)
+					send(conn, err, data)
 				}
 			}
 		}
@@ -178,43 +181,44 @@ func noise(t *testing.T, d *harness.Cluster) {
 	for n := range 1000 {
 		data := random(n % 1400)
 		if n%2 == 0 && len(data) >= 12 {
-			// One question that is noise.
+			// Write a valid DNS header that announces one question. The question itself stays random.
 			copy(data[2:], []byte{0, 0, 0, 1, 0, 0, 0, 0, 0, 0})
 		}
 		if _, err := udp.Write(data); err != nil {
 			t.Fatal(err)
 		}
 	}
-	healthy(t, d)
+	expectServerHealthy(t, d)
 }
 
-// nobody calls without a certificate and without a token.
-func nobody(t *testing.T, d *harness.Cluster) {
+// checkUnauthenticated checks that requests without a certificate or a valid token are refused.
+func checkUnauthenticated(t *testing.T, d *harness.Cluster) {
 	_, err := provisionrv1.NewPoolServiceClient(d.Dial(d.APIAddress(1), nil)).ListPools(t.Context(), &provisionrv1.ListPoolsRequest{})
-	refused(t, "gRPC", errs.FromRPC(err), errs.Unauthenticated)
+	expectRefused(t, "gRPC", errs.FromRPC(err), errs.Unauthenticated)
 	status, body := callREST(t, d, http.MethodGet, "/v1/pools", "", nil, "")
-	refusedREST(t, status, body, http.StatusUnauthorized, errs.Unauthenticated)
+	expectRefusedREST(t, status, body, http.StatusUnauthorized, errs.Unauthenticated)
 	for _, token := range []string{"x", "pvr_none_" + strings.Repeat("A", 43), strings.Repeat("A", 10_000)} {
 		status, body := callREST(t, d, http.MethodGet, "/v1/pools", "", nil, token)
-		refusedREST(t, status, body, http.StatusUnauthorized, errs.Unauthenticated)
+		expectRefusedREST(t, status, body, http.StatusUnauthorized, errs.Unauthenticated)
 	}
-	// The agents' and the members' ports.
+	// The agents' port requires a certificate for a session, and the members' port accepts only other servers.
 	session, err := agentv1.NewAgentServiceClient(d.Dial(d.AgentAddress(1), nil)).Session(t.Context())
 	if err == nil {
 		_, err = session.Recv()
 	}
 	if !errs.Is(errs.FromRPC(err), errs.Unauthenticated) {
-		t.Errorf("a session without a certificate: %v", err)
+		t.Errorf("a session without a certificate: got %v, want unauthenticated", err)
 	}
 	if err := handshake(d.MemberAddress(1), d.TLSConfig(nil, "h2")); err == nil {
-		t.Error("the members' port takes a connection without a certificate")
+		t.Error("the members' port accepts a connection without a certificate")
 	}
 	if err := handshake(d.MemberAddress(1), d.TLSConfig(d.AdminCertificate(), "h2")); err == nil {
-		t.Error("the members' port takes a user's certificate")
+		t.Error("the members' port accepts a user's certificate")
 	}
 }
 
-// handshake returns why the server does not serve a connection: under TLS 1.3 it says so after the client's handshake.
+// handshake opens a TLS connection and returns an error if the server rejects it. It also reads from the connection, because in TLS 1.3
+// the server's rejection arrives after the client has finished its handshake.
 func handshake(address string, config *tls.Config) error {
 	conn, err := tls.Dial("tcp", address, config)
 	if err != nil {
@@ -228,13 +232,13 @@ func handshake(address string, config *tls.Config) error {
 	return nil
 }
 
-// foreign presents the certificate of another cluster's authority for the same names.
-func foreign(t *testing.T, d *harness.Cluster) {
+// checkForeignCertificates checks that every TLS port rejects certificates that have valid names but were issued by another CA.
+func checkForeignCertificates(t *testing.T, d *harness.Cluster) {
 	id, err := pki.FromCert(d.AdminCertificate().Leaf)
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := pki.NewAuthority(id.Cluster, time.Now())
+	otherCA, err := pki.NewAuthority(id.Cluster, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -245,72 +249,75 @@ func foreign(t *testing.T, d *harness.Cluster) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		leaf, err := other.Issue(pki.Leaf{ID: id, Key: key.Public(), TTL: time.Hour}, time.Now())
+		leaf, err := otherCA.Issue(pki.Leaf{ID: id, Key: key.Public(), TTL: time.Hour}, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
-		certificate, err := pki.TLSCertificate(pki.EncodeCerts(leaf, other.Cert), key)
+		certificate, err := pki.TLSCertificate(pki.EncodeCerts(leaf, otherCA.Cert), key)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, address := range []string{d.APIAddress(1), d.AgentAddress(1), d.MemberAddress(1)} {
 			if err := handshake(address, d.TLSConfig(certificate, "h2")); err == nil || !strings.Contains(err.Error(), "certificate") {
-				t.Errorf("%s with the certificate of a foreign %s: %v", address, kind, err)
+				t.Errorf("%s with the certificate of a foreign %s: got %v, want a certificate error", address, kind, err)
 			}
 		}
 	}
 }
 
-// tokens has a viewer write and an expired token read. It returns the tokens.
-func tokens(t *testing.T, d *harness.Cluster) (secrets []string) {
+// checkTokenLimits checks that a viewer's token can read but not write, and that expired and deleted tokens are refused. It returns the
+// tokens.
+func checkTokenLimits(t *testing.T, d *harness.Cluster) (secrets []string) {
 	viewer := createToken(d, "viewer", "ann", provisionrv1.Role_ROLE_VIEWER, time.Hour)
-	short := createToken(d, "short", "ann", provisionrv1.Role_ROLE_OPERATOR, time.Second)
+	shortLived := createToken(d, "short", "ann", provisionrv1.Role_ROLE_OPERATOR, time.Second)
 	conn := d.Dial(d.APIAddress(1), nil, grpc.WithPerRPCCredentials(bearer(viewer)))
 	pools := provisionrv1.NewPoolServiceClient(conn)
 	if _, err := pools.ListPools(t.Context(), &provisionrv1.ListPoolsRequest{}); err != nil {
-		t.Errorf("a viewer reads over gRPC: %v", err)
+		t.Errorf("a viewer cannot read over gRPC: %v", err)
 	}
 	if status, body := callREST(t, d, http.MethodGet, "/v1/pools", "", nil, viewer); status != http.StatusOK || !strings.Contains(body, `"lone"`) {
-		t.Errorf("a viewer reads over REST: %d %s", status, body)
+		t.Errorf("a viewer cannot read over REST: %d %s", status, body)
 	}
 	_, err := pools.ScalePool(t.Context(), &provisionrv1.ScalePoolRequest{Name: "lone", Size: 2})
-	refused(t, "a viewer scales", errs.FromRPC(err), errs.Denied)
+	expectRefused(t, "a viewer scales", errs.FromRPC(err), errs.Denied)
 	_, err = provisionrv1.NewManifestServiceClient(conn).Apply(t.Context(),
 		&provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{harness.NetworkObject("by-viewer", 1)}})
-	refused(t, "a viewer applies", errs.FromRPC(err), errs.Denied)
+	expectRefused(t, "a viewer applies", errs.FromRPC(err), errs.Denied)
 	status, body := callREST(t, d, http.MethodPost, "/v1/pools/lone:scale", `{"size": 2}`, nil, viewer)
-	refusedREST(t, status, body, http.StatusForbidden, errs.Denied)
+	expectRefusedREST(t, status, body, http.StatusForbidden, errs.Denied)
 	if got := d.CLI("get", "pools", "-o", "json"); !strings.Contains(got, `"size": 1`) {
 		t.Errorf("a viewer changed the pool: %s", got)
 	}
-	d.Eventually("the token of a second has expired", 10*time.Second, func() error {
-		if status, body := callREST(t, d, http.MethodGet, "/v1/pools", "", nil, short); status != http.StatusUnauthorized {
+	d.Eventually("the one-second token has expired", 10*time.Second, func() error {
+		if status, body := callREST(t, d, http.MethodGet, "/v1/pools", "", nil, shortLived); status != http.StatusUnauthorized {
 			return fmt.Errorf("%d %s", status, body)
 		}
 		return nil
 	})
-	status, body = callREST(t, d, http.MethodGet, "/v1/pools", "", nil, short)
-	refusedREST(t, status, body, http.StatusUnauthorized, errs.Unauthenticated)
+	status, body = callREST(t, d, http.MethodGet, "/v1/pools", "", nil, shortLived)
+	expectRefusedREST(t, status, body, http.StatusUnauthorized, errs.Unauthenticated)
 	if !strings.Contains(body, "expired") {
 		t.Errorf("the error does not say that the token has expired: %s", body)
 	}
-	_, err = provisionrv1.NewPoolServiceClient(d.Dial(d.APIAddress(1), nil, grpc.WithPerRPCCredentials(bearer(short)))).
+	_, err = provisionrv1.NewPoolServiceClient(d.Dial(d.APIAddress(1), nil, grpc.WithPerRPCCredentials(bearer(shortLived)))).
 		ListPools(t.Context(), &provisionrv1.ListPoolsRequest{})
-	refused(t, "an expired token over gRPC", errs.FromRPC(err), errs.Unauthenticated)
+	expectRefused(t, "an expired token over gRPC", errs.FromRPC(err), errs.Unauthenticated)
 	d.CLI("token", "delete", "viewer")
 	status, body = callREST(t, d, http.MethodGet, "/v1/pools", "", nil, viewer)
-	refusedREST(t, status, body, http.StatusUnauthorized, errs.Unauthenticated)
-	return []string{viewer, strings.TrimPrefix(viewer, "pvr_viewer_"), short, strings.TrimPrefix(short, "pvr_short_")}
+	expectRefusedREST(t, status, body, http.StatusUnauthorized, errs.Unauthenticated)
+	return []string{viewer, strings.TrimPrefix(viewer, "pvr_viewer_"), shortLived, strings.TrimPrefix(shortLived, "pvr_short_")}
 }
 
-// manifests are refused where they are wrong; the exit codes of plan say what there is to do.
-func manifests(t *testing.T, d *harness.Cluster) {
-	// The state's version would not do: the server records by itself that the provider absent does not answer.
+// checkBadManifests checks that invalid manifests are refused with the position of the error and change nothing. It also checks the
+// exit codes of `plan`: 0 for no changes, 1 for an error, and 2 for changes.
+func checkBadManifests(t *testing.T, d *harness.Cluster) {
+	// Compare the objects' names. The state's version changes anyway, because the server records that the provider "absent" does not
+	// answer.
 	objects := func() string {
 		return d.CLI("get", "users", "-o", "name") + d.CLI("get", "zones", "-o", "name") + d.CLI("get", "pools", "-o", "name")
 	}
 	before := objects()
-	for _, tt := range []struct{ name, text, where, says string }{
+	for _, tt := range []struct{ name, text, position, want string }{
 		{"unknown field", "apiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: p}\nspec:\n  size: 1\n  sise: 2\n", ":6:3: ", "sise"},
 		{"wrong type", "apiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: p}\nspec:\n  size: many\n", ":5:9: ", "size"},
 		{"not YAML", "apiVersion: provisionr/v1\nkind: [\n", ":2:", ""},
@@ -322,53 +329,55 @@ func manifests(t *testing.T, d *harness.Cluster) {
 		text := strings.ReplaceAll(tt.text, "%NAME%", "half")
 		path := d.WriteFile("bad.yaml", text)
 		for _, command := range [][]string{{"apply", "--yes", "-f", path}, {"plan", "-f", path}} {
-			if code, out := d.CLIExitCode(command...); code != 1 || !strings.Contains(out, path+tt.where) || !strings.Contains(out, tt.says) {
-				t.Errorf("%s: %s: exit %d: %s", tt.name, command[0], code, out)
+			if code, out := d.CLIExitCode(command...); code != 1 || !strings.Contains(out, path+tt.position) || !strings.Contains(out, tt.want) {
+				t.Errorf("%s: %s: exit %d, want 1 and %q at %q: %s", tt.name, command[0], code, tt.want, tt.position, out)
 			}
 		}
 	}
-	// References that only the server can look up.
+	// Only the server can detect a reference to an unknown provider.
 	missing := d.WriteFile("bad.yaml", strings.ReplaceAll(harness.UserManifest, "%NAME%", "half")+strings.Replace(
 		"---\napiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: p}\nspec: {size: 0, provider: PROVIDER, os: {distribution: debian, release: '12'}}\n", "PROVIDER", "nowhere", 1))
 	if code, out := d.CLIExitCode("apply", "--yes", "-f", missing); code != 1 || !strings.Contains(out, "nowhere") {
-		t.Errorf("an unknown provider: exit %d: %s", code, out)
+		t.Errorf("an unknown provider: exit %d, want 1 and its name: %s", code, out)
 	}
 	if after := objects(); after != before {
-		t.Errorf("what was refused changed the state:\n%s%s", before, after)
+		t.Errorf("a refused manifest changed the state:\n%s%s", before, after)
 	}
 
 	good := d.WriteFile("good.yaml", strings.ReplaceAll(harness.UserManifest, "%NAME%", "good"))
 	if code, out := d.CLIExitCode("plan", "-f", good); code != 2 || !strings.Contains(out, "create") {
-		t.Errorf("a plan of changes: exit %d: %s", code, out)
+		t.Errorf("a plan with changes: exit %d, want 2 and a creation: %s", code, out)
 	}
 	d.CLI("apply", "--yes", "-f", good)
 	if code, out := d.CLIExitCode("plan", "-f", good); code != 0 || !strings.Contains(out, "nothing to change") {
-		t.Errorf("a plan of nothing: exit %d: %s", code, out)
+		t.Errorf("a plan without changes: exit %d, want 0 and nothing to change: %s", code, out)
 	}
 	if code, out := d.CLIExitCode("plan", "-f", filepath.Join(d.Dir, "none.yaml")); code != 1 || !strings.Contains(out, "none.yaml") {
-		t.Errorf("a plan of no file: exit %d: %s", code, out)
+		t.Errorf("a plan of a missing file: exit %d, want 1 and the file's name: %s", code, out)
 	}
 	if code, out := d.CLIExitCode("plan", "-f", good, "--server", "127.0.0.1:1"); code != 1 || !strings.Contains(out, "hint:") {
-		t.Errorf("a plan without a server: exit %d: %s", code, out)
+		t.Errorf("a plan without a server: exit %d, want 1 and a hint: %s", code, out)
 	}
 }
 
-// refused checks an error that has a kind and says what to do.
-func refused(t *testing.T, what string, err error, kind errs.Kind) {
+// expectRefused checks that err has the given kind and a hint for the user.
+func expectRefused(t *testing.T, what string, err error, kind errs.Kind) {
 	t.Helper()
 	if !errs.Is(err, kind) || errs.HintOf(err) == "" {
 		t.Errorf("%s: kind %q, want %q, with a hint: %v (%s)", what, errs.KindOf(err), kind, err, errs.HintOf(err))
 	}
 }
 
-func refusedREST(t *testing.T, status int, body string, want int, kind errs.Kind) {
+func expectRefusedREST(t *testing.T, status int, body string, want int, kind errs.Kind) {
 	t.Helper()
 	var answer struct {
 		Code                int
 		Kind, Message, Hint string
 	}
 	err := json.Unmarshal([]byte(body), &answer)
-	if err != nil || status != want || answer.Code != want || answer.Kind != string(kind) || answer.Message == "" || answer.Hint == "" {
+	hasStatus := status == want && answer.Code == want
+	isExplained := answer.Kind == string(kind) && answer.Message != "" && answer.Hint != ""
+	if err != nil || !hasStatus || !isExplained {
 		t.Errorf("REST answers %d, want %d, kind %s, with a message and a hint: %s (%v)", status, want, kind, body, err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/issuertest"
 )
 
-// TestConsole runs the browser tests in e2e/console/ against a real server, a real issuer and local machines. CONSOLE_SUITE selects
+// TestConsole runs the browser tests in e2e/console/ against a real server, a real OIDC issuer and local machines. CONSOLE_SUITE selects
 // another project of e2e/console/playwright.config.ts.
 func TestConsole(t *testing.T) {
 	t.Parallel()
@@ -19,10 +19,10 @@ func TestConsole(t *testing.T) {
 	if testing.Short() {
 		suite = "short"
 	}
-	consoleSuite(t, cmp.Or(os.Getenv("CONSOLE_SUITE"), suite))
+	runConsoleSuite(t, cmp.Or(os.Getenv("CONSOLE_SUITE"), suite))
 }
 
-func consoleSuite(t *testing.T, suite string) {
+func runConsoleSuite(t *testing.T, suite string) {
 	issuer := issuertest.Start(t)
 	flags := []string{"--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID}
 	if suite == "pictures" { // Every picture shows the cluster's name.

@@ -20,7 +20,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// waitingClients apply a pool's spec, wait, and return the verdict as their users would read it.
+// waitingClients are the clients that TestClientsAgree compares. Each function applies a pool's spec, waits for the rollout, and
+// returns the outcome that the client shows its user, such as "reached" or "halted".
 var waitingClients = map[string]func(w *waitTrial, spec string) string{
 	"cli":      (*waitTrial).withCLI,
 	"rest":     (*waitTrial).withREST,
@@ -51,15 +52,16 @@ func newWaitTools(t *testing.T, d *harness.Cluster) *waitTools {
 	}
 }
 
-// verdictIn returns the verdict that a client's last words name, or else those words.
-func verdictIn(succeeded bool, text string) string {
+// parseOutcome returns "reached" if a client succeeded, and otherwise the outcome that its error text names. It returns the text itself
+// if it recognises no outcome.
+func parseOutcome(succeeded bool, text string) string {
 	if succeeded {
 		return "reached"
 	}
-	words := strings.ReplaceAll(strings.Join(strings.Fields(text), " "), "took longer than", "timed out")
-	for _, verdict := range []string{"timed out", "rolled back", "superseded", "halted", "deleted"} {
-		if strings.Contains(words, verdict) {
-			return verdict
+	normalized := strings.ReplaceAll(strings.Join(strings.Fields(text), " "), "took longer than", "timed out")
+	for _, outcome := range []string{"timed out", "rolled back", "superseded", "halted", "deleted"} {
+		if strings.Contains(normalized, outcome) {
+			return outcome
 		}
 	}
 	return text
@@ -71,27 +73,27 @@ func (w *waitTrial) withCLI(spec string) string {
 	if strings.Contains(out, "pool "+w.pool+" is ready:") != (err == nil) {
 		w.T.Error("the last line disagrees with the exit code")
 	}
-	return verdictIn(err == nil, fmt.Sprint(err))
+	return parseOutcome(err == nil, fmt.Sprint(err))
 }
 
 func (w *waitTrial) withREST(spec string) string {
 	address := fmt.Sprintf("https://%s/v1/apply?wait=%s", w.APIAddress(1), w.timeout)
 	resp, err := w.https.Post(address, "application/yaml", strings.NewReader(w.manifestOf(spec)))
-	w.ok(err)
+	w.must(err)
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusGatewayTimeout {
 		return "timed out"
 	}
 	body, err := io.ReadAll(resp.Body)
-	w.ok(err)
-	return verdictIn(resp.StatusCode == http.StatusOK, string(body))
+	w.must(err)
+	return parseOutcome(resp.StatusCode == http.StatusOK, string(body))
 }
 
 func (w *waitTrial) withWorkflow(spec string) string {
 	const workflow = "apiVersion: provisionr/v1\nkind: Workflow\nmetadata: {name: %s}\nspec: {steps: [{name: change, timeout: %s, apply: %q}]}\n"
 	w.CLI("apply", "--yes", "-f", w.WriteFile(w.pool+".yaml", fmt.Sprintf(workflow, w.pool, w.timeout, w.manifestOf(spec))))
 	code, out := w.CLIExitCode("workflow", "run", w.pool, "--follow")
-	return verdictIn(code == 0, out)
+	return parseOutcome(code == 0, out)
 }
 
 func (w *waitTrial) withOpenTofu(spec string) string {
@@ -99,25 +101,26 @@ func (w *waitTrial) withOpenTofu(spec string) string {
   "terraform": {"required_providers": {"provisionr": {"source": "provisionr.internal/provisionr/provisionr"}}},
   "import": [{"to": "provisionr_pool.p", "id": %[1]q}],
   "resource": {"provisionr_pool": {"p": {"name": %[1]q, "wait": %[2]q, "spec": %[3]s}}}}`
-	dir, snakeCase := w.T.TempDir(), strings.ToLower(regexp.MustCompile(`[A-Z]`).ReplaceAllString(spec, "_$0"))
-	w.ok(os.WriteFile(filepath.Join(dir, "main.tf.json"), fmt.Appendf(nil, config, w.pool, w.timeout, snakeCase), 0o600))
+	dir := w.T.TempDir()
+	snakeCase := strings.ToLower(regexp.MustCompile(`[A-Z]`).ReplaceAllString(spec, "_$0"))
+	w.must(os.WriteFile(filepath.Join(dir, "main.tf.json"), fmt.Appendf(nil, config, w.pool, w.timeout, snakeCase), 0o600))
 	f := &tofu{Cluster: w.Cluster, program: w.tofuProgram}
 	if out, err := f.commandIn(dir, "init -plugin-dir "+w.plugins).CombinedOutput(); err != nil {
 		w.T.Fatalf("init: %v\n%s", err, out)
 	}
 	out, err := f.commandIn(dir, applyChanges).CombinedOutput()
 	_, failure, _ := strings.Cut(string(out), "Error:")
-	return verdictIn(err == nil, failure)
+	return parseOutcome(err == nil, failure)
 }
 
 func (w *waitTrial) withGo(spec string) string {
 	req := &provisionrv1.WaitRequest{Pool: w.pool, Generation: w.applySpec(spec), Timeout: durationpb.New(w.timeout)}
 	verdict, err := w.grpc.Wait(w.T.Context(), req)
-	w.ok(err)
+	w.must(err)
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(verdict.GetResult().String(), "WAIT_RESULT_"), "_", " "))
 }
 
-// withConsole reloads the page to which the console leads after an apply.
+// withConsole applies the spec through the API, then polls the rollout page, which the console shows after an apply.
 func (w *waitTrial) withConsole(spec string) string {
 	w.applySpec(spec)
 	ending := regexp.MustCompile(`(?s)id="ending".*?(rolled back|superseded)`)
@@ -134,7 +137,7 @@ func (w *waitTrial) withConsole(spec string) string {
 		case state == nil:
 			return page
 		case state[1] == "done", state[1] == "halted":
-			return verdictIn(state[1] == "done", state[1])
+			return parseOutcome(state[1] == "done", state[1])
 		}
 		select {
 		case <-reload:

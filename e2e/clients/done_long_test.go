@@ -24,7 +24,7 @@ import (
 // waitSituation is a change to a pool, and how the wait for it must end.
 type waitSituation struct {
 	name string
-	// before overrides fields of waitedPool, and change overrides those of before. Both are YAML.
+	// before overrides fields of baseSpec to give the initial spec, and change overrides fields of that spec. Both are YAML.
 	before, change string
 	// prepare runs before the change. meanwhile runs once the rollout asks for approval.
 	prepare, meanwhile func(*waitTrial)
@@ -36,11 +36,11 @@ type waitSituation struct {
 }
 
 const (
-	waitedPool = `size: 2, os: {distribution: debian, release: "12"}, rollout: {healthyFor: 0s}, provider: east, safety: {maxUnavailable: 3},
+	baseSpec = `size: 2, os: {distribution: debian, release: "12"}, rollout: {healthyFor: 0s}, provider: east, safety: {maxUnavailable: 3},
   files: [{path: /etc/app.conf, content: old}], services: [{name: app, restartOn: [/etc/app.conf]}]`
-	editedFile   = `files: [{path: /etc/app.conf, content: new}]`
-	addedFile    = `files: [{path: /etc/app.conf, content: old}, {path: /etc/added.conf, content: new}]`
-	awaitsPerson = `minSize: 1, rollout: {healthyFor: 0s, pause: true}`
+	editedFile    = `files: [{path: /etc/app.conf, content: new}]`
+	addedFile     = `files: [{path: /etc/app.conf, content: old}, {path: /etc/added.conf, content: new}]`
+	needsApproval = `minSize: 1, rollout: {healthyFor: 0s, pause: true}`
 )
 
 var waitSituations = []waitSituation{
@@ -53,16 +53,18 @@ var waitSituations = []waitSituation{
 		prepare: (*waitTrial).obstructLastMachine, want: "rolled back",
 	},
 	{
-		name: "superseded", change: awaitsPerson + ", " + editedFile, want: "superseded",
-		meanwhile: func(w *waitTrial) { w.applySpec(w.specWith(awaitsPerson, addedFile)) },
+		name: "superseded", change: needsApproval + ", " + editedFile, want: "superseded",
+		meanwhile: func(w *waitTrial) { w.applySpec(w.specWith(needsApproval, addedFile)) },
 	},
-	{name: "deleted", change: awaitsPerson + ", " + editedFile, meanwhile: (*waitTrial).deletePool, want: "deleted"},
+	{name: "deleted", change: needsApproval + ", " + editedFile, meanwhile: (*waitTrial).deletePool, want: "deleted"},
 	{name: "shrink", change: "size: 1", want: "reached", upToDate: 1, machines: 1},
 	{name: "move", before: "size: 1", change: "provider: west", want: "reached", upToDate: 1, machines: 1},
-	{name: "timed out", change: awaitsPerson + ", " + editedFile, timeout: 2 * time.Second, want: "timed out"},
+	{name: "timed out", change: needsApproval + ", " + editedFile, timeout: 2 * time.Second, want: "timed out"},
 }
 
-const waitPlace = `
+// simProviderFormat is the manifest of a simulated provider and its network. Its arguments are the name, the third byte of the subnet,
+// the provider's capacity, and the network to which it is routed.
+const simProviderFormat = `
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: %[1]s}
@@ -74,19 +76,19 @@ metadata: {name: %[1]s}
 spec: {provider: %[1]s, cidr: 127.94.%[2]d.0/24, managed: true, routedTo: [%[4]s]}
 `
 
-// TestClientsAgree has every client make the same change to a pool of its own, and wait for it. The server, the agents and the clients
-// are real, and the machines are simulated.
+// TestClientsAgree checks that all clients report the same outcome for the same change. Each client changes a pool of its own and waits
+// for the rollout. The server, the agents and the clients are real, and the machines are simulated.
 func TestClientsAgree(t *testing.T) {
-	memory, err := os.MkdirTemp("/dev/shm", "provisionr-") // The agents of 160 machines would wait for the disk.
+	tmpfsDir, err := os.MkdirTemp("/dev/shm", "provisionr-") // The agents of 160 machines would wait for the disk.
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { os.RemoveAll(memory) })
-	d := harness.StartServers(t, memory, 1)
+	t.Cleanup(func() { os.RemoveAll(tmpfsDir) })
+	d := harness.StartServers(t, tmpfsDir, 1)
 	d.DrainQuickly()
-	places := fmt.Sprintf(waitPlace, "east", 44, 0, "") + "---" + fmt.Sprintf(waitPlace, "west", 45, 0, "east") + "---" +
-		fmt.Sprintf(waitPlace, "full", 46, 2*len(waitingClients), "")
-	d.CLI("apply", "--yes", "-f", d.WriteManifest(places))
+	providers := fmt.Sprintf(simProviderFormat, "east", 44, 0, "") + "---" + fmt.Sprintf(simProviderFormat, "west", 45, 0, "east") + "---" +
+		fmt.Sprintf(simProviderFormat, "full", 46, 2*len(waitingClients), "")
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(providers))
 	tools := newWaitTools(t, d)
 	inParallel := func(t *testing.T, group *sync.WaitGroup, name string, f func(*testing.T)) {
 		group.Go(func() { t.Run(name, f) }) // These tests mostly wait, so they need not be limited to one for each processor.
@@ -116,7 +118,7 @@ func TestClientsAgree(t *testing.T) {
 	situations.Wait()
 }
 
-// waitTrial is one client in one situation.
+// waitTrial runs one client in one waitSituation, on a pool of its own.
 type waitTrial struct {
 	*harness.Cluster
 	*waitTools
@@ -143,29 +145,32 @@ func (w *waitTrial) check(s waitSituation, applyAndWait func(*waitTrial, string)
 		return
 	}
 	pool, err := w.grpc.Pools.GetPool(w.T.Context(), &provisionrv1.GetPoolRequest{Name: w.pool})
-	w.ok(err)
-	if got := pool.GetStatus(); got.GetUpToDate() != s.upToDate || s.machines != 0 && got.GetMachines() != s.machines {
-		w.T.Errorf("the wait ended with %d of %d machines up to date: %s", got.GetUpToDate(), got.GetMachines(), got.GetMessage())
+	w.must(err)
+	got := pool.GetStatus()
+	wrongMachineCount := s.machines != 0 && got.GetMachines() != s.machines
+	if got.GetUpToDate() != s.upToDate || wrongMachineCount {
+		w.T.Errorf("the wait ended with %d of %d machines up to date, want %d of %d (0 means any): %s",
+			got.GetUpToDate(), got.GetMachines(), s.upToDate, s.machines, got.GetMessage())
 	}
 }
 
-func (w *waitTrial) ok(err error) {
+func (w *waitTrial) must(err error) {
 	w.T.Helper()
 	if err != nil {
 		w.T.Fatal(err)
 	}
 }
 
-// specWith returns waitedPool with other values for some fields, as JSON.
+// specWith returns baseSpec as JSON, with top-level fields replaced by the overrides.
 func (w *waitTrial) specWith(overrides ...string) string {
 	spec := map[string]any{}
-	for _, text := range append([]string{waitedPool}, overrides...) {
+	for _, text := range append([]string{baseSpec}, overrides...) {
 		var fields map[string]any
-		w.ok(yaml.Unmarshal([]byte("{"+text+"}"), &fields))
+		w.must(yaml.Unmarshal([]byte("{"+text+"}"), &fields))
 		maps.Copy(spec, fields)
 	}
 	text, err := json.Marshal(spec)
-	w.ok(err)
+	w.must(err)
 	return string(text)
 }
 
@@ -173,37 +178,37 @@ func (w *waitTrial) manifestOf(spec string) string {
 	return fmt.Sprintf("apiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: %s}\nspec: %s\n", w.pool, spec)
 }
 
-// applySpec returns the pool's new generation without waiting for it.
+// applySpec applies a spec and returns the pool's new generation, without waiting for the rollout.
 func (w *waitTrial) applySpec(spec string) uint64 {
 	objects, err := client.ParseManifest(w.pool, []byte(w.manifestOf(spec)))
-	w.ok(err)
+	w.must(err)
 	applied, err := w.grpc.Manifests.Apply(w.T.Context(), &provisionrv1.ApplyRequest{Objects: objects})
-	w.ok(err)
+	w.must(err)
 	return applied.GetChanges()[0].GetGeneration()
 }
 
 func (w *waitTrial) deletePool() {
 	_, err := w.grpc.Pools.DeletePool(w.T.Context(), &provisionrv1.DeletePoolRequest{Name: w.pool})
-	w.ok(err)
+	w.must(err)
 }
 
-func (w *waitTrial) awaitRollout(what string, is func(*provisionrv1.RolloutStatus) bool) {
+func (w *waitTrial) awaitRollout(what string, matches func(*provisionrv1.RolloutStatus) bool) {
 	w.Eventually("the rollout is "+what, 5*time.Minute, func() error {
 		r, err := w.grpc.Rollouts.GetRollout(w.T.Context(), &provisionrv1.GetRolloutRequest{Pool: w.pool})
-		if err == nil && !is(r) {
+		if err == nil && !matches(r) {
 			return fmt.Errorf("it is %s: %s", r.GetState(), r.GetReason())
 		}
 		return err
 	})
 }
 
-// obstructLastMachine puts a directory where the second machine is to write addedFile.
+// obstructLastMachine makes the change addedFile fail on the second machine, by creating a directory at the path of the new file.
 func (w *waitTrial) obstructLastMachine() {
 	files, err := filepath.Glob(filepath.Join(w.DataDir(), "s1", "*", "provisionr-simulated-*", "etc", "hostname"))
-	w.ok(err)
+	w.must(err)
 	for _, file := range files {
 		if name, _ := os.ReadFile(file); strings.HasPrefix(string(name), w.pool+"-2") { // Other pools' machines may vanish meanwhile.
-			w.ok(os.MkdirAll(filepath.Join(filepath.Dir(file), "added.conf", "occupied"), 0o700))
+			w.must(os.MkdirAll(filepath.Join(filepath.Dir(file), "added.conf", "occupied"), 0o700))
 			return
 		}
 	}

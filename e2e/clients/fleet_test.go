@@ -13,7 +13,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-const runners = `
+// runnerPoolFormat is a pool of CI runners. Its arguments are the pool's time to live and the URL that reports the length of the job
+// queue.
+const runnerPoolFormat = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: ci}
@@ -29,13 +31,15 @@ spec:
     demand: {url: %q, field: waiting, secret: queue}
 `
 
-// TestFleet follows a pool of single-job machines from empty to expired.
+// TestFleet checks that a pool of single-job machines grows with demand, replaces a machine after its job, and is deleted when its time
+// to live ends.
+//
 // Safeguard: A machine that has to leave finishes its job first.
 func TestFleet(t *testing.T) {
 	t.Parallel()
-	var down atomic.Bool
+	var queueIsDown atomic.Bool
 	queue := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if down.Load() || r.Header.Get("Authorization") != "Bearer token" {
+		if queueIsDown.Load() || r.Header.Get("Authorization") != "Bearer token" {
 			http.Error(w, `{"waiting": 0}`, http.StatusServiceUnavailable)
 			return
 		}
@@ -44,21 +48,22 @@ func TestFleet(t *testing.T) {
 	defer queue.Close()
 	d := harness.StartCluster(t)
 	apply := func(ttl string) string {
-		return d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(runners, ttl, queue.URL)), "--yes", "--no-wait")
+		return d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(runnerPoolFormat, ttl, queue.URL)), "--yes", "--no-wait")
 	}
 	d.SetSecret("queue", "token")
 	t.Log(apply("8h"))
 	d.WaitReady("ci", 1)
 	if out := apply("8h"); !strings.Contains(out, "nothing to change") {
-		t.Errorf("applying the same manifest again:\n%s", out)
+		t.Errorf("applying the same manifest again, want nothing to change:\n%s", out)
 	}
 
-	down.Store(true)
+	queueIsDown.Store(true)
 	d.WaitForOutput("503 Service Unavailable", "describe", "pool", "ci")
-	// The machine may be deleted before the command's answer arrives.
+	// Mark the job as done. The error is ignored because the machine may be deleted before the command's response arrives.
 	_, _ = d.TryCLI("exec", "ci-1", "--", "touch", "/root/used")
 	d.WaitForOutput("ci-1 is gone: replaced: it has served its job", "events")
 	d.WaitReady("ci", 1)
+	// Start a job on the replacement and let the pool expire. The machine stays until the job ends.
 	d.CLI("exec", "ci-1", "--", "sh", "-c", "test ! -e /root/used && touch /root/job")
 
 	t.Log(apply("10s"))

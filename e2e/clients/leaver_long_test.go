@@ -12,7 +12,19 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// leaverShell defines the functions of TestLeaver's scripts. Each key is a file in the working directory, next to its certificate.
+// leaverShell defines the shell functions that TestLeaver's scripts use. Each SSH key is a file in the working directory, next to its
+// certificate.
+//
+//	context USER           adds a CLI context with the token in USER.secret
+//	user USER SPEC         creates or updates a User
+//	enrol USER ROLE        gives the user a token, a context and a signed key
+//	sign USER KEY          creates a key, and has the cluster sign it for the user
+//	released USER          creates the key USER-released, signed as version 0.4.0 did
+//	login KEY [COMMAND]    logs in to the machine
+//	refused KEY            succeeds if sshd refuses the key
+//	says TEXT COMMAND      succeeds if the command prints the text
+//	within SECONDS COMMAND retries the command until it succeeds
+//	root SCRIPT            runs a script as root, logging in with a key that has no certificate
 const leaverShell = `
 context() { provisionr context add $1 --server $api --ca $data/admin/ca.pem --token-file $1.secret; }
 user() { echo "{apiVersion: provisionr/v1, kind: User, metadata: {name: $1}, spec: {$2}}" | provisionr apply -f - --yes; }
@@ -29,7 +41,8 @@ within() { local end=$((SECONDS + $1)); until "${@:2}" >last 2>&1; do ((SECONDS 
 root() { login plain "sudo sh -ec '$1'"; }
 `
 
-// TestLeaver takes away access in several ways, and tries the certificates on a machine's real sshd.
+// TestLeaver revokes users' access in several ways, as when a person leaves a team, and checks that a machine's real sshd then refuses
+// their SSH certificates. In the scripts, comments such as `# prints "text"` and `# exits with 1` are assertions.
 func TestLeaver(t *testing.T) {
 	t.Parallel()
 	d, dir := harness.StartCluster(t), t.TempDir()
@@ -64,7 +77,8 @@ func TestLeaver(t *testing.T) {
 		user dba 'grants: [{pool: db, role: operator, owner: true}]' && enrol dba operator && within 10 login dba
 		provisionr --context dba ssh db-1 -- sudo id # prints "uid=0"
 		user web 'grants: [{pool: web, role: operator, owner: true}, {pool: db, role: operator}]' && enrol web operator && refused web`)
-	// The test's own authority signs as 0.4.0 did. The hold keeps the agent from removing it.
+	// The test adds its own SSH certificate authority to the machine, to sign certificates as version 0.4.0 did. The machine is put on
+	// hold so that the agent does not remove that authority.
 	step("certificates of 0.4.0 on a held machine", `
 		provisionr machine hold db-1 --reason test --force
 		key plain && login dba 'mkdir -p .ssh; cat >.ssh/authorized_keys2' <plain.pub

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// TestGettingStarted follows the walk-through on real machines, and then the pages that use its pool.
+// TestGettingStarted runs the commands of the first tutorial on real machines, and then those of the pages that use the tutorial's
+// pool.
 func TestGettingStarted(t *testing.T) {
 	// This runs before t.Parallel, so that no other test uses the binaries during the build.
 	harness.RunOnHost(t, "bash", "-ec", strings.Join([]string{
@@ -33,6 +34,8 @@ func TestGettingStarted(t *testing.T) {
 	d.RunScript(t, doctest.Line(t, "tutorial/first-pool.md: dev down")+" --data $DATA && test ! -e $DATA")
 }
 
+// TestGuideToABadChange follows the manual's example of a change that names an unknown package: the apply fails, and an undo restores
+// the pool.
 func TestGuideToABadChange(t *testing.T) {
 	t.Parallel()
 	harness.StartCluster(t).RunScript(t, strings.Join([]string{

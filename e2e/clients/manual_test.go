@@ -12,13 +12,14 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// TestManual follows the pages of the manual that need no real machine.
+// TestManual runs the commands of the manual's pages that need no real machine.
 func TestManual(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t, "--no-local")
 	d.CLI(append(doctest.Args(t, "how-to/servers/providers.md: apply -f app.yaml --only", "app.yaml",
 		d.WriteManifest(harness.SimulatedLocalManifest)), "--yes")...)
 	d.CLI(doctest.Args(t, "how-to/servers/upgrade.md: cluster upgrade-check")...)
+	// This socket replaces the secondary DNS server in the manual's examples.
 	secondary, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

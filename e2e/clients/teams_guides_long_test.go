@@ -17,9 +17,10 @@ import (
 )
 
 var (
+	// guidePools are the names of the pools in the manual's guides.
 	guidePools = []string{"web", "web-staging", "app", "db", "ci", "lb", "zk", "master", "portal"}
-	// guideName matches the names of those pools, also at the start of the names of their machines, secrets and files.
-	guideName = regexp.MustCompile(`\b(` + strings.Join(guidePools, "|") + `)\b`)
+	// guidePoolPattern matches the names of those pools, also at the start of the names of their machines, secrets and files.
+	guidePoolPattern = regexp.MustCompile(`\b(` + strings.Join(guidePools, "|") + `)\b`)
 )
 
 // TestTeamsFollowTheGuides has two teams go through every guide for pools side by side, on simulated machines.
@@ -47,7 +48,8 @@ func TestTeamsFollowTheGuides(t *testing.T) {
 	}
 }
 
-// followAsTeam runs the steps of one guide, and then deletes the team's pools.
+// followAsTeam runs the steps of one guide with a team's credentials, and then deletes the team's pools. A step that begins with
+// "refused: " must fail for lack of permission.
 func followAsTeam(t *testing.T, team *harness.Cluster, name string, guide txtar.File) {
 	dir := t.TempDir()
 	save := func(file, text string) {
@@ -55,8 +57,9 @@ func followAsTeam(t *testing.T, team *harness.Cluster, name string, guide txtar.
 			t.Fatal(err)
 		}
 	}
-	ownNames := func(text string) string {
-		text = guideName.ReplaceAllString(text, name+"$1")
+	// Prefix the pools' names with the team's name, so that "web" becomes "redweb", and fill in the placeholders.
+	adaptToTeam := func(text string) string {
+		text = guidePoolPattern.ReplaceAllString(text, name+"$1")
 		return strings.NewReplacer("init "+name+"web", "init web --name "+name+"web", "--context production", "--context "+name,
 			"$API", team.APIAddress(1), "$REPO", harness.RepoRoot).Replace(text)
 	}
@@ -64,15 +67,16 @@ func followAsTeam(t *testing.T, team *harness.Cluster, name string, guide txtar.
 	for _, pool := range guidePools {
 		save("new-"+name+pool+".yaml", fmt.Sprintf(newPool, name+pool))
 	}
+	// Save the guide's YAML blocks as 1.yaml, 2.yaml and so on. Fragments are indented so that a step can append them to a pool's spec.
 	for i, block := range doctest.Blocks(t, "how-to/pools/"+guide.Name, "yaml") {
 		block, indented := strings.CutPrefix(block, "spec:\n")
 		if !indented && !strings.Contains(block, "apiVersion:") {
 			block = regexp.MustCompile(`(?m)^.`).ReplaceAllString(block, "  $0")
 		}
-		save(fmt.Sprint(i+1, ".yaml"), ownNames(block))
+		save(fmt.Sprint(i+1, ".yaml"), adaptToTeam(block))
 	}
 	defer team.RunLine(t, dir, "provisionr get pools -o name | xargs -r -n 1 provisionr delete --yes --wait\n")
-	for line := range strings.Lines(ownNames(string(guide.Data))) {
+	for line := range strings.Lines(adaptToTeam(string(guide.Data))) {
 		if command, ok := strings.CutPrefix(line, "refused: "); ok {
 			reason := "needs the role"
 			if strings.Contains(command, "secret set") {

@@ -45,20 +45,21 @@ spec:
         steps: [{script: cp /etc/pw /srv/d/copy}]
 `
 
-// asUser returns the cluster as a user sees it, who has a token and a directory without any of the admin's credentials.
+// asUser returns a copy of the cluster whose CLI authenticates with a new token of the user. Its directory has none of the admin's
+// credentials.
 func asUser(d *harness.Cluster, user string) *harness.Cluster {
 	d.T.Helper()
 	token := d.CLI("token", "create", strings.ToLower(user+"-"+rand.Text()), "--user", user, "--role", "operator")
-	theirs := *d
-	theirs.Dir = d.T.TempDir()
-	theirs.CLI("context", "add", user, "--server", d.APIAddress(1), "--ca", theirs.WriteFile("cluster-ca.pem", d.CABundle()),
-		"--token-file", theirs.WriteFile("token", token))
-	return &theirs
+	userCluster := *d
+	userCluster.Dir = d.T.TempDir()
+	userCluster.CLI("context", "add", user, "--server", d.APIAddress(1), "--ca", userCluster.WriteFile("cluster-ca.pem", d.CABundle()),
+		"--token-file", userCluster.WriteFile("token", token))
+	return &userCluster
 }
 
 var refusal = regexp.MustCompile(`needs the role|cannot find|grant|outside the caller's pools`)
 
-// expectDenied expects a command to fail because the user may not use, or even see, what it names.
+// expectDenied checks that a command fails because the user may not use or see the object that it names.
 func expectDenied(d *harness.Cluster, args ...string) {
 	d.T.Helper()
 	code, out := d.CLIExitCode(args...)
@@ -72,21 +73,22 @@ func expectDenied(d *harness.Cluster, args ...string) {
 func TestTwoTeams(t *testing.T) {
 	t.Parallel()
 	admin := harness.StartCluster(t)
-	others, teams := map[string]string{"shop": "wiki", "wiki": "shop"}, map[string]*harness.Cluster{}
-	apply := func(d *harness.Cluster, manifest, pool string) []string {
+	others := map[string]string{"shop": "wiki", "wiki": "shop"}
+	teams := map[string]*harness.Cluster{}
+	applyArgs := func(d *harness.Cluster, manifest, pool string) []string {
 		return []string{"apply", "--yes", "--no-wait", "-f", d.WriteManifest(strings.ReplaceAll(manifest, "POOL", pool))}
 	}
 	for pool := range others {
-		admin.CLI(apply(admin, teamUser, pool)...)
+		admin.CLI(applyArgs(admin, teamUser, pool)...)
 		team := asUser(admin, pool+"-team")
 		team.SetSecret(pool+"-pw", "password-of-"+pool)
-		team.CLI(apply(team, teamPool, pool)...)
+		team.CLI(applyArgs(team, teamPool, pool)...)
 		teams[pool] = team
 	}
 	for pool, team := range teams {
 		team.CLI("wait", "pool/"+pool, "--timeout", "10m")
 	}
-	both := func(name string, work func(d *harness.Cluster, own, other string)) {
+	forBothTeams := func(name string, work func(d *harness.Cluster, own, other string)) {
 		t.Run(name, func(t *testing.T) {
 			for own, other := range others {
 				t.Run(own, func(t *testing.T) {
@@ -97,50 +99,50 @@ func TestTwoTeams(t *testing.T) {
 		})
 	}
 
-	both("secret", func(d *harness.Cluster, own, other string) {
+	forBothTeams("secret", func(d *harness.Cluster, own, other string) {
 		d.ExpectOutput("password-of-"+own, harness.ShellArgs(own+"-1", "cat /etc/pw")...)
 		expectDenied(d, harness.ShellArgs(other+"-1", "cat /etc/pw")...)
 		expectDenied(d, "secret", "set", other+"-pw", "--from-file", d.WriteFile("value", "another"))
 		expectDenied(d, "secret", "delete", other+"-pw")
-		expectDenied(d, apply(d, strings.Replace(teamPool, "POOL-pw", other+"-pw", 1), own)...)
-		expectDenied(d, apply(d, teamPool, other)...)
+		expectDenied(d, applyArgs(d, strings.Replace(teamPool, "POOL-pw", other+"-pw", 1), own)...)
+		expectDenied(d, applyArgs(d, teamPool, other)...)
 	})
-	both("ssh", func(d *harness.Cluster, own, other string) {
+	forBothTeams("ssh", func(d *harness.Cluster, own, other string) {
 		d.ExpectOutput("root", "ssh", "ops@"+own+"-1", "--", "sudo -n id -un")
 		expectDenied(d, "ssh", "ops@"+other+"-1", "--", "true")
 	})
-	both("workflow", func(d *harness.Cluster, own, other string) {
-		expectDenied(d, apply(d, teamWorkflow, other)...)
-		d.CLI(apply(d, teamWorkflow, own)...)
+	forBothTeams("workflow", func(d *harness.Cluster, own, other string) {
+		expectDenied(d, applyArgs(d, teamWorkflow, other)...)
+		d.CLI(applyArgs(d, teamWorkflow, own)...)
 		d.CLI("workflow", "run", own+"-copy")
 	})
-	both("the other's workflow", func(d *harness.Cluster, _, other string) {
+	forBothTeams("the other's workflow", func(d *harness.Cluster, _, other string) {
 		expectDenied(d, "workflow", "run", other+"-copy")
 		expectDenied(d, "workflow", "logs", other+"-copy-1")
 	})
-	both("backup", func(d *harness.Cluster, own, other string) {
+	forBothTeams("backup", func(d *harness.Cluster, own, other string) {
 		d.CLI("backup", "run", own)
 		d.ExpectOutput(own+"-1", "backup", "list", own)
 		expectDenied(d, "backup", "run", other)
 		expectDenied(d, "backup", "list", other)
 		expectDenied(d, "workflow", "run", "backups-"+other+"-save")
 	})
-	both("restore", func(d *harness.Cluster, own, other string) {
+	forBothTeams("restore", func(d *harness.Cluster, own, other string) {
 		d.CLI(harness.ShellArgs(own+"-1", "echo lost >/srv/d/copy")...)
 		d.CLI("backup", "restore", own+"-1", "--yes")
 		d.ExpectOutput("password-of-"+own, harness.ShellArgs(own+"-1", "cat /srv/d/copy")...)
 		expectDenied(d, "backup", "restore", other+"-1", "--yes")
 		expectDenied(d, "workflow", "run", "backups-"+own+"-restore", "-p", "machine="+other+"-1", "-p", "snapshot=latest")
 	})
-	both("drill", func(d *harness.Cluster, own, other string) {
+	forBothTeams("drill", func(d *harness.Cluster, own, other string) {
 		d.ExpectOutput("the drill has passed", "backup", "drill", own)
 		expectDenied(d, "backup", "drill", other)
 	})
-	both("updates", func(d *harness.Cluster, own, other string) {
+	forBothTeams("updates", func(d *harness.Cluster, own, other string) {
 		d.ExpectOutput("not older", "updates", own, "--package", "bash", "--older-than", "1")
 		expectDenied(d, "updates", other)
 	})
-	both("lists", func(d *harness.Cluster, own, other string) {
+	forBothTeams("lists", func(d *harness.Cluster, own, other string) {
 		for _, command := range []string{"reach " + own, "inventory", "get secrets", "workflow list", "workflow runs", "status", "events"} {
 			if out := d.CLI(strings.Fields(command)...); !strings.Contains(out, own) || strings.Contains(out, other) {
 				d.T.Errorf("provisionr %s must name %s and not %s:\n%s", command, own, other, out)
@@ -148,9 +150,9 @@ func TestTwoTeams(t *testing.T) {
 		}
 		expectDenied(d, "reach", other)
 	})
-	both("ceiling", func(d *harness.Cluster, own, other string) {
+	forBothTeams("ceiling", func(d *harness.Cluster, own, other string) {
 		expectDenied(d, "scale", own, "3")
-		expectDenied(d, apply(d, strings.Replace(teamPool, "size: 1", "size: 3", 1), own)...)
+		expectDenied(d, applyArgs(d, strings.Replace(teamPool, "size: 1", "size: 3", 1), own)...)
 		expectDenied(d, "scale", other, "2")
 		d.CLI("scale", own, "2")
 	})

@@ -15,25 +15,26 @@ import (
 
 const openTofuPackage = "opentofu=1.11.5"
 
-// tofu is a real OpenTofu or Terraform in a copy of the provider's example.
+// tofu runs a real OpenTofu or Terraform against a cluster. config is the text of main.tf, which begins as the provider's example.
 type tofu struct {
 	*harness.Cluster
 	program, config string
 }
 
-// Safeguard: OpenTofu takes over no existing object, warns of lost machines, and keeps an omitted size and a zone's records.
-func TestOpenTofu(t *testing.T)  { liveWith(t, "tofu", openTofuPackage) }
-func TestTerraform(t *testing.T) { liveWith(t, "terraform", "terraform=1.15.5") }
+// Safeguard: OpenTofu does not take over existing objects, warns of lost machines, and keeps an omitted size and a zone's records.
+func TestOpenTofu(t *testing.T)  { testTofuLifecycle(t, "tofu", openTofuPackage) }
+func TestTerraform(t *testing.T) { testTofuLifecycle(t, "terraform", "terraform=1.15.5") }
 
-// buildTofuProvider returns a directory of plugins that holds the provider.
+// buildTofuProvider builds Provisionr's OpenTofu provider and returns the plugin directory that contains it.
 func buildTofuProvider(t *testing.T) string {
 	plugins := t.TempDir()
 	harness.RunOnHost(t, "make", "-C", harness.RepoRoot, "tofu-provider", "PLUGINS="+plugins)
 	return plugins
 }
 
-// liveWith takes the example through its life with a program from a package of conda-forge, against a server with simulated machines.
-func liveWith(t *testing.T, name, pkg string) {
+// testTofuLifecycle creates, imports, changes and destroys the resources of the provider's example, against a server with simulated
+// machines. name is the program to run, and pkg is the conda-forge package that provides it.
+func testTofuLifecycle(t *testing.T, name, pkg string) {
 	program := harness.FindOrInstall(t, name, pkg)
 	plugins := buildTofuProvider(t)
 	f := &tofu{harness.StartServers(t, "", 1), program,
@@ -42,21 +43,21 @@ func liveWith(t *testing.T, name, pkg string) {
 	f.run(0, "init -plugin-dir "+plugins)
 
 	f.run(2, planChanges, "5 to add")
-	lacking := *f
-	lacking.config = strings.NewReplacer(`content = "Managed by OpenTofu\n"`, `secret = "motd"`,
+	missingSecret := *f
+	missingSecret.config = strings.NewReplacer(`content = "Managed by OpenTofu\n"`, `secret = "motd"`,
 		"zone = provisionr_zone.shop.name", "").Replace(f.config)
-	lacking.run(2, planChanges, "5 to add", "secret motd does not exist yet")
+	missingSecret.run(2, planChanges, "5 to add", "secret motd does not exist yet")
 	f.run(0, applyChanges, "web-2.shop.internal")
 	f.run(0, planChanges)
 	if pool := f.CLI("get", "pool", "web", "-o", "yaml"); !strings.Contains(pool, "tool: OpenTofu") {
 		t.Errorf("the pool does not say where it comes from:\n%s", pool)
 	}
-	f.importsEverything()
-	f.repairsDrift()
-	f.outdatedPlanLosesNothing()
-	f.leavesUnmanagedPartsAlone()
-	f.outdatedPlanSparesNewMachines()
-	f.reportsFailures()
+	f.checkImport()
+	f.checkDriftRepair()
+	f.checkStalePlanIsRefused()
+	f.checkUnmanagedPartsAreKept()
+	f.checkStalePlanKeepsNewMachines()
+	f.checkFailuresAreReported()
 	f.run(0, "destroy -auto-approve", "Effects on pool web", "5 destroyed")
 	if zones := f.CLI("get", "zones"); strings.Contains(zones, "shop") {
 		t.Errorf("left after destroy:\n%s", zones)
@@ -68,7 +69,7 @@ const (
 	applyChanges = "apply -auto-approve"
 )
 
-func (f *tofu) importsEverything() {
+func (f *tofu) checkImport() {
 	f.run(0, "state rm provisionr_dns_record.www provisionr_pool.web provisionr_zone.shop provisionr_network.office provisionr_workflow.reload")
 	f.run(1, applyChanges, "zone shop already exists", "import it with the ID shop")
 	for _, resource := range []string{"network.office office", "zone.shop shop", "pool.web web", "dns_record.www shop/www", "workflow.reload reload"} {
@@ -77,7 +78,7 @@ func (f *tofu) importsEverything() {
 	f.run(0, planChanges)
 }
 
-func (f *tofu) repairsDrift() {
+func (f *tofu) checkDriftRepair() {
 	f.CLI("scale", "web", "3")
 	f.WaitReady("web", 3)
 	f.CLI("workflow", "delete", "reload")
@@ -87,7 +88,8 @@ func (f *tofu) repairsDrift() {
 	f.run(0, planChanges)
 }
 
-func (f *tofu) outdatedPlanLosesNothing() {
+// checkStalePlanIsRefused checks that a saved plan is refused if it would delete a machine that was added after it was saved.
+func (f *tofu) checkStalePlanIsRefused() {
 	f.config = strings.Replace(f.config, `"prod"`, `"test"`, 1)
 	f.run(0, "plan -out saved")
 	f.CLI("scale", "web", "3")
@@ -97,7 +99,9 @@ func (f *tofu) outdatedPlanLosesNothing() {
 	f.WaitReady("web", 2)
 }
 
-func (f *tofu) leavesUnmanagedPartsAlone() {
+// checkUnmanagedPartsAreKept omits the pool's size and changes the zone, and checks that the machines and DNS records stay. It also
+// configures the provider with an explicit server, CA and token.
+func (f *tofu) checkUnmanagedPartsAreKept() {
 	f.config = strings.NewReplacer("size = var.size", `safety { silent_after = "120s" }`, "= 60", "= 90",
 		`provider "provisionr" {}`, fmt.Sprintf("provider \"provisionr\" {\nservers = [%q]\nca = file(%q)\ntoken = %q\n}",
 			f.APIAddress(1), f.AdminContext().CAFile, strings.TrimSpace(f.CLI("token", "create", "tofu", "--role", "admin")))).Replace(f.config)
@@ -106,7 +110,7 @@ func (f *tofu) leavesUnmanagedPartsAlone() {
 }
 
 // Safeguard: OpenTofu neither replaces nor destroys a machine that its plan did not show.
-func (f *tofu) outdatedPlanSparesNewMachines() {
+func (f *tofu) checkStalePlanKeepsNewMachines() {
 	upgraded := *f
 	upgraded.config = strings.Replace(f.config, `"12"`, `"13"`, 1)
 	upgraded.run(0, "plan -out saved", `machine_losses = "replace web-`)
@@ -119,7 +123,7 @@ func (f *tofu) outdatedPlanSparesNewMachines() {
 	f.run(0, applyChanges, "web-4.shop.internal")
 }
 
-func (f *tofu) reportsFailures() {
+func (f *tofu) checkFailuresAreReported() {
 	good := f.config
 	f.config = strings.Replace(good, "silent_after", "silentAfter", 1)
 	f.run(1, planChanges, "Unsupported argument")
@@ -135,11 +139,12 @@ func (f *tofu) reportsFailures() {
 func (f *tofu) commandIn(dir, command string) *exec.Cmd {
 	cmd := exec.CommandContext(f.T.Context(), f.program, strings.Fields(command)...)
 	cmd.Dir, cmd.Env = dir, append(f.Env(), "TF_CLI_ARGS=-no-color", "TF_INPUT=0", "TF_CLI_CONFIG_FILE="+os.DevNull)
-	cmd.Env = append(cmd.Env, "CHECKPOINT_DISABLE=1") // Terraform would ask its makers for a newer version.
+	cmd.Env = append(cmd.Env, "CHECKPOINT_DISABLE=1") // Otherwise Terraform checks online for a newer version.
 	return cmd
 }
 
-// run checks the exit code of a command, and that it prints the texts, however it wraps and aligns them.
+// run writes main.tf and runs a command. It checks the exit code, and that the output contains the texts, ignoring differences in white
+// space.
 func (f *tofu) run(code int, command string, texts ...string) {
 	f.T.Helper()
 	if err := os.WriteFile(filepath.Join(f.Dir, "main.tf"), []byte(f.config), 0o600); err != nil {

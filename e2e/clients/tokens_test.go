@@ -12,7 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// bearer is a token as gRPC sends it.
+// bearer is an API token that implements gRPC's credentials.PerRPCCredentials.
 type bearer string
 
 func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
@@ -21,7 +21,7 @@ func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]strin
 
 func (bearer) RequireTransportSecurity() bool { return true }
 
-// createToken makes a token of a user.
+// createToken creates an API token for a user and returns its secret.
 func createToken(d *harness.Cluster, name, user string, role provisionrv1.Role, ttl time.Duration) string {
 	d.T.Helper()
 	resp, err := provisionrv1.NewAccessServiceClient(d.Dial(d.APIAddress(1), d.AdminCertificate())).CreateToken(d.T.Context(),

@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-const ownPlatform = `
+const staticWebPoolManifest = `
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: metal}
@@ -44,11 +44,11 @@ spec:
 // Safeguard: Support bundles are redacted, and so are the tokens in the printed user-data of a machine that has joined.
 func TestTools(t *testing.T) {
 	t.Parallel()
-	b := harness.PrepareUnmanagedMachine(t, "t-tools", "m-toolsaaaaaaaaaaa")
-	d := harness.StartCluster(t, "--no-local", "--network-host", "rack="+b.Subnet.Gateway())
-	d.CLI("apply", "-f", d.WriteManifest(b.Subnet.Fill(ownPlatform)), "--yes", "--no-wait")
+	machine := harness.PrepareUnmanagedMachine(t, "t-tools", "m-toolsaaaaaaaaaaa")
+	d := harness.StartCluster(t, "--no-local", "--network-host", "rack="+machine.Subnet.Gateway())
+	d.CLI("apply", "-f", d.WriteManifest(machine.Subnet.Fill(staticWebPoolManifest)), "--yes", "--no-wait")
 	d.CLI("wait", "machine/web-1", "--for", "status.launch.attempt=1", "--timeout", "5m")
-	b.Boot(t, d.CLI("machine", "userdata", "web-1", "--address", b.Address))
+	machine.Boot(t, d.CLI("machine", "userdata", "web-1", "--address", machine.Address))
 	d.CLI("wait", "pool/web", "--timeout", "8m")
 
 	t.Run("cloud-init", func(t *testing.T) {
@@ -115,13 +115,14 @@ func checkRedactedBundle(t *testing.T, d *harness.Cluster) {
 		}
 		all += string(text)
 	}
-	if strings.Contains(all, "hunter2") || strings.Contains(all, ".yaml is missing") ||
-		!strings.Contains(all, "/etc/app.conf") || !strings.Contains(all, "MachineReady") {
-		t.Errorf("the bundle has\n%s", all)
+	leaksFileContent := strings.Contains(all, "hunter2")
+	isComplete := !strings.Contains(all, ".yaml is missing") && strings.Contains(all, "/etc/app.conf") && strings.Contains(all, "MachineReady")
+	if leaksFileContent || !isComplete {
+		t.Errorf("want a bundle with all objects and events, but without the file's content; got\n%s", all)
 	}
 }
 
-// watchDeletion follows web-1 while it is deleted and its slot is filled again.
+// watchDeletion checks `get --watch`, `wait` and `why` while web-1 is deleted and its slot gets a new machine.
 func watchDeletion(t *testing.T, d *harness.Cluster) {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
