@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-const checked = `
+const checkedPoolManifest = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: app}
@@ -26,9 +26,9 @@ spec:
     - {name: leader, on: one, command: [grep, -x, app-1, /run/leader], expect: app-1}
 `
 
-// upgradable makes an archive of one package on a machine, installs its first version, and offers a second one. Its installation
-// takes a while, and is written down.
-const upgradable = `set -e
+// offerUpgradeScript installs version 1 of a dummy package, offers version 2 in a local apt repository, and makes an unattended upgrade
+// due. The installation takes five seconds, and writes its start and end times to /var/log/turns.
+const offerUpgradeScript = `set -e
 mkdir -p /srv/archive/DEBIAN /srv/deb
 build() {
 	printf 'Package: turns\nVersion: %s\nArchitecture: all\nMaintainer: test <test@example.org>\nDescription: of a test\n' $1 >/srv/archive/DEBIAN/control
@@ -48,12 +48,13 @@ apt-get update
 touch -d '2 hours ago' /etc/apt/apt.conf.d/52provisionr-unattended-upgrades
 rm -f /var/lib/provisionr-agent/upgrades`
 
-// TestChecks has a pool say what healthy means, and its machines upgrade by themselves, one after the other.
+// TestChecks checks that the health checks in a manifest determine the pool's status, and that unattended upgrades run on one machine
+// at a time.
 func TestChecks(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
-	d.CLI("apply", "-f", d.WriteManifest(checked), "--yes", "--no-wait")
-	status := func(what, state, message string) {
+	d.CLI("apply", "-f", d.WriteManifest(checkedPoolManifest), "--yes", "--no-wait")
+	awaitPoolStatus := func(what, state, message string) {
 		t.Helper()
 		d.Eventually(what, 5*time.Minute, func() error {
 			if out := d.CLI("get", "pool", "app", "-o", "json"); !strings.Contains(out, state) || !strings.Contains(out, message) {
@@ -62,19 +63,19 @@ func TestChecks(t *testing.T) {
 			return nil
 		})
 	}
-	status("the pool lacks a leader", `"degraded"`, "check leader holds on 0 machines, wanted exactly one")
+	awaitPoolStatus("the pool lacks a leader", `"degraded"`, "check leader holds on 0 machines, wanted exactly one")
 	d.CLI("exec", "app-1", "--", "sh", "-c", "echo app-1 >/run/leader")
 	d.WaitReady("app", 2)
 
 	t.Run("a machine that is not healthy", func(t *testing.T) {
 		d.CLI("exec", "app-2", "--", "touch", "/run/broken")
-		status("the machine is at fault", `"degraded"`, "check.whole: expected test succeeds, found exit 1")
+		awaitPoolStatus("the machine is at fault", `"degraded"`, "check.whole: expected test succeeds, found exit 1")
 		d.CLI("exec", "app-2", "--", "rm", "/run/broken")
 		d.WaitReady("app", 2)
 	})
 	t.Run("keys that expire", func(t *testing.T) { checkExpiryWarnings(t, d) })
 	t.Run("a change brings a service and its check", func(t *testing.T) {
-		d.CLI("apply", "-f", d.WriteManifest(checked+`    - {name: extra, command: [systemctl, is-active, extra]}
+		d.CLI("apply", "-f", d.WriteManifest(checkedPoolManifest+`    - {name: extra, command: [systemctl, is-active, extra]}
   services:
     - {name: extra, content: "[Service]\nExecStart=/usr/bin/sleep infinity\n"}
 `), "--yes", "--timeout", "5m")
@@ -82,7 +83,7 @@ func TestChecks(t *testing.T) {
 	t.Run("upgrades take turns", func(t *testing.T) {
 		names := []string{"app-1", "app-2"}
 		for _, name := range names {
-			d.CLI("exec", name, "--", "sh", "-c", upgradable)
+			d.CLI("exec", name, "--", "sh", "-c", offerUpgradeScript)
 		}
 		var times []string
 		for _, name := range names {
@@ -95,10 +96,11 @@ func TestChecks(t *testing.T) {
 				return nil
 			})
 		}
-		// Begin and end of each machine, in order of time, lie beside each other.
+		// times has app-1's start and end, then app-2's. The upgrades did not overlap if app-1's times sort as the first or the last
+		// pair.
 		sorted := slices.Sorted(slices.Values(times))
 		if at := slices.Index(sorted, times[0]); sorted[at+1] != times[1] || at == 1 {
-			t.Errorf("they upgraded at the same time: %v", times)
+			t.Errorf("the machines upgraded at the same time: %v", times)
 		}
 	})
 }

@@ -20,24 +20,27 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/expirytest"
 )
 
-const withKeys = checked + `  repositories: [{name: vendor, uris: ["http://%s/"], suites: [stable], components: [main], signedBy: %q}]
+// expiringKeysFormat adds an apt repository and a certificate to the pool. Its arguments are the repository's host and its signing key.
+const expiringKeysFormat = checkedPoolManifest +
+	`  repositories: [{name: vendor, uris: ["http://%s/"], suites: [stable], components: [main], signedBy: %q}]
   files: [{path: /etc/www.pem, secret: www-tls}]
 `
 
-// checkExpiryWarnings gives the pool of TestChecks a key and a certificate that expire in 20 days, and then renews them.
+// checkExpiryWarnings gives the pool of TestChecks an apt signing key and a certificate that expire in 20 days. The metrics, the CLI
+// and the console must warn of both, and the warnings must end when they are renewed.
 func checkExpiryWarnings(t *testing.T, d *harness.Cluster) {
 	key := expirytest.NewKey(t, -300, 20)
 	serveEmptyRepository(t, d.Subnet.Gateway(), key)
-	deliver := func(days int, key expirytest.Key) {
+	applyCredentials := func(certificateDays int, key expirytest.Key) {
 		file := filepath.Join(t.TempDir(), "www.pem")
-		if err := os.WriteFile(file, []byte(expirytest.Certificate(t, "www", "CA", -300, days)), 0o600); err != nil {
+		if err := os.WriteFile(file, []byte(expirytest.Certificate(t, "www", "CA", -300, certificateDays)), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		d.CLI("secret", "set", "www-tls", "--from-file", file)
-		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(withKeys, d.Subnet.Gateway(), key.Armoured())), "--yes", "--timeout", "5m")
+		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(expiringKeysFormat, d.Subnet.Gateway(), key.Armoured())), "--yes", "--timeout", "5m")
 	}
-	shows := func(screen string, read func() string, wanted ...string) {
-		d.Eventually(screen+" shows "+strings.Join(wanted, " and "), 2*time.Minute, func() error {
+	awaitText := func(source string, read func() string, wanted ...string) {
+		d.Eventually(source+" shows "+strings.Join(wanted, " and "), 2*time.Minute, func() error {
 			text := read()
 			for _, want := range wanted {
 				if !strings.Contains(text, want) {
@@ -49,21 +52,21 @@ func checkExpiryWarnings(t *testing.T, d *harness.Cluster) {
 	}
 	browser := d.SignIn("expiry")
 	metrics := func() string { return browser.Get("/metrics") }
-	ofKey, ofCertificate := "key "+key.ID()+" expires on 20", "the certificate expires on 20"
+	keyWarning, certificateWarning := "key "+key.ID()+" expires on 20", "the certificate expires on 20"
 
-	deliver(20, key)
-	shows("/metrics", metrics, `pool_warnings{kind="expiry",pool="app"} 4`, `pool_ready_machines{pool="app"} 2`)
-	shows("verify", func() string { return d.CLI("verify", "app") }, ofKey, "in signedBy", ofCertificate, "in the secret www-tls")
-	shows("status", func() string { return d.CLI("status") }, ofCertificate, "provisionr secret set www-tls")
-	shows("the console", func() string { return browser.Get("/machines/" + d.Machines("app")[0].Metadata.Name) }, ofKey, ofCertificate)
-	shows("events", func() string { return d.CLI("events") }, ofKey, ofCertificate)
+	applyCredentials(20, key)
+	awaitText("/metrics", metrics, `pool_warnings{kind="expiry",pool="app"} 4`, `pool_ready_machines{pool="app"} 2`)
+	awaitText("verify", func() string { return d.CLI("verify", "app") }, keyWarning, "in signedBy", certificateWarning, "in the secret www-tls")
+	awaitText("status", func() string { return d.CLI("status") }, certificateWarning, "provisionr secret set www-tls")
+	awaitText("the console", func() string { return browser.Get("/machines/" + d.Machines("app")[0].Metadata.Name) }, keyWarning, certificateWarning)
+	awaitText("events", func() string { return d.CLI("events") }, keyWarning, certificateWarning)
 
-	deliver(300, key.Extended(300))
-	shows("/metrics", metrics, `pool_warnings{kind="expiry",pool="app"} 0`)
+	applyCredentials(300, key.Extended(300))
+	awaitText("/metrics", metrics, `pool_warnings{kind="expiry",pool="app"} 0`)
 	if events := d.CLI("events"); strings.Count(events, "RenewalNeeded") != 2 {
 		t.Errorf("want one event for the key and one for the certificate:\n%s", events)
 	}
-	d.CLI("apply", "-f", d.WriteManifest(checked), "--yes", "--timeout", "5m")
+	d.CLI("apply", "-f", d.WriteManifest(checkedPoolManifest), "--yes", "--timeout", "5m")
 }
 
 // serveEmptyRepository serves a signed apt repository without packages until the test ends.

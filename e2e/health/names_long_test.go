@@ -14,8 +14,11 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/roster"
 )
 
-// The pool is the smallest in which a new member does not go to every machine at once. Its manifest reads no members, and neither
-// plain-10 nor plain-11 is a neighbour of the new machine.
+// TestNewNameResolvesOnAPeer checks that existing machines resolve a new machine's name at the first lookup, and also while the servers
+// are down.
+//
+// The pool is just large enough that the servers do not send a new member to every machine at once. The lookups run on plain-10 and
+// plain-11, which are not neighbours of the new machine, and no template in the manifest lists the pool's members.
 func TestNewNameResolvesOnAPeer(t *testing.T) {
 	const size = roster.AllPeers + 1
 	d := harness.StartCluster(t)
@@ -40,7 +43,7 @@ func TestNewNameResolvesOnAPeer(t *testing.T) {
 
 	d.WaitReady("plain", size+1)
 	d.Kill()
-	// Nothing on plain-11 has looked the name up, so no cache of answers can have it.
+	// Nothing on plain-11 has looked the name up, so its answer cannot come from a cache. 127.0.0.62 is the agent's resolver.
 	for _, peer := range []string{"plain-10", "plain-11"} {
 		network := fmt.Sprintf("--net=/proc/%d/ns/net", harness.InitPID(t, peers[peer].Metadata.Name))
 		got := harness.RunOnHost(t, "nsenter", network, "dig", "+short", "@127.0.0.62", name, "A", "-x", address)

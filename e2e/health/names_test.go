@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	copyKey   = "copy.example"
-	copyValue = "c2VjcmV0IHRoYXQgaXMgbG9uZyBlbm91Z2ggZm9yIGEga2V5"
-	lab       = `
+	tsigKeyName     = "copy.example"
+	tsigSecret      = "c2VjcmV0IHRoYXQgaXMgbG9uZyBlbm91Z2ggZm9yIGEga2V5"
+	labZoneManifest = `
 apiVersion: provisionr/v1
 kind: Zone
 metadata: {name: lab}
@@ -37,12 +37,13 @@ spec:
 `
 )
 
-// TestNames is what secondaries, resolvers and parents see of three servers: the same octets from each, signatures included.
+// TestNames checks that three servers serve identical copies of a DNSSEC-signed zone, including its signatures, also after a change, a
+// server's restart and a key rollover.
 func TestNames(t *testing.T) {
 	t.Parallel()
 	d := harness.StartServers(t, "", 3)
-	d.SetSecret("copy", copyValue)
-	d.CLI("apply", "--yes", "-f", d.WriteManifest(lab))
+	d.SetSecret("copy", tsigSecret)
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(labZoneManifest))
 	first := awaitSameRecords(d, "the signed zone", func(records []string) error {
 		for _, want := range []string{"www.lab.example. 30 IN AAAA 2001:db8::1",
 			"web.lab.example. 30 IN CNAME www.lab.example.", "RRSIG A 13", "NSEC", "DNSKEY 257 3 13", `CAA 0 issue ";"`} {
@@ -55,19 +56,19 @@ func TestNames(t *testing.T) {
 	t.Run("resolvers validate", func(t *testing.T) { checkDNSSEC(t, d) })
 	t.Run("whoever has no key gets no copy", func(t *testing.T) {
 		if out, _ := digServer(d, 1, "lab.example", "AXFR"); !strings.Contains(out, "Transfer failed") {
-			t.Error(out)
+			t.Errorf("want a zone transfer without the TSIG key to fail, got: %s", out)
 		}
 	})
 	t.Run("each server says who it is", func(t *testing.T) {
 		for n := 1; n <= 3; n++ {
 			if out, _ := digServer(d, n, "+nsid", "lab.example", "SOA"); !strings.Contains(out, fmt.Sprintf(`("s%d")`, n)) ||
 				!strings.Contains(out, "(good)") {
-				t.Errorf("server %d: %s", n, out)
+				t.Errorf("server %d: want its name as the NSID and a good cookie, got: %s", n, out)
 			}
 		}
 	})
 	t.Run("a change reaches all copies", func(t *testing.T) {
-		d.CLI("apply", "--yes", "-f", d.WriteManifest(strings.Replace(lab, "10.9.0.1", "10.9.0.7", 1)))
+		d.CLI("apply", "--yes", "-f", d.WriteManifest(strings.Replace(labZoneManifest, "10.9.0.1", "10.9.0.7", 1)))
 		awaitSameRecords(d, "the changed zone", func(records []string) error {
 			if slices.ContainsFunc(records, func(r string) bool { return strings.Contains(r, "10.9.0.1") }) {
 				return fmt.Errorf("the old address is there")
@@ -89,23 +90,24 @@ func TestNames(t *testing.T) {
 			return nil
 		})
 		if after := d.CLI("dns", "ds", "lab.example"); !strings.Contains(after, strings.TrimSpace(before)) || after == before {
-			t.Errorf("DS records before: %s\nand after: %s", before, after)
+			t.Errorf("want the old DS record and a new one; before: %s\nand after: %s", before, after)
 		}
 		checkDNSSEC(t, d)
 	})
-	if serial(first) == 0 {
-		t.Error("no serial")
+	if soaSerial(first) == 0 {
+		t.Error("the zone has no SOA serial")
 	}
 }
 
-// awaitSameRecords waits until all servers transfer the same records, which are as they should be, and returns them.
-func awaitSameRecords(d *harness.Cluster, what string, right func(records []string) error) (records []string) {
+// awaitSameRecords waits until a zone transfer from each server gives the same records, and returns them. If validate is not nil, the
+// records must also pass it. The SOA serial must never decrease meanwhile.
+func awaitSameRecords(d *harness.Cluster, what string, validate func(records []string) error) (records []string) {
 	d.T.Helper()
-	last := uint32(0)
+	lastSerial := uint32(0)
 	d.Eventually(what, 30*time.Second, func() error {
 		copies := make([][]string, 3)
 		for n := range copies {
-			out, err := digServer(d, n+1, "-y", "hmac-sha256:"+copyKey+":"+copyValue, "+noall", "+answer", "+onesoa", "lab.example", "AXFR")
+			out, err := digServer(d, n+1, "-y", "hmac-sha256:"+tsigKeyName+":"+tsigSecret, "+noall", "+answer", "+onesoa", "lab.example", "AXFR")
 			if err != nil {
 				return err
 			}
@@ -124,21 +126,21 @@ func awaitSameRecords(d *harness.Cluster, what string, right func(records []stri
 				return fmt.Errorf("server %d has other records than server 1:\n%s\n%s", n+1, strings.Join(other, "\n"), strings.Join(records, "\n"))
 			}
 		}
-		if now := serial(records); int32(now-last) < 0 {
-			d.T.Errorf("%s: serial %d after %d", what, now, last)
+		if now := soaSerial(records); int32(now-lastSerial) < 0 {
+			d.T.Errorf("%s: the serial went back to %d from %d", what, now, lastSerial)
 		} else {
-			last = now
+			lastSerial = now
 		}
-		if right == nil {
+		if validate == nil {
 			return nil
 		}
-		return right(records)
+		return validate(records)
 	})
 	return records
 }
 
-// serial is that of the SOA among the records, or 0.
-func serial(records []string) uint32 {
+// soaSerial returns the serial of the SOA among the records, or 0 if there is none.
+func soaSerial(records []string) uint32 {
 	for _, r := range records {
 		if fields := strings.Fields(r); len(fields) > 6 && fields[3] == "SOA" {
 			n, err := strconv.ParseUint(fields[6], 10, 32)
@@ -150,7 +152,7 @@ func serial(records []string) uint32 {
 	return 0
 }
 
-// checkDNSSEC has delv validate what is there and what is not, from the keys that the CLI prints alone.
+// checkDNSSEC checks that delv validates both positive and negative answers, with the output of `dns ds` as its only trust anchor.
 func checkDNSSEC(t *testing.T, d *harness.Cluster) {
 	t.Helper()
 	var anchors strings.Builder
@@ -166,12 +168,12 @@ func checkDNSSEC(t *testing.T, d *harness.Cluster) {
 		out, err := exec.CommandContext(t.Context(), "delv", "-a", path, "+root=lab.example", "@127.0.0.1",
 			"-p", strconv.Itoa(d.DNSPort(3)), question[0], question[1]).CombinedOutput()
 		if text := string(out); !strings.Contains(text, "fully validated") || strings.Contains(text, "unsigned") {
-			t.Errorf("%s: %v: %s", question, err, text)
+			t.Errorf("%s is not validated: %v: %s", question, err, text)
 		}
 	}
 }
 
-// digServer asks the nth server.
+// digServer runs dig against the nth server.
 func digServer(d *harness.Cluster, n int, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(d.T.Context(), 10*time.Second)
 	defer cancel()
@@ -186,8 +188,9 @@ func digServer(d *harness.Cluster, n int, args ...string) (string, error) {
 const (
 	resolvingPool = `{apiVersion: provisionr/v1, kind: Pool, metadata: {name: app}, spec: {size: 1, os: {distribution: debian, release: "12"}}}`
 
-	// ownSettings gives a machine the lab as its name server, an alias, and two units that need names at boot and never try twice.
-	ownSettings = `
+	// customNamesScript makes the test's DNS server (SUBNET.253) the machine's upstream, and adds an alias to /etc/hosts. It also adds
+	// two units that resolve a name at boot and do not retry.
+	customNamesScript = `
 for file in /run/systemd/network/*.network /etc/systemd/network/*.network; do
 	[ -e "$file" ] || continue
 	mkdir -p /etc/systemd/network/${file##*/}.d
@@ -203,13 +206,14 @@ unit() {
 unit inside app.provisionr.internal basic.target
 unit outside www.site.example network-online.target`
 
+	// plainResolver replaces systemd-resolved with a plain resolv.conf, and waits until the agent has added its own resolver there.
 	plainResolver = `
 systemctl disable --now systemd-resolved
 echo nameserver SUBNET.253 >/etc/resolv.new
 mv /etc/resolv.new /etc/resolv.conf
 until grep -q 127.0.0.62 /etc/resolv.conf; do sleep 0.1; done`
 
-	// lookUpAll allows less time than a resolver waits before it asks again.
+	// lookUpAll resolves each kind of name. Its timeout is shorter than the resolver's retry interval, so the first query must succeed.
 	lookUpAll = `
 if systemctl -q is-active systemd-resolved; then resolvectl flush-caches; fi
 for name in app.provisionr.internal www.site.example SUBNET.200 shop.example; do timeout 4 getent hosts $name; done`
@@ -248,7 +252,7 @@ func TestNamesWithoutTheAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, setUp := range []string{ownSettings, plainResolver} {
+	for _, setUp := range []string{customNamesScript, plainResolver} {
 		run(setUp + lookUpAll)
 		run("kill -STOP $(systemctl show -P MainPID provisionr-agent)" + lookUpAll)
 		run("systemctl disable --now provisionr-agent provisionr-bootstrap" + lookUpAll)

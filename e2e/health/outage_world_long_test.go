@@ -26,7 +26,8 @@ const (
 	cloudDownFile                        = "cloud-is-down"
 )
 
-// outageCloud takes the plugin's two settings, the network's range and the lab's address.
+// outageCloud is the format of a plugin provider and its network. Its arguments are the plugin's data directory, the file whose
+// existence makes the plugin fail, the network's CIDR, and the address of the DNS and NTP server.
 const outageCloud = `
 apiVersion: provisionr/v1
 kind: Provider
@@ -40,7 +41,8 @@ metadata: {name: cloud}
 spec: {provider: cloud, cidr: %s, managed: true, dnsServers: [%[4]s], ntpServers: [%[4]s]}
 `
 
-// outageWeb takes the vendor's keys and the download's hash. Its unit has no section Install, so only the agent starts it after a boot.
+// outageWeb is the format of the pool under test. Its arguments are the apt repository's keys and the download's SHA-256. The service's
+// unit has no [Install] section, so only the agent starts it after a boot.
 const outageWeb = `
 apiVersion: provisionr/v1
 kind: Pool
@@ -59,7 +61,8 @@ spec:
   backups: {paths: [/var/lib/app], repository: "rest:http://backups.example.com:8093/web", secret: backups}
 `
 
-// outageClient takes the hash of the client's program. It does not mention the pool web, so its agent must ask the servers for that name.
+// outageClient is the format of the client's pool. Its argument is the SHA-256 of the client program. It does not refer to the pool
+// web, so its agent must query the servers for that pool's DNS name.
 const outageClient = `
 apiVersion: provisionr/v1
 kind: Pool
@@ -73,19 +76,21 @@ spec:
   services: [{name: client, content: "[Service]\nExecStart=/opt/app web.provisionr.internal\nStandardOutput=append:/run/calls\n"}]
 `
 
-// outageWorld is a pool of two with everything outside that it relies on, and a machine that keeps calling it.
-type outageWorld struct {
+// outageFixture is a pool of two machines, fakes of all its external dependencies, and a client machine. In each round, the client
+// sends a request to the pool's machines and logs which processes answered.
+type outageFixture struct {
 	*harness.Cluster
+	// lab provides DNS, NTP and the web sites on the machines' network.
 	lab        *labtest.Lab
 	keyExpired atomic.Bool
-	// callLog is the file in which the client notes the result of each round.
+	// callLog is the file in which the client writes one line for each round.
 	callLog string
-	// first has the first machine of each slot.
-	first map[string]harness.Machine
+	// originalMachines maps each slot to the machine that it had before any outage.
+	originalMachines map[string]harness.Machine
 }
 
-func newOutageWorld(t *testing.T) *outageWorld {
-	w := &outageWorld{}
+func newOutageFixture(t *testing.T) *outageFixture {
+	w := &outageFixture{}
 	w.startCloud(t)
 	app := plugintest.Build(t, "../support/outageapp")
 	keys := w.serveVendor(app)
@@ -96,14 +101,14 @@ func newOutageWorld(t *testing.T) *outageWorld {
 	w.ApplyAndWait(fmt.Sprintf(outageWeb, keys, sha256.Sum256([]byte(downloadContent))))
 	w.CLI("backup", "run", "web")
 	w.ApplyAndWait(fmt.Sprintf(outageClient, sha256.Sum256(downloads["app"].Data)))
-	w.first = w.MachinesBySlot("web")
-	w.first["client-1"] = w.MachinesBySlot("client")["client-1"]
-	w.callLog = fmt.Sprintf("/proc/%d/root/run/calls", harness.InitPID(t, w.first["client-1"].Metadata.Name))
+	w.originalMachines = w.MachinesBySlot("web")
+	w.originalMachines["client-1"] = w.MachinesBySlot("client")["client-1"]
+	w.callLog = fmt.Sprintf("/proc/%d/root/run/calls", harness.InitPID(t, w.originalMachines["client-1"].Metadata.Name))
 	return w
 }
 
-// startCloud starts the server, and connects the lab to the cloud's network before that has a machine.
-func (w *outageWorld) startCloud(t *testing.T) {
+// startCloud starts the server with the plugin provider, and attaches the lab to the provider's network before any machine is launched.
+func (w *outageFixture) startCloud(t *testing.T) {
 	address := harness.AddHostAddress(t)
 	w.Cluster = harness.StartCluster(t, "--no-local", "--network-host", "cloud="+address, "--plugin",
 		"outage="+plugintest.Build(t, "../support/outageplugin"))
@@ -119,8 +124,9 @@ func (w *outageWorld) startCloud(t *testing.T) {
 	w.lab = labtest.Start(t, w.Subnet, labtest.ThisHost, link[1])
 }
 
-// serveVendor serves the repository of the package app, and returns its keys.
-func (w *outageWorld) serveVendor(program string) string {
+// serveVendor serves an apt repository with the package "app", and returns the repository's public keys. While keyExpired is true, it
+// serves an index that is signed with an expired key.
+func (w *outageFixture) serveVendor(program string) string {
 	dir := w.T.TempDir()
 	keys := harness.RunOnHost(w.T, "testdata/outage/vendor.sh", dir, program)
 	w.lab.Serve("apt.example.com", vendorPort, http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
@@ -128,27 +134,27 @@ func (w *outageWorld) serveVendor(program string) string {
 		if strings.HasSuffix(name, "/InRelease") && w.keyExpired.Load() {
 			name += ".expired"
 		}
-		clear(r.Header) // Both signatures are equally old, so a conditional request would not get the other one.
+		clear(r.Header) // Both indexes have the same age, so a conditional request would miss the switch.
 		http.ServeFileFS(out, r, os.DirFS(filepath.Join(dir, "www")), name)
 	}))
 	return keys + "\n"
 }
 
-// on runs a script on a machine without the help of its agent or of a server.
-func (w *outageWorld) on(slot, script string) {
+// runOn runs a script on a machine without the help of its agent or of a server.
+func (w *outageFixture) runOn(slot, script string) {
 	w.T.Helper()
-	harness.RunOnHost(w.T, "nsenter", "--all", "--target", fmt.Sprint(harness.InitPID(w.T, w.first[slot].Metadata.Name)),
+	harness.RunOnHost(w.T, "nsenter", "--all", "--target", fmt.Sprint(harness.InitPID(w.T, w.originalMachines[slot].Metadata.Name)),
 		"env", "-i", "sh", "-ec", script)
 }
 
-func (w *outageWorld) onBoth(script string) {
+func (w *outageFixture) runOnWebMachines(script string) {
 	w.T.Helper()
-	w.on("web-1", script)
-	w.on("web-2", script)
+	w.runOn("web-1", script)
+	w.runOn("web-2", script)
 }
 
-// rounds waits until the client has finished one more round of calls, and returns the results of all so far.
-func (w *outageWorld) rounds() (lines []string) {
+// clientResults waits until the client has finished one more round of requests, and returns the results of all rounds so far.
+func (w *outageFixture) clientResults() (lines []string) {
 	w.T.Helper()
 	before := strings.Count(string(harness.ReadFile(w.T, w.callLog)), "\n")
 	w.Eventually("the client calls", time.Minute, func() error {

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-const quiet = `
+const quietPoolManifest = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: quiet}
@@ -24,24 +24,25 @@ spec:
   safety: {silentAfter: 6s}
 `
 
-// TestStoppedAgentCostsNoDisk stops an agent: every screen says what follows, and the restart brings the same machine back.
+// TestStoppedAgentCostsNoDisk stops a machine's agent. Every status command must announce the coming restart and replacement. The
+// restart must then bring back the same machine, with its data.
 func TestStoppedAgentCostsNoDisk(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
-	d.CLI("apply", "-f", d.WriteManifest(quiet), "--yes", "--timeout", "8m")
+	d.CLI("apply", "-f", d.WriteManifest(quietPoolManifest), "--yes", "--timeout", "8m")
 	d.DrainQuickly()
 	id := d.MachinesBySlot("quiet")["quiet-1"].Metadata.Name
 	d.CLI("exec", "quiet-1", "--", "sh", "-c", "echo kept >/root/data; systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent")
 	d.WaitForOutput("it is restarted at", "get", "machines")
 	d.WaitForOutput("it is restarted at", "rollout", "status")
-	for _, screen := range []string{
+	for _, command := range []string{
 		"get machines", "get pools", "describe machine quiet-1", "describe pool quiet", "why quiet-1", "rollout status quiet", "verify quiet",
 		"wait pool quiet --for ready --timeout 1s",
 	} {
-		_, out := d.CLIExitCode(strings.Fields(screen)...)
+		_, out := d.CLIExitCode(strings.Fields(command)...)
 		for _, want := range []string{"it is restarted at", "it is replaced at", "disks is lost", "provisionr rollout pause quiet"} {
 			if !strings.Contains(out, want) {
-				t.Errorf("%s does not say %q:\n%s", screen, want, out)
+				t.Errorf("%s does not say %q:\n%s", command, want, out)
 			}
 		}
 	}
@@ -58,11 +59,12 @@ func TestStoppedAgentCostsNoDisk(t *testing.T) {
 	}
 }
 
-// TestSilentMachineIsMendedByHand follows the manual: the pause holds the restart while an operator starts the agent.
+// TestSilentMachineIsMendedByHand follows the manual's advice for an unresponsive agent: pausing the rollout prevents the machine's
+// restart while an operator starts the agent over SSH.
 func TestSilentMachineIsMendedByHand(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
-	d.CLI("apply", "-f", d.WriteManifest(quiet), "--yes", "--timeout", "8m")
+	d.CLI("apply", "-f", d.WriteManifest(quietPoolManifest), "--yes", "--timeout", "8m")
 	d.CLI("exec", "quiet-1", "--", "systemd-run", "--on-active=1", "--timer-property=AccuracySec=1", "systemctl", "stop", "provisionr-agent")
 	d.RunScript(t, doctest.Line(t, "explanation/repair.md: rollout pause web", "web", "quiet"))
 	d.WaitForOutput("neither restarted nor replaced", "get", "machines")

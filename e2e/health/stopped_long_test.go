@@ -16,6 +16,7 @@ func TestSwitchedOffPostgreSQLComesBack(t *testing.T) {
 	d.CLI(harness.PsqlArgs("postgres-1", "CREATE TABLE t AS SELECT 'survived' AS word")...)
 	before := d.MachinesBySlot("postgres")["postgres-1"].Metadata.Name
 
+	// While the rollout is paused, the machine stays off. It is started when the rollout resumes.
 	d.CLI("rollout", "pause", "postgres")
 	d.CLI(harness.ShellArgs("postgres-1", "systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl poweroff")...)
 	d.WaitForOutput("the machine is not running", "status")
@@ -24,7 +25,7 @@ func TestSwitchedOffPostgreSQLComesBack(t *testing.T) {
 	d.CLI("rollout", "resume", "postgres")
 	d.WaitReady("postgres", 1)
 	if after := d.MachinesBySlot("postgres")["postgres-1"].Metadata.Name; after != before {
-		t.Errorf("postgres-1 was %s and is %s", before, after)
+		t.Errorf("postgres-1 was replaced: it was %s and is %s", before, after)
 	}
 	d.ExpectOutput("survived", harness.PsqlArgs("postgres-1", "TABLE t")...)
 }

@@ -15,36 +15,41 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// screens is what each place says about a machine and about a row's proofs.
-type screens struct{ verify, get, wait, metrics, console, name string }
+// statusViews is a machine's status as each user interface reports it: the commands `verify`, `get` and `wait`, the metrics, the web
+// console, and whether the pool's DNS name lists the machine's address. TestTruth compares it with one of the expected values below.
+type statusViews struct{ verify, get, wait, metrics, console, dns string }
 
-var screenNames = []string{"verify", "get", "wait", "the metrics", "the console", "the pool's name"}
+var viewNames = []string{"verify", "get", "wait", "the metrics", "the console", "the pool's DNS name"}
 
-func (s screens) list() []string {
-	return []string{s.verify, s.get, s.wait, s.metrics, s.console, s.name}
+func (s statusViews) list() []string {
+	return []string{s.verify, s.get, s.wait, s.metrics, s.console, s.dns}
 }
 
 var (
-	fine   = screens{"exit 0, proven", "ready, pool ready", "exit 0", "ready, proven", "ready, proven", "listed"}
-	broken = screens{"exit 1, failed", "degraded, pool degraded", "exit 1", "degraded, failed", "degraded, failed", "not listed"}
-	// A machine whose services run and whose checks pass keeps its name, whatever else fails.
-	mismatched = screens{"exit 1, failed", "degraded, pool degraded", "exit 1", "degraded, failed", "degraded, failed", "listed"}
-	// A silent agent alone does not decide about the name.
-	silent = screens{"exit 1, missing", "unreachable, pool degraded", "exit 1", "unreachable, missing", "unreachable, missing", "listed"}
-	dead   = screens{"exit 1, missing", "unreachable, pool degraded", "exit 1", "unreachable, missing", "unreachable, missing", "not listed"}
-	// These two leave the machine in service.
-	jobFailed  = screens{"exit 1, failed", "ready, pool ready, job", "exit 0", "ready, failed, job", "ready, failed, warn", "listed"}
-	nearlyFull = screens{"exit 0, proven", "ready, pool ready, disk", "exit 0", "ready, proven, disk", "ready, proven, warn", "listed"}
+	healthy = statusViews{"exit 0, proven", "ready, pool ready", "exit 0", "ready, proven", "ready, proven", "listed"}
+	broken  = statusViews{"exit 1, failed", "degraded, pool degraded", "exit 1", "degraded, failed", "degraded, failed", "not listed"}
+	// mismatched is the status after a failed proof that leaves the services and health checks working. The machine stays in DNS.
+	mismatched = statusViews{"exit 1, failed", "degraded, pool degraded", "exit 1", "degraded, failed", "degraded, failed", "listed"}
+	// An unresponsive agent alone (silent) does not remove the machine from DNS, but it does if the service is down as well (dead).
+	silent = statusViews{"exit 1, missing", "unreachable, pool degraded", "exit 1", "unreachable, missing", "unreachable, missing", "listed"}
+	dead   = statusViews{"exit 1, missing", "unreachable, pool degraded", "exit 1", "unreachable, missing", "unreachable, missing", "not listed"}
+	// These two faults cause a warning, and leave the machine ready.
+	jobFailed  = statusViews{"exit 1, failed", "ready, pool ready, job", "exit 0", "ready, failed, job", "ready, failed, warn", "listed"}
+	nearlyFull = statusViews{"exit 0, proven", "ready, pool ready, disk", "exit 0", "ready, proven, disk", "ready, proven, warn", "listed"}
 )
 
-// read reads all screens. Unless forced, it leaves out verify, which makes the agents prove again.
-func (l *lane) read(r row, forced bool) screens {
+// readViews reads the machine's status from every interface. `verify` makes the agents repeat their proofs, so it runs only if
+// runVerify is true; otherwise its field gets the expected value.
+func (l *truthPool) readViews(r truthCase, runVerify bool) statusViews {
 	proofs := strings.Fields(r.proofs)
-	got := screens{verify: r.want.verify}
-	if forced {
+	got := statusViews{verify: r.want.verify}
+	if runVerify {
 		got.verify = l.readVerify(proofs)
 	}
-	got.get, got.metrics, got.console, got.name = l.readGet(), l.readMetrics(proofs), l.readConsole(proofs), l.readName()
+	got.get = l.readGet()
+	got.metrics = l.readMetrics(proofs)
+	got.console = l.readConsole(proofs)
+	got.dns = l.readDNS()
 	got.wait = l.readWait(got.get)
 	return got
 }
@@ -70,7 +75,7 @@ func decodeCLI(d *harness.Cluster, into any, args ...string) int {
 	return 0
 }
 
-func (l *lane) readVerify(proofs []string) string {
+func (l *truthPool) readVerify(proofs []string) string {
 	var list struct {
 		Proofs []struct {
 			Machine, Assumption, State string
@@ -92,7 +97,7 @@ func (l *lane) readVerify(proofs []string) string {
 }
 
 // readGet returns the machine's phase, whether its pool is ready, and the kinds of its warnings.
-func (l *lane) readGet() string {
+func (l *truthPool) readGet() string {
 	var m, pool struct {
 		Status struct {
 			Phase, State string
@@ -105,11 +110,12 @@ func (l *lane) readGet() string {
 	for _, w := range m.Status.Warnings {
 		words = append(words, w.Kind)
 	}
-	return listOf(slices.Compact(words)...)
+	return joinNonEmpty(slices.Compact(words)...)
 }
 
-// readWait gives wait time for a slow host only if the pool is ready, because it otherwise uses all of it.
-func (l *lane) readWait(get string) string {
+// readWait returns the exit code of `wait --for ready`. The timeout allows for a slow host only if get shows that the pool is ready,
+// because otherwise the command always runs until the timeout.
+func (l *truthPool) readWait(get string) string {
 	timeout := "700ms"
 	if strings.Contains(get, "pool ready") {
 		timeout = "10s"
@@ -118,7 +124,7 @@ func (l *lane) readWait(get string) string {
 	return fmt.Sprint("exit ", code)
 }
 
-func (l *lane) readMetrics(proofs []string) string {
+func (l *truthPool) readMetrics(proofs []string) string {
 	text := l.browser.Get("/metrics/machines/" + l.subject.Spec.Slot)
 	meanings := map[string]string{"0": "proven", "1": "failed"}
 	if submatch(text, `\nprovisionr_machine_proofs_missing ([1-9])`) != "" {
@@ -128,17 +134,17 @@ func (l *lane) readMetrics(proofs []string) string {
 		return meanings[submatch(text, `machine_proof_failed\{assumption="`+proof+`"\} (\d)`)]
 	})
 	warning := submatch(l.browser.Get("/metrics"), `pool_warnings\{kind="(\w+)",pool="`+l.pool+`"\} [1-9]`)
-	return listOf(submatch(text, `machine_phase\{phase="(\w+)"\} 1`), states, warning)
+	return joinNonEmpty(submatch(text, `machine_phase\{phase="(\w+)"\} 1`), states, warning)
 }
 
-func (l *lane) readConsole(proofs []string) string {
+func (l *truthPool) readConsole(proofs []string) string {
 	id := l.subject.Metadata.Name
 	page, matrix := l.browser.Get("/machines/"+id), l.browser.Get("/pools/"+l.pool+"/proofs")
 	states := statesOf(proofs, func(proof string) string { return submatch(matrix, id+`/proofs#proof-`+proof+`" title="[^:]*: (\w+)`) })
-	return listOf(submatch(page, `class="badge \w+">(\w+)<`), states, submatch(page, `class="banner (warn)">\s*<div class="failure"`))
+	return joinNonEmpty(submatch(page, `class="badge \w+">(\w+)<`), states, submatch(page, `class="banner (warn)">\s*<div class="failure"`))
 }
 
-func (l *lane) readName() string {
+func (l *truthPool) readDNS() string {
 	s := l.Settings()
 	addresses := harness.RunOnHost(l.T, "dig", "+short", "-p", s["DNS_PORT"], "@"+s["DNS_ADDRESS"], l.pool+"."+s["DOMAIN"])
 	if slices.Contains(strings.Fields(addresses), l.subject.Status.Address) {
@@ -147,8 +153,8 @@ func (l *lane) readName() string {
 	return "not listed"
 }
 
-// listOf joins the words that are not empty.
-func listOf(words ...string) string {
+// joinNonEmpty joins the words that are not empty.
+func joinNonEmpty(words ...string) string {
 	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "" }), ", ")
 }
 

@@ -16,8 +16,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// rowFunctions is the vocabulary of the rows, beside $self and $address: the name and address of the machine that the screens are read for.
-const rowFunctions = `
+// caseFunctions defines the shell functions that the scripts of TestTruth's cases call. poison makes a test service fail, and cure
+// reverses that. The scripts can also use $self and $address, the DNS name and IP address of the machine under test.
+const caseFunctions = `
 export DEBIAN_FRONTEND=noninteractive
 save() { tar -cPf /root/saved.tar "$@"; }
 restore() { tar -xPf /root/saved.tar; }
@@ -37,7 +38,7 @@ type shell struct {
 }
 
 // openShell enters a container's namespaces, or logs in to a virtual machine.
-func (l *lane) openShell(m harness.Machine) *shell {
+func (l *truthPool) openShell(m harness.Machine) *shell {
 	cmd := exec.CommandContext(l.T.Context(), harness.Binary("provisionr"), "ssh", "ops@"+m.Spec.Slot, "--", "sudo sh")
 	cmd.Env = l.Env()
 	if !l.virtual {
@@ -61,22 +62,22 @@ func (l *lane) openShell(m harness.Machine) *shell {
 		_ = cmd.Wait() // The test's context has killed it.
 		out.Close()
 	})
-	fmt.Fprintf(in, "self=%s address=%s\n%s", l.subject.Spec.Fqdn, l.subject.Status.Address, rowFunctions)
+	fmt.Fprintf(in, "self=%s address=%s\n%s", l.subject.Spec.Fqdn, l.subject.Status.Address, caseFunctions)
 	return &shell{in, out}
 }
 
-// run returns an error with the output if a command of the script fails.
+// run runs a script in the shell. If one of its commands fails, run returns an error with the script's output.
 func (s *shell) run(script string) error {
-	const mark = "the script has exited with "
+	const exitMarker = "the script has exited with "
 	if err := s.out.SetReadDeadline(time.Now().Add(3 * time.Minute)); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.in, "(set -e; %s) </dev/null 2>&1; echo %s$?\n", script, mark)
+	fmt.Fprintf(s.in, "(set -e; %s) </dev/null 2>&1; echo %s$?\n", script, exitMarker)
 	var printed strings.Builder
 	lines := bufio.NewScanner(s.out)
 	for lines.Scan() {
 		fmt.Fprintln(&printed, lines.Text())
-		if _, code, done := strings.Cut(lines.Text(), mark); code == "0" {
+		if _, code, done := strings.Cut(lines.Text(), exitMarker); code == "0" {
 			return nil
 		} else if done {
 			return errors.New(printed.String())

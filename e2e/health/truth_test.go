@@ -15,30 +15,32 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// row is one difference that is made on a machine behind the product's back. Its scripts run as root, after rowFunctions.
-type row struct {
+// truthCase is a change that TestTruth makes directly on a machine, bypassing Provisionr. Its scripts run as root, and can call
+// caseFunctions.
+type truthCase struct {
 	name string
 	// proofs names the proofs that the difference concerns, separated by spaces.
 	proofs string
-	// want is what the screens must show. Default: mismatched.
-	want screens
-	// change makes the difference, and undo removes it. The default of undo is "restore".
+	// want is the status that every interface must report. Default: mismatched.
+	want statusViews
+	// change is the script that makes the difference, and undo removes it. The default of undo is "restore".
 	change, undo string
-	// sign is the independent observation: it succeeds exactly while the difference is there.
-	sign string
-	// onPeer runs the scripts on the pool's second machine. The screens are always read for the first.
+	// detect is the independent observation: it succeeds exactly while the difference is there.
+	detect string
+	// onPeer runs the scripts on the pool's second machine. The status is always read for the first.
 	onPeer bool
-	// passive requires the other screens to notice before verify, which forces a round of proofs, is called.
-	passive bool
-	// blip is how long a harmless difference may show, because it interrupts a service.
-	blip time.Duration
-	// steady is how long the screens must keep agreeing. Default: one more reading.
-	steady time.Duration
-	// sample includes the row in short runs.
-	sample bool
+	// beforeVerify requires the other interfaces to report the difference before the test runs `verify`, which forces new proofs.
+	beforeVerify bool
+	// gracePeriod is how long a harmless change may be reported as a fault, because it briefly interrupts a service.
+	gracePeriod time.Duration
+	// stableFor is how long the status must stay as expected. Default: one more reading.
+	stableFor time.Duration
+	// inShortRun includes the case under `go test -short`.
+	inShortRun bool
 }
 
-// TestTruth compares what every screen says about a machine with an independent observation, for each row of a table.
+// TestTruth checks that the CLI, the metrics, the console and DNS all report a machine's real state. Each case changes a machine,
+// confirms the change with an independent script, and compares the reported status with the expected status.
 func TestTruth(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -47,19 +49,19 @@ func TestTruth(t *testing.T) {
 		"KEY_SUM", sums["archive.gpg"], "HELLO_SUM", sums["hello"], "APP_SUM", sums["app.tar.gz"])
 	score := &score{}
 	t.Cleanup(score.print)
-	for _, l := range lanes() {
+	for _, l := range truthPools() {
 		if testing.Short() {
-			l.rows = slices.DeleteFunc(l.rows, func(r row) bool { return !r.sample })
+			l.cases = slices.DeleteFunc(l.cases, func(r truthCase) bool { return !r.inShortRun })
 		}
-		if len(l.rows) == 0 {
+		if len(l.cases) == 0 {
 			continue
 		}
 		t.Run(l.pool, func(t *testing.T) {
 			t.Parallel()
 			l.Cluster, l.score = d.ForTest(t), score
 			l.boot(fill.Replace(string(harness.ReadFile(t, "testdata/truth/"+l.pool+".yaml"))))
-			for _, r := range l.rows {
-				t.Run(r.name, func(t *testing.T) { l.play(t, r) })
+			for _, r := range l.cases {
+				t.Run(r.name, func(t *testing.T) { l.runCase(t, r) })
 			}
 		})
 	}
@@ -67,8 +69,8 @@ func TestTruth(t *testing.T) {
 
 func TestTruthCoversEveryProof(t *testing.T) {
 	var falsified []string
-	for _, l := range lanes() {
-		for _, r := range l.rows {
+	for _, l := range truthPools() {
+		for _, r := range l.cases {
 			if want := cmp.Or(r.want, mismatched); want == mismatched || want == broken {
 				falsified = append(falsified, strings.Fields(r.proofs)...)
 			}
@@ -76,42 +78,42 @@ func TestTruthCoversEveryProof(t *testing.T) {
 	}
 	for _, proof := range append(spec.Assumptions(), "check.page") {
 		if !slices.Contains(falsified, proof) {
-			t.Errorf("no row makes %s false", proof)
+			t.Errorf("no case makes the proof %s fail", proof)
 		}
 	}
 }
 
-// lane is a pool whose rows are played one after the other. Its manifest is in testdata/truth.
-type lane struct {
-	pool string
-	rows []row
+// truthPool is a pool on which a list of cases runs in sequence. Its manifest is in testdata/truth.
+type truthPool struct {
+	pool  string
+	cases []truthCase
 	// audit turns repair off once the pool is ready.
 	audit bool
-	// virtual says that the machine has its own kernel.
+	// virtual is true if the machine is a virtual machine with its own kernel, not a container.
 	virtual bool
-	// within is the time that the screens have to agree after a change.
-	within time.Duration
+	// timeout is how long the reported status may lag behind a change.
+	timeout time.Duration
 
 	*harness.Cluster
 	score             *score
-	subject           harness.Machine
+	subject           harness.Machine // the machine whose status is read
 	onSubject, onPeer *shell
 	browser           *harness.ConsoleSession
 }
 
-func lanes() []*lane {
-	return []*lane{
-		{pool: "kernel", rows: ofKernel(), within: 2 * time.Minute, audit: true, virtual: true},
-		{pool: "enforced", rows: slices.Concat(tolerated(), unrepairable()), within: time.Minute},
-		{pool: "audited", rows: slices.Concat(drifted(), misnamed(), preserved()), within: time.Minute, audit: true},
+func truthPools() []*truthPool {
+	return []*truthPool{
+		{pool: "kernel", cases: kernelCases(), timeout: 2 * time.Minute, audit: true, virtual: true},
+		{pool: "enforced", cases: slices.Concat(toleratedCases(), unrepairableCases()), timeout: time.Minute},
+		{pool: "audited", cases: slices.Concat(driftCases(), nameResolutionCases(), unmanagedSettingCases()), timeout: time.Minute, audit: true},
 	}
 }
 
-func (l *lane) boot(manifest string) {
+func (l *truthPool) boot(manifest string) {
 	l.CLI("apply", "-f", l.WriteFile(l.pool+".yaml", manifest), "--yes", "--no-wait")
-	// Unlike apply, wait outlasts a step that an emulated machine on a busy host has to repeat.
+	// Unlike `apply`, `wait` does not give up when a step fails once, which happens to an emulated machine on a busy host.
 	l.CLI("wait", "pool/"+l.pool, "--for", "ready", "--timeout", "19m")
-	if l.virtual { // Only a disk that has grown has the proof disks.
+	if l.virtual { // The proof "disks" exists only after a disk has grown.
 		manifest = strings.Replace(manifest, "sizeGib: 1, keep", "sizeGib: 2, keep", 1)
 		l.CLI("apply", "-f", l.WriteFile(l.pool+".yaml", manifest), "--yes", "--timeout", "5m")
 	}
@@ -127,55 +129,57 @@ func (l *lane) boot(manifest string) {
 	l.WaitProven(l.pool)
 }
 
-// play makes a row's difference, compares the screens with it, and does the same for its undo.
-func (l lane) play(t *testing.T, r row) {
-	l.Cluster, r.want = l.ForTest(t), cmp.Or(r.want, mismatched)
-	if l.sh(r, r.sign) == nil {
+// runCase makes a case's change and checks the reported status. It then undoes the change and checks that the machine is healthy again.
+func (l truthPool) runCase(t *testing.T, r truthCase) {
+	l.Cluster = l.ForTest(t)
+	r.want = cmp.Or(r.want, mismatched)
+	if l.runScript(r, r.detect) == nil {
 		t.Fatal("the difference is there before the change")
 	}
 	defer l.revert(r)
-	l.must(r, r.change)
-	l.Eventually("the difference is there", l.within, func() error { return l.sh(r, r.sign) })
-	patience := l.within
-	if r.want == fine {
-		patience = r.blip
+	l.mustRunScript(r, r.change)
+	l.Eventually("the difference is there", l.timeout, func() error { return l.runScript(r, r.detect) })
+	timeout := l.timeout
+	if r.want == healthy {
+		timeout = r.gracePeriod
 	}
-	if l.agree(r, patience) {
-		l.keepAgreeing(r)
+	if l.awaitStatus(r, timeout) {
+		l.expectStableStatus(r)
 	}
-	l.Eventually("the difference is still there", 10*time.Second, func() error { return l.sh(r, r.sign) })
-	if r.want.name == fine.name && !harness.AcceptsTCP(l.subject, "80") {
-		t.Error("the machine is to keep its name, but does not serve")
+	l.Eventually("the difference is still there", 10*time.Second, func() error { return l.runScript(r, r.detect) })
+	if r.want.dns == healthy.dns && !harness.AcceptsTCP(l.subject, "80") {
+		t.Error("the machine is expected to stay in DNS, but does not accept connections on port 80")
 	}
 }
 
-func (l *lane) revert(r row) {
-	l.must(r, cmp.Or(r.undo, "restore"))
-	l.Eventually("the difference is gone", l.within, func() error {
-		if l.sh(r, r.sign) == nil {
-			return fmt.Errorf("%s succeeds", r.sign)
+func (l *truthPool) revert(r truthCase) {
+	l.mustRunScript(r, cmp.Or(r.undo, "restore"))
+	l.Eventually("the difference is gone", l.timeout, func() error {
+		if l.runScript(r, r.detect) == nil {
+			return fmt.Errorf("%s succeeds", r.detect)
 		}
 		return nil
 	})
-	// The agent looks at a failed resource once a minute, and a unit must run for a while to be out of its crash loop.
-	r.want = fine
-	l.agree(r, l.within+30*time.Second)
+	// Allow extra time: the agent retries a failed resource once a minute, and a unit must run for a while before its crash loop is
+	// over.
+	r.want = healthy
+	l.awaitStatus(r, l.timeout+30*time.Second)
 }
 
-// agree reads the screens until all show what the row wants, and reports whether they did in time.
-func (l *lane) agree(r row, patience time.Duration) bool {
+// awaitStatus polls all interfaces until they show the case's expected status, and reports whether they did so within the timeout.
+func (l *truthPool) awaitStatus(r truthCase, timeout time.Duration) bool {
 	start := time.Now()
-	for forced := !r.passive; ; {
-		got := l.read(r, forced)
+	for runVerify := !r.beforeVerify; ; {
+		got := l.readViews(r, runVerify)
 		switch {
-		case got == r.want && forced:
+		case got == r.want && runVerify:
 			l.T.Logf("%q after %s", r.want.verify, time.Since(start).Round(time.Second))
-			l.score.agreed(time.Since(start))
+			l.score.recordCorrect(time.Since(start))
 			return true
 		case got == r.want:
-			forced = true
-		case time.Since(start) > patience:
-			l.disagree(fmt.Sprint("after ", patience), got, r.want)
+			runVerify = true
+		case time.Since(start) > timeout:
+			l.reportWrongStatus(fmt.Sprint("after ", timeout), got, r.want)
 			return false
 		default:
 			<-time.After(min(time.Since(start)/4, 2*time.Second))
@@ -183,57 +187,62 @@ func (l *lane) agree(r row, patience time.Duration) bool {
 	}
 }
 
-func (l *lane) keepAgreeing(r row) {
-	for start, again := time.Now(), true; again; again = time.Since(start) < r.steady {
-		if got := l.read(r, true); got != r.want {
-			l.disagree("after they had agreed", got, r.want)
+func (l *truthPool) expectStableStatus(r truthCase) {
+	for start, again := time.Now(), true; again; again = time.Since(start) < r.stableFor {
+		if got := l.readViews(r, true); got != r.want {
+			l.reportWrongStatus("after the status had been correct", got, r.want)
 			return
 		}
 	}
 }
 
-// disagree fails the row. A screen that should show nothing is a false red; any other misses something and is a false green.
-func (l *lane) disagree(when string, got, want screens) {
-	var green, red bool
-	for i, name := range screenNames {
+// reportWrongStatus fails the case and updates the score. An interface that should show a healthy machine but does not is a false red.
+// Any other mismatch misses a fault, and is a false green.
+func (l *truthPool) reportWrongStatus(when string, got, want statusViews) {
+	var falseGreen, falseRed bool
+	for i, name := range viewNames {
 		if got, want := got.list()[i], want.list()[i]; got != want {
 			l.T.Errorf("%s, %s shows %q, want %q", when, name, got, want)
-			green, red = green || want != fine.list()[i], red || want == fine.list()[i]
+			if want == healthy.list()[i] {
+				falseRed = true
+			} else {
+				falseGreen = true
+			}
 		}
 	}
-	l.score.disagreed(green, red)
+	l.score.recordWrong(falseGreen, falseRed)
 	_, table := l.CLIExitCode("verify", l.pool, "--cached")
 	l.T.Log(table, l.CLI("get", "machine", l.subject.Spec.Slot))
 }
 
-// sh runs one of a row's scripts.
-func (l *lane) sh(r row, script string) error {
+// runScript runs one of a case's scripts on the machine that the case selects.
+func (l *truthPool) runScript(r truthCase, script string) error {
 	if r.onPeer {
 		return l.onPeer.run(script)
 	}
 	return l.onSubject.run(script)
 }
 
-func (l *lane) must(r row, script string) {
-	if err := l.sh(r, script); err != nil {
+func (l *truthPool) mustRunScript(r truthCase, script string) {
+	if err := l.runScript(r, script); err != nil {
 		l.T.Fatalf("%s: %v", script, err)
 	}
 }
 
-// score sums up all lanes.
+// score accumulates the results of all pools: the numbers of wrong reports, and the longest delay until a status was correct.
 type score struct {
 	mu                     sync.Mutex
 	falseGreens, falseReds float64
 	slowest                time.Duration
 }
 
-func (s *score) agreed(after time.Duration) {
+func (s *score) recordCorrect(after time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.slowest = max(s.slowest, after)
 }
 
-func (s *score) disagreed(green, red bool) {
+func (s *score) recordWrong(green, red bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if green {
