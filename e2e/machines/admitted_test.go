@@ -17,8 +17,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// What admission lets through must be usable on every machine: an agent that refuses its desired state converges to nothing any
-// more. Every text of a manifest that uses every field is replaced by hostile ones; who is admitted must be decoded.
+// TestAgentsAcceptWhatIsAdmitted checks that agents accept every manifest that passes the server's validation, because an agent that
+// rejects its desired state stops converging. It takes a manifest that uses every field, and replaces each string in turn with unusual
+// values. If the result passes validation, the agent must be able to decode the compiled desired state.
 func TestAgentsAcceptWhatIsAdmitted(t *testing.T) {
 	t.Parallel()
 	data, err := os.ReadFile("../../internal/manifest/spec/testdata/full.yaml")
@@ -29,26 +30,27 @@ func TestAgentsAcceptWhatIsAdmitted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := usable(objects); err != nil {
+	if err := compileAndDecode(objects); err != nil {
 		t.Fatal(err)
 	}
-	// In short, each field is given four or five of the texts, the next one others.
-	every, tried, admitted := 1, 0, 0
+	// Unless the run is a full one, try only every 13th value. Each field then gets four or five values, and the next field gets
+	// different ones.
+	stride, tried, admitted := 1, 0, 0
 	if !depth.Full() {
-		every = 13
+		stride = 13
 	}
 	for i, o := range objects {
 		if o.GetPool() == nil && o.GetNetwork() == nil && o.GetVpn() == nil && o.GetVpnPeer() == nil {
 			continue
 		}
-		texts(o.ProtoReflect(), func(where string, change func(string)) {
+		forEachString(o.ProtoReflect(), func(where string, change func(string)) {
 			for _, text := range []string{
 				"a\nb", "a b", " a", "a\x7fb", "a\u0085b", "a\u2028b", "a\x00b", "../x", "/a/../b", "/a b", "/a\u00a0b", "é", "/é", `a"b`, `/a"b`, "a;b", "a'b", "*", "%h",
 				"/", "/a/", "/a:b", "a:b", "A", "a/b", "a.b", "..", "10.0.0.1", "::ffff:10.0.0.1", "10.0.0.1/8", "::ffff:10.0.0.0/104", "fd00::1%eth0", "fe80::1", "0.0.0.0/0",
 				"http://a\u2003b", "https://a\vb", "http://é", "any", "self", "vpn", "pool:a", "role:none", "machine:none-1", "1-7445", "0", "no", "Match", "C", "a@b", "a@.service", "net/a..b",
 				"net.a", "kernel/a", "net/ipv4/conf/*/x", "1:2", "~1", "a~b", "-a", "a-", "_a", "0644",
 			} {
-				if tried++; tried%every != 0 {
+				if tried++; tried%stride != 0 {
 					continue
 				}
 				change(text)
@@ -56,19 +58,19 @@ func TestAgentsAcceptWhatIsAdmitted(t *testing.T) {
 					continue
 				}
 				admitted++
-				if err := usable(objects); err != nil {
-					t.Errorf("%s = %q is admitted and then: %v", where, text, err)
+				if err := compileAndDecode(objects); err != nil {
+					t.Errorf("%s = %q passes validation, but cannot be compiled and decoded: %v", where, text, err)
 				}
 			}
 		})
 	}
-	if admitted < 1000/every {
-		t.Errorf("only %d changes were admitted", admitted)
+	if admitted < 1000/stride {
+		t.Errorf("only %d changes passed validation, want at least %d", admitted, 1000/stride)
 	}
 }
 
-// usable compiles and decodes the desired state of a machine of each pool.
-func usable(objects []*provisionrv1.Object) error {
+// compileAndDecode compiles and decodes the desired state of a machine of each pool.
+func compileAndDecode(objects []*provisionrv1.Object) error {
 	store := state.New()
 	tx := store.Begin()
 	for _, o := range objects {
@@ -111,8 +113,9 @@ func usable(objects []*provisionrv1.Object) error {
 	return errors.Join(all...)
 }
 
-// texts calls f for every text below a message, with what changes it. The text is put back afterwards.
-func texts(m protoreflect.Message, f func(where string, change func(string))) {
+// forEachString calls f for every string in a message and its nested messages, including map keys. f gets the field's name and a
+// function that sets the string. The original value is restored after each call.
+func forEachString(m protoreflect.Message, f func(where string, change func(string))) {
 	m.Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		where := string(field.FullName())
 		if field.Name() == "metadata" || field.Name() == "api_version" || field.Name() == "kind" {
@@ -122,7 +125,7 @@ func texts(m protoreflect.Message, f func(where string, change func(string))) {
 		switch {
 		case field.IsMap() && field.MapValue().Message() != nil:
 			for _, entry := range v.Map().Range {
-				texts(entry.Message(), f)
+				forEachString(entry.Message(), f)
 			}
 		case field.IsMap():
 			entries, before := v.Map(), map[string]string{}
@@ -145,7 +148,7 @@ func texts(m protoreflect.Message, f func(where string, change func(string))) {
 		case field.IsList():
 			for i := range v.List().Len() {
 				if field.Message() != nil {
-					texts(v.List().Get(i).Message(), f)
+					forEachString(v.List().Get(i).Message(), f)
 				} else if isText {
 					before := v.List().Get(i)
 					f(where, func(text string) { v.List().Set(i, protoreflect.ValueOfString(text)) })
@@ -153,7 +156,7 @@ func texts(m protoreflect.Message, f func(where string, change func(string))) {
 				}
 			}
 		case field.Message() != nil:
-			texts(v.Message(), f)
+			forEachString(v.Message(), f)
 		case isText:
 			f(where, func(text string) { m.Set(field, protoreflect.ValueOfString(text)) })
 			m.Set(field, v)

@@ -10,12 +10,12 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// checkCertificates checks a machine's certificate with OpenSSL, against the bundle that users outside get.
+// checkCertificates uses OpenSSL to verify a machine's certificate against the CA bundle that `cluster services-ca` prints.
 func checkCertificates(t *testing.T, d *harness.Cluster) {
 	const dir = "/etc/full-tls/"
-	if got, want := d.CLI("exec", "full-1", "--", "cat",
-		dir+"ca.pem"), d.CLI(doctest.Args(t, "how-to/servers/keys.md: cluster services-ca")...); got != want {
-		t.Errorf("ca.pem is %q, want %q", got, want)
+	onMachine := d.CLI("exec", "full-1", "--", "cat", dir+"ca.pem")
+	if want := d.CLI(doctest.Args(t, "how-to/servers/keys.md: cluster services-ca")...); onMachine != want {
+		t.Errorf("ca.pem is %q, want %q", onMachine, want)
 	}
 	const script = "cd " + dir + `; stat -c '%a %U' key.pem
 		for name in full-1 full worker.role $(hostname -f) localhost; do

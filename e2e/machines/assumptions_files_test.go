@@ -8,7 +8,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// checkFiles looks at what only a booted machine shows of the pool full: a package's own files, and the copy that validate runs in.
+// checkFiles checks the file assumptions of fullPoolFormat that need a booted machine. Two of them edit or seed a file that belongs to
+// a package. The third has a validate command, which runs in a temporary copy, so the file /var/log/validated that it creates must not
+// exist.
 func checkFiles(t *testing.T, d *harness.Cluster) {
 	for _, c := range []struct{ command, want string }{
 		{"grep ^UMASK /etc/login.defs; grep -c ^UID_MIN /etc/login.defs", "UMASK 027\n1\n"},

@@ -21,6 +21,6 @@ func TestAssumptionsOnAdoptedMachines(t *testing.T) {
 		gateway:    network.Subnet.Gateway(),
 		timeServer: labtest.Address(network.Subnet),
 		placement:  "  provider: metal\n  network: rack\n",
-		fill:       func(pool string, size int) { network.AdoptNewMachines(t, d, pool, size, "") },
+		populate:   func(pool string, size int) { network.AdoptNewMachines(t, d, pool, size, "") },
 	})
 }

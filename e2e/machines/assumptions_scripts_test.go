@@ -9,7 +9,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// checkCommandsAndTimer looks at what the pool's commands have done, and runs its timer's job.
+// checkCommandsAndTimer checks the effects of the commands and the timer in fullPoolFormat. They use a secret of 28 characters that
+// contains the word "horse", which must not appear in unit files, and must be masked in the output of `exec`.
 func checkCommandsAndTimer(t *testing.T, d *harness.Cluster) {
 	for _, c := range []struct{ command, want string }{
 		{"cat /home/ada/made", "ada crew /home/ada 28\n"},

@@ -15,9 +15,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// everything is a pool with all assumptions that a machine without a kernel of its own can have. Its verbs are the gateway, the
-// hashes of the archive's key, of a program and of an archive, the mode and the time server.
-const everything = `
+// fullPoolFormat is a pool with every assumption that works in a container. Its arguments are the gateway, the SHA-256 sums of the apt
+// key, a program and an archive, the pool's mode, and the NTP server.
+const fullPoolFormat = `
 apiVersion: provisionr/v1
 kind: Vpn
 metadata: {name: mesh}
@@ -109,18 +109,19 @@ func TestAssumptions(t *testing.T) {
 // machineSource is all that differs between testing the assumptions on launched machines and on adopted ones.
 type machineSource struct {
 	gateway, timeServer string
-	// placement holds the lines of the pool's spec that name its provider and network, unless these are the defaults.
+	// placement contains the lines of the pool's spec that name its provider and network, unless these are the defaults.
 	placement string
-	// fill returns when a new pool has all its machines, and they are ready.
-	fill func(pool string, size int)
+	// populate returns when a new pool has all its machines, and they are ready.
+	populate func(pool string, size int)
 }
 
 // testAssumptions tests the assumptions on machines that the cluster launches.
 func testAssumptions(t *testing.T, d *harness.Cluster) {
-	testAssumptionsOn(t, d, machineSource{gateway: d.Subnet.Gateway(), timeServer: d.Subnet.Gateway(), fill: d.WaitReady})
+	testAssumptionsOn(t, d, machineSource{gateway: d.Subnet.Gateway(), timeServer: d.Subnet.Gateway(), populate: d.WaitReady})
 }
 
-// testAssumptionsOn proves a pool that has everything, and then takes one thing after the other away.
+// testAssumptionsOn creates a pool with every assumption. It checks that they are proven and in effect, that drift is repaired, and
+// that they are undone when they are removed from the manifest.
 func testAssumptionsOn(t *testing.T, d *harness.Cluster, source machineSource) {
 	sums := harness.ServeDownloads(t, source.gateway)
 	value := filepath.Join(t.TempDir(), "value")
@@ -130,11 +131,11 @@ func testAssumptionsOn(t *testing.T, d *harness.Cluster, source machineSource) {
 	d.CLI("secret", "set", "token", "--from-file", value)
 	apply := func(mode string) {
 		t.Helper()
-		pool := fmt.Sprintf(everything, source.gateway, sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], mode, source.timeServer)
+		pool := fmt.Sprintf(fullPoolFormat, source.gateway, sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], mode, source.timeServer)
 		d.CLI("apply", "-f", d.WriteManifest(pool+source.placement), "--yes", "--no-wait")
 	}
 	apply("enforce")
-	source.fill("full", 2)
+	source.populate("full", 2)
 
 	t.Run("every assumption is proven", func(t *testing.T) { checkProofColumns(t, d) })
 	t.Run("by the way that people take", func(t *testing.T) { checkFullPoolInUse(t, d) })
@@ -147,7 +148,7 @@ func testAssumptionsOn(t *testing.T, d *harness.Cluster, source machineSource) {
 		d.WaitReady("full", 2)
 		before := d.CountEvents("full-1", "file//etc/full/content")
 		d.CLI("exec", "full-1", "--", "sh", "-c", "echo spoiled >/etc/full/content")
-		d.Eventually("the difference is told", 3*time.Minute, func() error {
+		d.Eventually("an event reports the difference", 3*time.Minute, func() error {
 			if now := d.CountEvents("full-1", "file//etc/full/content"); now <= before {
 				return fmt.Errorf("%d events, %d before", now, before)
 			}
@@ -158,10 +159,10 @@ func testAssumptionsOn(t *testing.T, d *harness.Cluster, source machineSource) {
 		}
 		out, err := d.TryCLI("verify", "full")
 		if err == nil || !strings.Contains(out, "FAIL full-1 files") || !strings.Contains(out, "audit mode") {
-			t.Errorf("verify in audit mode: %v\n%s", err, out)
+			t.Errorf("verify in audit mode: want the proof of files to fail, got %v\n%s", err, out)
 		}
 		apply("enforce")
-		d.Eventually("enforced again, it is repaired", 3*time.Minute, func() error {
+		d.Eventually("the file is repaired in enforce mode", 3*time.Minute, func() error {
 			got, err := d.TryCLI("exec", "full-1", "--", "cat", "/etc/full/content")
 			if err != nil || got != "as desired\n" {
 				return fmt.Errorf("%q %w", got, err)
@@ -171,11 +172,11 @@ func testAssumptionsOn(t *testing.T, d *harness.Cluster, source machineSource) {
 	})
 	t.Run("what leaves the manifest", func(t *testing.T) { checkRemovalFromManifest(t, d, source.placement) })
 	if all := d.CLI("events", "--limit", "1000", "-o", "json"); strings.Contains(all, harness.SecretValue) {
-		t.Error("an event tells the secret")
+		t.Error("an event contains the secret")
 	}
 }
 
-// checkProofColumns checks that every column that the pool asks for is there and proven, and no other.
+// checkProofColumns checks that `verify` lists exactly the proofs that the manifest implies, and that all of them pass.
 func checkProofColumns(t *testing.T, d *harness.Cluster) {
 	d.WaitProven("full")
 	var matrix struct {
@@ -200,7 +201,7 @@ func checkProofColumns(t *testing.T, d *harness.Cluster) {
 	}
 }
 
-// checkFullPoolInUse looks at the machines as their users do.
+// checkFullPoolInUse checks the assumptions' effects with ordinary commands, independently of the agent's proofs.
 func checkFullPoolInUse(t *testing.T, d *harness.Cluster) {
 	domain := d.Settings()["DOMAIN"]
 	for _, c := range []struct{ command, want string }{
@@ -224,9 +225,9 @@ func checkFullPoolInUse(t *testing.T, d *harness.Cluster) {
 			t.Errorf("%s: %q, want %q", c.command, got, c.want)
 		}
 	}
-	// Nobody gave a key: the cluster's authority signs for a while, and knows the machine's keys.
+	// The user ops has no SSH key. The cluster signs a short-lived certificate, and supplies the machine's host keys.
 	if got := d.CLI("ssh", "ops@full-2", "--", "hostname -f; sudo -n id -un"); got != "full-2."+domain+"\nroot\n" {
-		t.Errorf("ssh by certificate: %q", got)
+		t.Errorf("ssh by certificate printed %q, want the machine's DNS name and root", got)
 	}
 	other := d.MachinesBySlot("full")["full-2"].Status.Address
 	for port, reached := range map[string]bool{"7446": true, "7447": false, "9999": false, "22": false} {
@@ -237,7 +238,7 @@ func checkFullPoolInUse(t *testing.T, d *harness.Cluster) {
 	}
 }
 
-// checkRemovalFromManifest takes everything out of the manifest: the machines are as new ones of it would be, but for what people have on them.
+// checkRemovalFromManifest removes all assumptions from the manifest, and checks that the agent undoes them but keeps users' own data.
 func checkRemovalFromManifest(t *testing.T, d *harness.Cluster, placement string) {
 	const emptied = `
 apiVersion: provisionr/v1
@@ -265,11 +266,12 @@ spec:
 	checkAuthorityRotation(t, d)
 }
 
-// checkFullPoolDrift takes one thing after the other away: each is repaired and told.
+// checkFullPoolDrift damages one resource after another, and checks that the agent repairs it and reports an event.
 func checkFullPoolDrift(t *testing.T, d *harness.Cluster) {
 	for _, c := range []struct {
-		// resource is how events begin to name it; spoil is done on the machine; then want is what look prints.
-		resource, spoil, look, want string
+		// resource is the start of the resource's name in events. damage and inspect are scripts, and inspect prints want after the
+		// repair.
+		resource, damage, inspect, want string
 	}{
 		{"file//etc/full/content", "echo spoiled >/etc/full/content", "cat /etc/full/content", "as desired\n"},
 		{"file//etc/full/secret", "echo guessed >/etc/full/secret", "cat /etc/full/secret", harness.SecretValue},
@@ -293,17 +295,17 @@ func checkFullPoolDrift(t *testing.T, d *harness.Cluster) {
 		{"network/", "ip route del 198.51.100.0/24", "ip route show 198.51.100.0/24 | wc -l", "1\n"},
 		{"vpn/", "ip link set pvn0 down", "ip -o link show up pvn0 | wc -l", "1\n"},
 	} {
-		t.Run(strings.ReplaceAll(c.resource+" "+c.spoil, "/", "_"), func(t *testing.T) {
+		t.Run(strings.ReplaceAll(c.resource+" "+c.damage, "/", "_"), func(t *testing.T) {
 			before := d.CountEvents("full-1", c.resource)
-			d.CLI("exec", "full-1", "--", "sh", "-c", c.spoil)
-			d.Eventually("it is as desired again", 3*time.Minute, func() error {
-				// grep -c of nothing exits 1: what is printed counts.
-				if got, err := d.TryCLI("exec", "full-1", "--", "sh", "-c", c.look+" || true"); got != c.want {
+			d.CLI("exec", "full-1", "--", "sh", "-c", c.damage)
+			d.Eventually("the resource is repaired", 3*time.Minute, func() error {
+				// Only the output matters, because grep -c exits with 1 when the count is 0.
+				if got, err := d.TryCLI("exec", "full-1", "--", "sh", "-c", c.inspect+" || true"); got != c.want {
 					return fmt.Errorf("%q %w", got, err)
 				}
 				return nil
 			})
-			d.Eventually("an event tells it", time.Minute, func() error {
+			d.Eventually("an event reports the repair", time.Minute, func() error {
 				if now := d.CountEvents("full-1", c.resource); now <= before {
 					return fmt.Errorf("%d events about %s, %d before", now, c.resource, before)
 				}

@@ -14,24 +14,24 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// A habit is a shell command, and what it must print on the machine.
-type habit struct{ command, want string }
+// A commandCheck is a shell command and the output that it must print on the machine.
+type commandCheck struct{ command, want string }
 
-// checkMachineWorks waits until the machine vm-1 is proven, and then uses it from outside.
-func checkMachineWorks(d *harness.Cluster, address string, habits []habit) {
+// checkMachineWorks waits until the machine vm-1 is proven, runs the checks on it, and tests its SSH access and firewall from the host.
+func checkMachineWorks(d *harness.Cluster, address string, checks []commandCheck) {
 	d.T.Helper()
 	d.Eventually("the machine is ready", 30*time.Minute, func() error {
 		_, err := d.TryCLI("wait", "pool/vm", "--timeout", "1m")
 		return err
 	})
-	d.Eventually("every proof holds", 5*time.Minute, func() error {
+	d.Eventually("every proof passes", 5*time.Minute, func() error {
 		out, err := d.TryCLI("verify", "vm")
 		if err != nil {
 			return fmt.Errorf("%w\n%s", err, out)
 		}
 		return nil
 	})
-	for _, h := range habits {
+	for _, h := range checks {
 		d.Eventually(h.command, 2*time.Minute, func() error {
 			if out, err := d.TryCLI("exec", "vm-1", "--", "sh", "-c", h.command); strings.TrimSpace(out) != h.want {
 				return fmt.Errorf("it prints %q, want %q: %v", out, h.want, err)
@@ -42,17 +42,19 @@ func checkMachineWorks(d *harness.Cluster, address string, habits []habit) {
 	if got := d.CLI("ssh", "ops@vm-1", "--", "sudo -n id -un"); got != "root\n" {
 		d.T.Errorf("over SSH with a certificate: %q, want root", got)
 	}
-	// Nothing listens on either port. The kernel says so only of the one that every firewall lets through.
+	// Nothing listens on either port. A connection is therefore refused if the firewall allows the port, and times out otherwise.
 	for port, open := range map[string]bool{"8080": true, "8081": false} {
 		_, err := net.DialTimeout("tcp", net.JoinHostPort(address, port), 5*time.Second)
-		if errors.Is(err, syscall.ECONNREFUSED) != open || !open && !os.IsTimeout(err) {
+		refused := errors.Is(err, syscall.ECONNREFUSED)
+		closedWithoutTimeout := !open && !os.IsTimeout(err)
+		if refused != open || closedWithoutTimeout {
 			d.T.Errorf("port %s: %v, want open %v", port, err, open)
 		}
 	}
 }
 
-// showMachine logs what the cluster knows of vm-1 if the test has failed.
-func showMachine(d *harness.Cluster) {
+// logMachineOnFailure logs the status, the proofs and the agent's journal of vm-1 if the test has failed.
+func logMachineOnFailure(d *harness.Cluster) {
 	if !d.T.Failed() {
 		return
 	}

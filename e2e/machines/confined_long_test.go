@@ -13,26 +13,28 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// A securityModule is what a test knows of SELinux or AppArmor.
+// A securityModule describes SELinux or AppArmor to testConfinedMachine.
 type securityModule struct {
-	// name is the kernel's, and that of the script in e2e/harness/testdata/lookalikes.
+	// name is the module's name in the kernel, and of its script in e2e/harness/testdata/lookalikes. mode is its setting in the
+	// manifest.
 	name, mode string
-	// enforced shows that the module is at work.
-	enforced []habit
-	// bare matches the denials that Debian has without Provisionr.
-	bare []string
+	// enforced are checks that pass only if the module is enforcing its policy.
+	enforced []commandCheck
+	// knownDenials are patterns for the denials that Debian logs even without Provisionr.
+	knownDenials []string
 }
 
 func TestSELinux(t *testing.T) {
 	selinux := securityModule{
 		name: "selinux", mode: "enforcing",
-		enforced: []habit{
+		enforced: []commandCheck{
 			{"getenforce", "Enforcing"},
 			{"ps -o label= -C named", "system_u:system_r:named_t:s0"},
 			{"stat -c %C /var/cache/bind | cut -d: -f3", "named_cache_t"},
 		},
-		// cloud-init, systemd-tmpfiles and udev meet these during the boot, before the agent starts, and on no file of the agent's.
-		bare: []string{
+		// cloud-init, systemd-tmpfiles and udev cause these denials during the boot, before the agent starts. None concerns the agent's
+		// files.
+		knownDenials: []string{
 			`comm="(cloud-init-gene|ds-identify|mkdir)" .*:systemd_generator_t:.*:var_run_t:`,
 			`comm="ds-identify" name="instance" .*:systemd_generator_t:`,
 			`mounton .* path="/run/cloud-init/tmp/`,
@@ -48,18 +50,18 @@ func TestSELinux(t *testing.T) {
 func TestAppArmorAndKernelWireGuard(t *testing.T) {
 	apparmor := securityModule{
 		name: "apparmor", mode: "enabled",
-		enforced: []habit{
+		enforced: []commandCheck{
 			{"grep -v '(enforce)' /sys/kernel/security/apparmor/profiles | wc -l", "0"},
 			{"cat /proc/$(pidof named)/attr/current", "named (enforce)"},
 			{"cat /proc/$(pidof -s chronyd)/attr/current", "/usr/sbin/chronyd (enforce)"},
 		},
 	}
 	d := harness.StartCluster(t)
-	testConfinedMachine(t, d, apparmor, func() { kernelMeetsUserspace(d) })
+	testConfinedMachine(t, d, apparmor, func() { checkWireGuardInterop(d) })
 }
 
-// confinedHabits show that the machine does what testdata/confined.yaml says.
-var confinedHabits = []habit{
+// confinedChecks confirm that the machine is configured as testdata/confined.yaml says.
+var confinedChecks = []commandCheck{
 	{"dig +short @$(hostname -f) www.shop.test", "192.0.2.10"},
 	{"findmnt -no FSTYPE /var/cache/bind", "ext4"},
 	{"grep -c swapfile /proc/swaps", "1"},
@@ -69,7 +71,8 @@ var confinedHabits = []habit{
 }
 
 const (
-	// confinedDrift also notes a pending upgrade, for which a new machine would look only after an hour.
+	// confinedDrift damages several resources. It also records a pending upgrade, because a new machine would check for one only after
+	// an hour.
 	confinedDrift = `rm /var/cache/bind/shop.test ~ada/.ssh/authorized_keys /etc/sudoers.d/*ops*
 		systemctl stop named own; swapoff -a; sed -i '/^crew:/s/ada$//' /etc/group /etc/gshadow; nft flush ruleset
 		echo 'Packages that will be upgraded: bind9' >/var/lib/provisionr-agent/upgrades`
@@ -79,44 +82,46 @@ const (
 		echo $((0 < mounted && mounted <= local && local < $(at InactiveExit named)))`
 )
 
-// testConfinedMachine takes a machine through its life under a security module. It calls proven before and after the reboot.
-func testConfinedMachine(t *testing.T, d *harness.Cluster, module securityModule, proven func()) {
+// testConfinedMachine checks that a machine converges, repairs drift and reboots under a security module, without causing denials. It
+// calls extraCheck before and after the reboot.
+func testConfinedMachine(t *testing.T, d *harness.Cluster, module securityModule, extraCheck func()) {
 	d.CLI("apply", "-f", d.WriteManifest(d.SecondSubnet.Fill(confinedPool(t, module))), "--yes", "--no-wait")
-	defer showMachine(d)
+	defer logMachineOnFailure(d)
 	defer expectNoDenials(d, module)
 	start := time.Now()
-	works := func(when string, further ...habit) {
-		checkMachineWorks(d, d.MachinesBySlot("vm")["vm-1"].Status.Address, slices.Concat(further, module.enforced, confinedHabits))
+	expectWorking := func(when string, further ...commandCheck) {
+		checkMachineWorks(d, d.MachinesBySlot("vm")["vm-1"].Status.Address, slices.Concat(further, module.enforced, confinedChecks))
 		t.Logf("proven %s, at %v", when, time.Since(start).Round(time.Second))
 	}
 	d.Eventually("the agent is connected", 20*time.Minute, func() error {
 		_, err := d.TryCLI("exec", "vm-1", "--", "true")
 		return err
 	})
-	works("at first")
-	proven()
+	expectWorking("at first")
+	extraCheck()
 
 	d.CLI("exec", "vm-1", "--", "sh", "-ec", confinedDrift)
 	d.Eventually("the upgrade has run", 10*time.Minute, func() error {
 		_, err := d.TryCLI("exec", "vm-1", "--", "test", "!", "-s", "/var/lib/provisionr-agent/upgrades")
 		return err
 	})
-	works("after drift", habit{"grep -c 'Allowed origins' /var/lib/provisionr-agent/upgrade.log", "1"})
+	expectWorking("after drift", commandCheck{"grep -c 'Allowed origins' /var/lib/provisionr-agent/upgrade.log", "1"})
 
 	checkCoordinatedReboot(t, d)
-	works("after a reboot", habit{mountedFirst, "1"}, habit{"systemctl is-active provisionr-firewall", "active"})
-	proven()
+	expectWorking("after a reboot", commandCheck{mountedFirst, "1"}, commandCheck{"systemctl is-active provisionr-firewall", "active"})
+	extraCheck()
 }
 
-// confinedPool makes the module's image, and returns the manifest for it.
+// confinedPool builds an image with the module enabled, and returns the manifest of a pool that boots it.
 func confinedPool(t *testing.T, module securityModule) string {
-	// The backlog holds what is denied before auditd starts.
+	// The kernel's backlog stores the denials that occur before auditd starts.
 	image := harness.BuildImage(t, "security="+module.name+" audit=1 audit_backlog_limit=8192", "audited", module.name)
 	fill := strings.NewReplacer("IMAGE", image.URL, "SHA256", image.Sha256, "MODULE", module.name+": "+module.mode)
 	return fill.Replace(string(harness.ReadFile(t, "testdata/confined.yaml")))
 }
 
-// expectNoDenials reads the audit log of all boots. First it has BIND read a file that neither module allows, and waits for that denial.
+// expectNoDenials checks that the audit log of all boots has no unexpected denial. To confirm that denials are logged at all, it first
+// has BIND read a file that both modules forbid, and waits for that denial.
 func expectNoDenials(d *harness.Cluster, module securityModule) {
 	const forbidden = "forbidden-to-named"
 	d.CLI("exec", "vm-1", "--", "sh", "-c", "touch $0; systemd-run /usr/sbin/named -f -u bind -c $0", "/var/lib/"+forbidden)
@@ -128,10 +133,10 @@ func expectNoDenials(d *harness.Cluster, module securityModule) {
 		}
 		return err
 	})
-	expected := regexp.MustCompile(strings.Join(append([]string{forbidden}, module.bare...), "|"))
+	expected := regexp.MustCompile(strings.Join(append([]string{forbidden}, module.knownDenials...), "|"))
 	for denial := range strings.Lines(denials) {
 		if !expected.MatchString(denial) {
-			d.T.Error(strings.TrimSpace(denial))
+			d.T.Error("unexpected denial:", strings.TrimSpace(denial))
 		}
 	}
 	if status := d.CLI("exec", "vm-1", "--", "auditctl", "-s"); !strings.Contains(status, "\nlost 0\n") {
@@ -139,12 +144,13 @@ func expectNoDenials(d *harness.Cluster, module securityModule) {
 	}
 }
 
-// vpnPeer is a container in the guest's Vpn. It runs our program only if the host's kernel has no WireGuard, or cannot load it.
+// vpnPeer is a container in the same VPN as the virtual machine. It runs Provisionr's userspace WireGuard only if the host's kernel has
+// no WireGuard, or cannot load it.
 const vpnPeer = `{apiVersion: provisionr/v1, kind: Pool, metadata: {name: peer},
   spec: {size: 1, os: {distribution: debian, release: "12"}, vpn: {name: mesh}}}`
 
-// kernelMeetsUserspace sends packets of the tunnel's full size from each implementation of WireGuard to the other.
-func kernelMeetsUserspace(d *harness.Cluster) {
+// checkWireGuardInterop sends packets of the tunnel's full size between kernel WireGuard and userspace WireGuard, in both directions.
+func checkWireGuardInterop(d *harness.Cluster) {
 	d.CLI("apply", "-f", d.WriteManifest(vpnPeer), "--yes", "--timeout", "5m")
 	on := func(slot, script string) string {
 		return strings.TrimSpace(d.CLI("exec", slot, "--", "sh", "-c", script))
@@ -153,7 +159,7 @@ func kernelMeetsUserspace(d *harness.Cluster) {
 		slot := side.pool + "-1"
 		got := on(slot, "echo $(ip -d link show pvn0 | grep -owE 'wireguard|tun' | uniq) $(systemctl is-active provisionr-wireguard@pvn0)")
 		if got != side.want {
-			d.T.Errorf("the interface and our program on %s are %q, want %q", slot, got, side.want)
+			d.T.Errorf("the interface's type and the userspace unit's state on %s are %q, want %q", slot, got, side.want)
 		}
 		address := on(side.other, `ip -4 -br address show pvn0 | grep -o '10\.98[0-9.]*'`)
 		d.Eventually(slot+" reaches "+side.other+", and is proven", 3*time.Minute, func() error {

@@ -17,7 +17,7 @@ func awaitDashboard(t *testing.T, p *harness.Prometheus) {
 	}
 	text := strings.NewReplacer("$pool", ".+", "$__rate_interval", "5m").Replace(harness.MonitoringExample(t, "dashboard.json"))
 	if err := json.Unmarshal([]byte(text), &dashboard); err != nil || len(dashboard.Panels) == 0 {
-		t.Fatalf("%d panels: %v", len(dashboard.Panels), err)
+		t.Fatalf("the dashboard has %d panels, want at least one: %v", len(dashboard.Panels), err)
 	}
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {

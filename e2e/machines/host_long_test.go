@@ -12,9 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
-// changeRoot runs a command in another root file system that has this host's kernel, devices, network and packages that were
-// downloaded, and keeps what it makes on a disk of the host. Nothing of the root file system is changed. It is no chroot(2), in which the
-// kernel makes no user namespaces.
+// changeRoot is a script that runs a command in another root file system ($1), sharing this host's kernel, devices, network and package
+// cache. Writes go to an overlay in the directory $2, so the root file system is not modified. The script uses pivot_root because the
+// kernel refuses to create user namespaces inside a chroot(2).
 const changeRoot = `
 tree=$1 disk=$2 repo=$3
 shift 3
@@ -31,8 +31,8 @@ pivot_root . before
 exec env -C "$repo/e2e/machines" "$@"
 `
 
-// host13 is a servers' host with Debian 13.
-func host13(t *testing.T) string {
+// buildDebian13Host builds a Debian 13 root file system with the programs that a server's host needs, and returns its path.
+func buildDebian13Host(t *testing.T) string {
 	t.Helper()
 	tree, err := archive.Open(archive.Config{}).Build(t.Context(), rootFileSystems, rootfs.Recipe{Release: rootfs.Releases()[2], Packages: []string{
 		"mmdebstrap", "debian-archive-keyring", "nftables", "iproute2", "iputils-ping", "bind9-dnsutils", "openssh-client", "ca-certificates", "curl", "procps",
@@ -44,10 +44,10 @@ func host13(t *testing.T) string {
 	return tree
 }
 
-// TestHost13 has the life of a pool, and a virtual machine, with the programs of Debian 13 on the servers' host: QEMU 10,
-// mmdebstrap, nftables, util-linux and its package sources.
+// TestHost13 runs TestPool and TestQemu as if the server's host ran Debian 13, with that release's QEMU 10, mmdebstrap, nftables,
+// util-linux and package sources.
 func TestHost13(t *testing.T) {
-	t.Run("files", func(t *testing.T) { host13(t) })
+	t.Run("files", func(t *testing.T) { buildDebian13Host(t) })
 	for _, name := range []string{"TestPool", "TestQemu"} {
 		t.Run(name, func(t *testing.T) {
 			disk, err := os.MkdirTemp("/var/tmp", "provisionr-test-")
@@ -59,12 +59,12 @@ func TestHost13(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			test, err := os.Executable()
+			testBinary, err := os.Executable()
 			if err != nil {
 				t.Fatal(err)
 			}
 			cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "sh", "-ec", changeRoot, "sh",
-				host13(t), disk, harness.RepoRoot, test, "-test.v", "-test.run", "^"+name+"$")
+				buildDebian13Host(t), disk, harness.RepoRoot, testBinary, "-test.v", "-test.run", "^"+name+"$")
 			cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
 			if err := cmd.Run(); err != nil {
 				t.Error(err)

@@ -28,6 +28,9 @@ spec:
     - {path: /etc/password, secret: password}
 `
 
+// TestMachinesFromOneImageShareNoIdentity bakes an image, which has a pool's packages preinstalled. It checks that the image contains
+// no machine ID, key or secret, and that two machines booted from it generate their own IDs and keys.
+//
 // Safeguard: Machines from one baked image share no identity.
 func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 	t.Parallel()
@@ -40,7 +43,7 @@ func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 	d.CLI("secret", "set", "password", "--from-file", file)
 	d.CLI("apply", "-f", d.WriteManifest(bakedPool), "--yes")
 	if described := awaitImage(d, "baked", 5*time.Minute); !strings.Contains(described, "each machine still installs ssl-cert;") {
-		t.Errorf("the pool is described as\n%s", described)
+		t.Errorf("want ssl-cert to be left out of the image, but the pool is described as\n%s", described)
 	}
 	d.CLI("scale", "baked", "2", "--yes")
 	d.WaitReady("baked", 2)
@@ -50,11 +53,11 @@ func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 	if len(image) != 1 {
 		t.Fatalf("the images are %v, want one", image)
 	}
-	for _, personal := range []string{
+	for _, machineSpecific := range []string{
 		"etc/machine-id", "etc/ssh/ssh_host_*", "var/lib/systemd/random-seed", "etc/ssl/private/*", "etc/provisionr", "var/lib/cloud/instance*",
 		"var/lib/cloud/seed/*", "var/log/*.log", "var/log/journal/*",
 	} {
-		found, _ := filepath.Glob(filepath.Join(image[0], personal))
+		found, _ := filepath.Glob(filepath.Join(image[0], machineSpecific))
 		for _, name := range found {
 			if info, err := os.Lstat(name); err != nil || info.Size() > 0 {
 				t.Errorf("the image has %s", name)
@@ -78,7 +81,7 @@ func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 	if got := on("baked-1", "awk '$3 == \"install\" {print $4}' /var/log/dpkg.log"); strings.TrimSpace(got) != "ssl-cert:all" {
 		t.Errorf("baked-1 installed %q, want only ssl-cert", got)
 	}
-	// The pool does not list the service, so nothing would restart one that had started at boot with its own port.
+	// The manifest does not list the service, so nothing would restart memcached if it had started at boot with its default port.
 	if got := on("baked-1", "systemctl is-enabled memcached; ss -Hltn"); !strings.Contains(got, ":11333") {
 		t.Errorf("memcached did not wait for its file:\n%s", got)
 	}

@@ -25,12 +25,13 @@ import (
 func TestLibvirt(t *testing.T) {
 	t.Parallel()
 	d, daemon, manifest := startLibvirt(t)
-	// It exits with 2, for there is something to change.
+	// plan exits with 2 because there are changes, so only its output is checked.
 	if plan, err := d.TryCLI("plan", "--full", "-f", d.WriteManifest(manifest)); !strings.Contains(plan, "image: debian-12-bootable.img") {
 		t.Fatalf("the plan lacks the image: %v\n%s", err, plan)
 	}
 	awaitPlugins(d, 0)
 	proveOnLibvirt(d, daemon, "app", manifest)
+	// Kill the plugin. The server must start it again, and the machine must be unaffected.
 	m := d.MachinesBySlot("app")["app-1"]
 
 	if err := syscall.Kill(awaitPlugins(d, 1)[0], syscall.SIGKILL); err != nil {
@@ -44,10 +45,10 @@ func TestLibvirt(t *testing.T) {
 		return err
 	})
 	if got := d.CLI("exec", "app-1", "--", "cat", "/var/www/html/index.html"); !strings.Contains(got, m.Spec.Fqdn) {
-		t.Errorf("the machine says %q", got)
+		t.Errorf("index.html = %q, want it to contain %s", got, m.Spec.Fqdn)
 	}
 	if now := d.MachinesBySlot("app")["app-1"]; now.Metadata.Name != m.Metadata.Name {
-		t.Errorf("the plugin's crash cost the machine: got %s, want %s", now.Metadata.Name, m.Metadata.Name)
+		t.Errorf("the machine was replaced after the plugin's crash: got %s, want %s", now.Metadata.Name, m.Metadata.Name)
 	}
 	d.CLI("provider", "check", "libvirt")
 
@@ -60,7 +61,7 @@ func TestLibvirt(t *testing.T) {
 	awaitPlugins(d, 0)
 }
 
-// TestLibvirtEverywhere proves the pool that every provider launches.
+// TestLibvirtEverywhere checks that testdata/everywhere.yaml, the pool that every provider is tested with, is proven on libvirt.
 func TestLibvirtEverywhere(t *testing.T) {
 	t.Parallel()
 	d, daemon, manifest := startLibvirt(t)
@@ -69,7 +70,8 @@ func TestLibvirtEverywhere(t *testing.T) {
 	proveOnLibvirt(d, daemon, "everywhere", pool)
 }
 
-// startLibvirt starts a libvirtd with an image and a lab, and a server with the plugin. manifest is the starter, filled in for them.
+// startLibvirt starts a libvirtd with a Debian image, labtest's network services, and a server with the libvirt plugin. manifest is the
+// output of `provisionr init`, with the daemon's socket and subnet filled in.
 func startLibvirt(t *testing.T) (d *harness.Cluster, daemon libvirttest.Daemon, manifest string) {
 	subnet := porttest.ReserveSubnet(t)
 	daemon = libvirttest.Start(t, harness.RepoRoot, subnet.Gateway()+"/24", labtest.Address(subnet))
@@ -86,24 +88,25 @@ func startLibvirt(t *testing.T) (d *harness.Cluster, daemon libvirttest.Daemon, 
 	return d, daemon, doctest.Fill(t, manifest, uri, "uri: qemu:///system?socket="+daemon.Socket, "10.77.0.0/24", subnet.CIDR())
 }
 
-// proveOnLibvirt applies a manifest and waits until every proof of its pool holds.
+// proveOnLibvirt applies a manifest and waits until every proof of its pool passes.
 func proveOnLibvirt(d *harness.Cluster, daemon libvirttest.Daemon, pool, manifest string) {
 	d.T.Helper()
 	d.CLI("apply", "-f", d.WriteManifest(manifest), "--yes", "--no-wait")
-	favourGuests(d, daemon, pool)
+	raiseGuestPriority(d, daemon, pool)
 	if out, err := d.TryCLI("wait", "pool/"+pool, "--timeout", "30m"); err != nil {
 		console, _ := d.TryCLI("console", pool+"-1")
 		d.T.Fatalf("%v\n%s\n%s", err, out, console)
 	}
 	// An emulated machine on a busy host may be late with an answer.
-	d.Eventually("every proof holds", 5*time.Minute, func() error {
+	d.Eventually("every proof passes", 5*time.Minute, func() error {
 		_, err := d.TryCLI("verify", pool)
 		return err
 	})
 }
 
-// favourGuests does for a pool on libvirt what favourEmulator does on qemu. On a busy host, the agents' probes would otherwise time out.
-func favourGuests(d *harness.Cluster, daemon libvirttest.Daemon, pool string) {
+// raiseGuestPriority gives the QEMU processes of a pool on libvirt more CPU time. On a busy host, the agents' probes would otherwise
+// time out.
+func raiseGuestPriority(d *harness.Cluster, daemon libvirttest.Daemon, pool string) {
 	d.T.Helper()
 	var pids []string
 	d.Eventually("QEMU runs for every machine", 5*time.Minute, func() error {
@@ -115,12 +118,12 @@ func favourGuests(d *harness.Cluster, daemon libvirttest.Daemon, pool string) {
 	})
 	for _, pid := range pids {
 		if err := os.WriteFile("/proc/"+pid+"/autogroup", []byte("-10"), 0); err != nil {
-			d.T.Logf("the emulator keeps its share: %v", err)
+			d.T.Logf("cannot raise QEMU's priority: %v", err)
 		}
 	}
 }
 
-// awaitPlugins waits until the server has so many child processes, and returns them.
+// awaitPlugins waits until the server has n child processes, and returns their PIDs.
 func awaitPlugins(d *harness.Cluster, n int) (pids []int) {
 	d.T.Helper()
 	d.Eventually(fmt.Sprintf("the server runs %d plugins", n), time.Minute, func() error {

@@ -15,8 +15,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// locked is a pool in a VPN, with places where a manifest may go wrong.
-const locked = `
+// lockoutFormat is a pool in a VPN. Its arguments are the routes of a VPN peer and further lines of the pool's spec.
+const lockoutFormat = `
 apiVersion: provisionr/v1
 kind: Vpn
 metadata:
@@ -44,25 +44,26 @@ spec:
 %s
 `
 
-// TestLockout changes what machines are reached by, each time so that nobody reaches them any more: they come back by
-// themselves, say what was undone, and take the next change that is right.
+// TestLockout applies changes to the firewall, sshd, the network and the VPN that make a machine unreachable. Each time, the agent must
+// roll the change back by itself, report that in an event, and accept the next valid manifest.
+//
 // Safeguard: A change that cuts a machine off is undone.
 func TestLockout(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	gateway := d.Subnet.Gateway()
-	apply := func(routes, more string) {
+	apply := func(routes, extraSpec string) {
 		t.Helper()
-		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(locked, routes, more)), "--yes", "--no-wait")
+		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(lockoutFormat, routes, extraSpec)), "--yes", "--no-wait")
 	}
-	right := func() {
+	applyValidManifest := func() {
 		t.Helper()
 		apply("", "")
 		d.WaitReady("locked", 1)
 	}
-	right()
+	applyValidManifest()
 	before := d.MachinesBySlot("locked")["locked-1"].Metadata.Name
-	for _, c := range []struct{ name, resource, routes, more string }{
+	for _, c := range []struct{ name, resource, routes, extraSpec string }{
 		{"inbound is dropped", "firewall/", "", `
   firewall:
     rules:
@@ -74,7 +75,7 @@ func TestLockout(t *testing.T) {
 		{"the VPN takes the way to the server", "vpn/", gateway + "/32", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			apply(c.routes, c.more)
+			apply(c.routes, c.extraSpec)
 			d.Eventually("the machine undoes it and says so", 4*time.Minute, func() error {
 				for _, e := range d.MachineEvents("locked-1") {
 					if strings.Contains(e, c.resource) && strings.Contains(e, "rolled back") {
@@ -84,7 +85,7 @@ func TestLockout(t *testing.T) {
 				return fmt.Errorf("its events: %s", strings.Join(d.MachineEvents("locked-1"), "\n"))
 			})
 			expectReachable(t, d, "locked-1")
-			right()
+			applyValidManifest()
 		})
 	}
 	t.Run("a bad agent", func(t *testing.T) { checkBadAgentBuild(t, d) })
@@ -93,7 +94,7 @@ func TestLockout(t *testing.T) {
 	}
 }
 
-// expectReachable shows that sshd answers from outside and that the agent takes commands.
+// expectReachable checks that sshd answers from outside, and that the agent runs commands.
 func expectReachable(t *testing.T, d *harness.Cluster, slot string) {
 	t.Helper()
 	address := d.MachinesBySlot("locked")[slot].Status.Address
@@ -118,7 +119,7 @@ func expectReachable(t *testing.T, d *harness.Cluster, slot string) {
 	})
 }
 
-// checkBadAgentBuild offers an agent that starts and never calls: the one before takes over again.
+// checkBadAgentBuild upgrades to an agent that starts but never connects, and checks that the machine falls back to the previous agent.
 func checkBadAgentBuild(t *testing.T, d *harness.Cluster) {
 	programs := d.T.TempDir()
 	harness.RunOnHost(t, "sh", "-c", `cp "$0"-* "$1"`, harness.Binary("provisionr"), programs)
@@ -142,6 +143,6 @@ func checkBadAgentBuild(t *testing.T, d *harness.Cluster) {
 	}
 	expectReachable(t, d, "locked-1")
 	if now := d.AgentChecksum("locked-1"); now != running {
-		t.Errorf("the agent is %s, was %s", now, running)
+		t.Errorf("the agent's checksum is %s, want the previous agent's %s", now, running)
 	}
 }

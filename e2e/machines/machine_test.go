@@ -19,7 +19,7 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/ntp"
 )
 
-// TestMachine is what may happen to machines and to the server while they boot and live.
+// TestMachine checks that a pool recovers from faults: a killed machine, a killed server, and a wrong time source.
 func TestMachine(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -33,7 +33,7 @@ func TestMachine(t *testing.T) {
 	t.Run("a source of time that is off by 10 s", func(t *testing.T) { checkWrongClock(t, d) })
 }
 
-// killMachineDuringBoot kills the first machine that boots: another takes its place.
+// killMachineDuringBoot kills the first machine that boots, and checks that it is replaced.
 func killMachineDuringBoot(t *testing.T, d *harness.Cluster) {
 	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(harness.PlainPoolManifest, 2, "")), "--yes", "--no-wait")
 	var killed string
@@ -47,7 +47,7 @@ func killMachineDuringBoot(t *testing.T, d *harness.Cluster) {
 		}
 		return fmt.Errorf("none boots: %v", d.Machines("plain"))
 	})
-	d.Eventually(killed+" is no more", 3*time.Minute, func() error {
+	d.Eventually(killed+" is gone", 3*time.Minute, func() error {
 		for _, m := range d.Machines("plain") {
 			if m.Metadata.Name == killed {
 				return fmt.Errorf("it is %s: %s", harness.PhaseOf(m), m.Status.Reason)
@@ -59,7 +59,8 @@ func killMachineDuringBoot(t *testing.T, d *harness.Cluster) {
 	expectNoLeakedMachines(t, d)
 }
 
-// killServerDuringApply kills the server again and again while machines are made and deleted: none is leaked, none doubled.
+// killServerDuringApply repeatedly kills the server while the pool grows and shrinks, and checks that no machine is leaked or
+// duplicated.
 func killServerDuringApply(t *testing.T, d *harness.Cluster) {
 	d.DrainQuickly()
 	for round, phase := range []string{"pending", "launching", "booting", "joining"} {
@@ -75,7 +76,8 @@ func killServerDuringApply(t *testing.T, d *harness.Cluster) {
 	d.ExpectDNSRecords(t, "plain")
 }
 
-// awaitPhase returns when a machine of the pool is in the phase, or after a while: phases may be too short to be seen.
+// awaitPhase waits until a machine of the pool is in the phase, all are ready, or the timeout expires. It never fails, because a phase
+// may be too short to observe.
 func awaitPhase(t *testing.T, d *harness.Cluster, phase string, within time.Duration) {
 	t.Helper()
 	deadline := time.Now().Add(within)
@@ -91,7 +93,7 @@ func awaitPhase(t *testing.T, d *harness.Cluster, phase string, within time.Dura
 	}
 }
 
-// expectNoLeakedMachines compares the machines that the provider keeps with those that the state knows.
+// expectNoLeakedMachines checks that the machines on the host are exactly those in the cluster's state.
 func expectNoLeakedMachines(t *testing.T, d *harness.Cluster) {
 	t.Helper()
 	d.Eventually("machines on the host are those of the state", time.Minute, func() error {
@@ -115,28 +117,29 @@ func expectNoLeakedMachines(t *testing.T, d *harness.Cluster) {
 	})
 }
 
-// checkWithoutServers stops the server: machines go on resolving and repairing, and are taken up again.
+// checkWithoutServers kills the server, and checks that a machine still resolves names and repairs drift. The pool must be proven again
+// after the server restarts.
 func checkWithoutServers(t *testing.T, d *harness.Cluster) {
 	slots := d.MachinesBySlot("plain")
 	one, two := slots["plain-1"], slots["plain-2"]
 	pid := harness.InitPID(t, one.Metadata.Name)
 	d.Kill()
-	inside := func(args ...string) string {
+	digOnMachine := func(args ...string) string {
 		return harness.RunOnHost(t, "nsenter", append([]string{"--net=/proc/" + strconv.Itoa(pid) + "/ns/net", "dig", "+short", "@127.0.0.62"},
 			args...)...)
 	}
-	if got := inside(two.Spec.Fqdn, "A"); got != two.Status.Address {
+	if got := digOnMachine(two.Spec.Fqdn, "A"); got != two.Status.Address {
 		t.Errorf("%s is %q without servers, want %s", two.Spec.Fqdn, got, two.Status.Address)
 	}
-	if got := inside("-x", two.Status.Address); got != two.Spec.Fqdn+"." {
+	if got := digOnMachine("-x", two.Status.Address); got != two.Spec.Fqdn+"." {
 		t.Errorf("PTR of %s is %q without servers, want %s", two.Status.Address, got, two.Spec.Fqdn)
 	}
-	kept := "/proc/" + strconv.Itoa(pid) + "/root/etc/kept"
-	if err := os.WriteFile(kept, []byte("spoiled\n"), 0o600); err != nil {
+	managedFile := "/proc/" + strconv.Itoa(pid) + "/root/etc/kept"
+	if err := os.WriteFile(managedFile, []byte("spoiled\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	d.Eventually("the agent repairs without servers", 2*time.Minute, func() error {
-		data, err := os.ReadFile(kept)
+		data, err := os.ReadFile(managedFile)
 		if err != nil || string(data) != "as desired\n" {
 			return fmt.Errorf("%q %w", data, err)
 		}
@@ -147,7 +150,7 @@ func checkWithoutServers(t *testing.T, d *harness.Cluster) {
 	d.WaitProven("plain")
 }
 
-// checkWrongClock gives the machines a clock to follow that is wrong. Both verify and Prometheus must notice.
+// checkWrongClock points the machines at an NTP server that is 10 s ahead. Both `verify` and a Prometheus alert must report it.
 func checkWrongClock(t *testing.T, d *harness.Cluster) {
 	address := d.Subnet.Address(250)
 	const alert = `ALERTS{alertname="ProvisionrClockWrong", alertstate="firing", machine="plain-1"}`

@@ -16,8 +16,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// web is a small pool whose packages are light, so that most of the time is ours.
-const web = `
+// webPoolFormat is a pool of web servers, and its argument is the size. Its packages are small, so that little time is spent installing
+// them.
+const webPoolFormat = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata:
@@ -45,7 +46,7 @@ spec:
       - {name: http, ports: ["80"], from: [self]}
 `
 
-// TestPool is the life of a pool that was made as the README says.
+// TestPool creates a pool with the README's commands, and then tests its whole lifecycle.
 func TestPool(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -54,22 +55,23 @@ func TestPool(t *testing.T) {
 	testPoolLifecycle(t, d)
 }
 
-// testPoolLifecycle is that of a pool: apply, prove, drift, shrink, lose a machine, lose the server, delete.
+// testPoolLifecycle applies and verifies a pool, and checks that it recovers from drift, a dead machine and a server crash. It then
+// shrinks and deletes the pool.
 func testPoolLifecycle(t *testing.T, d *harness.Cluster) {
-	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(web, 3)), "--yes", "--timeout", "8m")
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(webPoolFormat, 3)), "--yes", "--timeout", "8m")
 	d.WaitReady("web", 3)
 
-	t.Run("plan is empty after apply", func(t *testing.T) { d.CLI("plan", "-f", d.WriteManifest(fmt.Sprintf(web, 3))) })
+	t.Run("plan is empty after apply", func(t *testing.T) { d.CLI("plan", "-f", d.WriteManifest(fmt.Sprintf(webPoolFormat, 3))) })
 	t.Run("a change that fails is never ready", func(t *testing.T) { checkFailingService(t, d) })
 	t.Run("every assumption is proven", func(t *testing.T) { d.WaitProven("web") })
 	t.Run("names resolve both ways from outside", func(t *testing.T) { d.ExpectDNSRecords(t, "web") })
 	t.Run("names resolve both ways from inside", func(t *testing.T) {
 		for slot, m := range d.MachinesBySlot("web") {
 			if got := d.CLI("exec", "web-1", "--", "getent", "hosts", m.Spec.Fqdn); !strings.Contains(got, m.Status.Address) {
-				t.Errorf("web-1 resolves %s to %q", m.Spec.Fqdn, got)
+				t.Errorf("web-1 resolves %s to %q, want %s", m.Spec.Fqdn, got, m.Status.Address)
 			}
 			if got := d.CLI("exec", "web-2", "--", "getent", "hosts", m.Status.Address); !strings.Contains(got, m.Spec.Fqdn) {
-				t.Errorf("web-2 resolves %s of %s to %q", m.Status.Address, slot, got)
+				t.Errorf("web-2 resolves %s of %s to %q, want %s", m.Status.Address, slot, got, m.Spec.Fqdn)
 			}
 		}
 	})
@@ -117,7 +119,7 @@ func testPoolLifecycle(t *testing.T, d *harness.Cluster) {
 	})
 }
 
-// followReadme runs the commands with which the README makes a first pool, all but the last, which deletes it.
+// followReadme runs the README's commands for creating a first pool, except those that start the server and delete the pool.
 func followReadme(t *testing.T, d *harness.Cluster) {
 	text, err := os.ReadFile(filepath.Join(harness.RepoRoot, "README.md"))
 	if err != nil {
@@ -142,25 +144,25 @@ func followReadme(t *testing.T, d *harness.Cluster) {
 			args += " --yes --timeout 8m"
 		}
 		if code, out := d.CLIExitCode(strings.Fields(args)...); code != wanted {
-			t.Fatalf("provisionr %s ends with %d:\n%s", args, code, out)
+			t.Fatalf("provisionr %s exits with %d, want %d:\n%s", args, code, wanted, out)
 		}
 	}
 	if ran < 7 {
-		t.Fatalf("the README has %d commands", ran)
+		t.Fatalf("the README has %d commands, want at least 7", ran)
 	}
 }
 
-// checkFailingService adds a service to the ready pool that ends as soon as it has started, looks into that as the manual says, and
-// takes it away again.
+// checkFailingService adds a service that exits at once, and checks that the apply fails. It then runs the commands of the
+// troubleshooting guide, and removes the service.
 func checkFailingService(t *testing.T, d *harness.Cluster) {
-	bad := strings.Replace(fmt.Sprintf(web, 3), "    - name: nginx\n",
+	bad := strings.Replace(fmt.Sprintf(webPoolFormat, 3), "    - name: nginx\n",
 		"    - name: nginx\n    - {name: app, content: \"[Service]\\nExecStart=/bin/false\\n\"}\n", 1)
 	out, err := d.TryCLI("apply", "-f", d.WriteManifest(bad), "--yes", "--timeout", "2m")
 	if err == nil || strings.Contains(out, "pool web is ready") || !strings.Contains(out, "app.service") {
-		t.Errorf("%v, without the reason or ready all the same:\n%s", err, out)
+		t.Errorf("want apply to fail, name app.service and not call the pool ready; got %v:\n%s", err, out)
 	}
 	d.FollowPage(t, "how-to/troubleshooting.md", strings.NewReplacer())
-	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(web, 3)), "--yes", "--timeout", "2m")
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(webPoolFormat, 3)), "--yes", "--timeout", "2m")
 }
 
 func checkDriftRepair(t *testing.T, d *harness.Cluster) {
@@ -173,7 +175,7 @@ func checkDriftRepair(t *testing.T, d *harness.Cluster) {
 		}
 		return nil
 	})
-	d.Eventually("an event tells of the drift", time.Minute, func() error {
+	d.Eventually("an event reports the drift", time.Minute, func() error {
 		if events := d.CLI("events"); !strings.Contains(events, page) {
 			return errors.New(events)
 		}
@@ -205,7 +207,7 @@ func checkMachinesSurviveServerCrash(t *testing.T, d *harness.Cluster, pool stri
 	d.Start()
 	d.WaitReady(pool, size)
 	if after := ids(); !slices.Equal(before, after) {
-		t.Errorf("the machines were %v and are %v", before, after)
+		t.Errorf("the server's restart changed the machines from %v to %v", before, after)
 	}
 	d.WaitProven(pool)
 }

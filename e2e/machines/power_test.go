@@ -18,22 +18,24 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// TestPowerCut takes the power from a virtual machine while dpkg is at work. It is long, and run by hand: make test-power.
+// TestPowerCut cuts a virtual machine's power while dpkg is running. It is slow, so it is run manually, with `make test-power`.
 // Safeguard: An installation of packages that a power cut interrupted is finished, with its files intact.
 func TestPowerCut(t *testing.T) {
 	d := harness.StartCluster(t)
-	// The test starts QEMU again by itself, so the provider takes the machine for stopped and would start it too.
+	// Disable repair, because the test restarts QEMU itself. The provider considers the machine stopped, and would start it a second
+	// time.
 	vms := d.SecondSubnet.Fill(harness.QemuPoolManifest) + "  safety: {repairDisabled: true}\n"
 	d.CLI("apply", "-f", d.WriteManifest(vms), "--yes", "--timeout", "20m")
 	d.WaitReady("vm", 1)
 	cutPower(t, d, d.WriteManifest(vms+"  packages: [{name: mc}]\n"))
 }
 
-// cutPower ends the machine in mid-transaction, without a word to its kernel, and starts it again.
+// cutPower applies a manifest that installs a package, kills QEMU while dpkg is running, and restarts QEMU with the same command line.
+// It then waits until the agent has completed the installation.
 func cutPower(t *testing.T, d *harness.Cluster, manifest string) {
 	d.CLI("apply", "-f", manifest, "--yes", "--no-wait")
 	dir := filepath.Join(d.DataDir(), "s1", "qemu", "vms", "machines", d.MachinesBySlot("vm")["vm-1"].Metadata.Name)
-	d.Eventually("dpkg is at work", 5*time.Minute, func() error {
+	d.Eventually("dpkg is running", 5*time.Minute, func() error {
 		_, err := d.TryCLI("exec", "vm-1", "--", "pgrep", "-x", "dpkg")
 		return err
 	})
@@ -45,15 +47,15 @@ func cutPower(t *testing.T, d *harness.Cluster, manifest string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
-	d.Eventually("it starts again", time.Minute, func() error {
+	args := strings.Split(strings.TrimSuffix(string(cmdline), "\x00"), "\x00")
+	d.Eventually("QEMU starts again", time.Minute, func() error {
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Dir = dir
 		out, err := cmd.CombinedOutput()
@@ -62,21 +64,21 @@ func cutPower(t *testing.T, d *harness.Cluster, manifest string) {
 		}
 		return nil
 	})
-	// It is not the provider's: the test ends it.
+	// The provider did not start this QEMU process, so the test must kill it.
 	t.Cleanup(func() {
 		text, err := os.ReadFile(filepath.Join(dir, "qemu.pid"))
 		if err != nil {
-			return // its folder is gone with it
+			return // The machine and its directory are already deleted.
 		}
 		if pid, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	})
-	resume(t, dir)
-	d.Eventually("the transaction is ended", 10*time.Minute, func() error {
+	resumeGuest(t, dir)
+	d.Eventually("the installation is complete", 10*time.Minute, func() error {
 		out, err := d.TryCLI("exec", "vm-1", "--", "sh", "-c",
 			"dpkg --audit; dpkg-query -W -f '${db:Status-Abbrev}\\n' mc; dpkg --verify mc mc-data | grep -v missing")
-		// The image leaves documentation out: what is there must be whole.
+		// Missing files are ignored because the image excludes documentation. All other files must be intact.
 		if strings.TrimSpace(out) != "ii" {
 			return fmt.Errorf("%q: %w", out, err)
 		}
@@ -85,9 +87,9 @@ func cutPower(t *testing.T, d *harness.Cluster, manifest string) {
 	d.WaitReady("vm", 1)
 }
 
-// resume lets a machine that was started stopped run, over QEMU's machine protocol. A socket's path is short, so that it is
-// reached through its folder.
-func resume(t *testing.T, dir string) {
+// resumeGuest sends the QMP command "cont" to a QEMU that was started paused. It reaches the socket through a descriptor of its
+// directory, because the length of a socket's path is limited.
+func resumeGuest(t *testing.T, dir string) {
 	t.Helper()
 	folder, err := os.Open(dir)
 	if err != nil {

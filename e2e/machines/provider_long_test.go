@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// TestProviderCheckWithKeptDisk boots three times.
+// TestProviderCheckWithKeptDisk runs `provider check --launch` on the qemu provider, where it also tests a kept disk. That takes three
+// boots.
 func TestProviderCheckWithKeptDisk(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -18,13 +19,14 @@ func TestProviderCheckWithKeptDisk(t *testing.T) {
 	runProviderCheck(d, "vms", "kept disk", "reboot", "nothing left")
 }
 
-// applyQemu applies the provider and the network vms.
+// applyQemu creates a qemu provider and its network, both named "vms".
 func applyQemu(d *harness.Cluster) {
 	infra, _, _ := strings.Cut(harness.QemuPoolManifest, "---\napiVersion: provisionr/v1\nkind: Pool")
 	d.CLI("apply", "-f", d.WriteManifest(d.SecondSubnet.Fill(infra)), "--yes")
 }
 
-// TestEverywhere proves, on the built-in providers that boot a guest, the pool that e2e/clouds launches on the clouds.
+// TestEverywhere checks that testdata/everywhere.yaml is proven on the providers local and qemu. e2e/clouds launches the same pool on
+// the cloud providers.
 func TestEverywhere(t *testing.T) {
 	t.Parallel()
 	pool, err := os.ReadFile("testdata/everywhere.yaml")

@@ -17,7 +17,8 @@ import (
 func TestGuideToQemu(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t)
-	d.PlainQemu, d.Args = true, append([]string{"dev"}, d.IsolationFlags()...)
+	d.PlainQemu = true
+	d.Args = append([]string{"dev"}, d.IsolationFlags()...)
 	t.Cleanup(d.Remove)
 	d.Start()
 
@@ -28,8 +29,8 @@ func TestGuideToQemu(t *testing.T) {
 	t.Run("baked image", func(t *testing.T) { bootFromBakedImage(t, d.ForTest(t)) })
 }
 
-// bootFromBakedImage adds a machine to the starter's pool. It must boot from a baked image, have an identity of its own, and install
-// nothing. The image must be deleted with the pool.
+// bootFromBakedImage adds a third machine to the pool. The machine must boot from a baked image (one with the pool's packages
+// preinstalled), have its own identity, and install nothing. The image must be deleted with the pool.
 func bootFromBakedImage(t *testing.T, d *harness.Cluster) {
 	awaitImage(d, "app", 20*time.Minute)
 	d.WaitForOutput("cached", "audit", "cloud", "qemu")
@@ -41,14 +42,14 @@ func bootFromBakedImage(t *testing.T, d *harness.Cluster) {
 	m := d.MachinesBySlot("app")["app-3"]
 	links, _ := filepath.Glob(filepath.Join(dir, "machines", "*", "baked.qcow2"))
 	if len(links) != 1 || !strings.Contains(links[0], m.Metadata.Name) {
-		t.Errorf("only %s should be a layer on the image: %v", m.Metadata.Name, links)
+		t.Errorf("only %s should have a disk that is backed by the baked image: %v", m.Metadata.Name, links)
 	}
 	if got := d.CLI("exec", "app-3", "--", "sh", "-c", "cat /var/log/dpkg.log; nginx -v"); strings.Contains(got, " install nginx-light:") {
 		t.Errorf("the machine installed the package itself:\n%s", got)
 	}
 	for _, file := range []string{"/etc/machine-id", "/etc/hostname", "/etc/ssh/ssh_host_ed25519_key.pub"} {
 		if got := d.CLI("exec", "app-3", "--", "cat", file); got == "" || got == d.CLI("exec", "app-1", "--", "cat", file) {
-			t.Errorf("%s is %q", file, got)
+			t.Errorf("%s on app-3 is %q, want it nonempty and different from app-1's", file, got)
 		}
 	}
 

@@ -11,10 +11,11 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// checkKernelSettings shows that the machine has what kernelSettings says, and gets it back when it drifts.
+// checkKernelSettings checks that vm-1 has the kernel settings of harness.QemuPoolManifest, and that the agent restores them after
+// drift.
 func checkKernelSettings(t *testing.T, d *harness.Cluster) {
 	if modes := d.CLI("exec", "vm-1", "--", "cat", "/sys/kernel/mm/transparent_hugepage/enabled"); !strings.Contains(modes, "[madvise]") {
-		t.Errorf("transparent huge pages: %s", modes)
+		t.Errorf("transparent huge pages = %s, want madvise", modes)
 	}
 	for _, c := range []struct{ name, command, want, drift string }{
 		{"sysctl", "cat /proc/sys/vm/swappiness", "11", "echo 60 > /proc/sys/vm/swappiness"},
@@ -42,20 +43,21 @@ func checkKernelSettings(t *testing.T, d *harness.Cluster) {
 	}
 }
 
-// checkCoordinatedReboot has the servers boot a machine again that says it must be.
+// checkCoordinatedReboot creates /run/reboot-required, as a kernel upgrade would, and checks that the servers have the machine
+// rebooted.
 func checkCoordinatedReboot(t *testing.T, d *harness.Cluster) {
 	d.Eventually("the agent is connected again", 2*time.Minute, func() error {
 		_, err := d.TryCLI("exec", "vm-1", "--", "true")
 		return err
 	})
-	boot := func() string {
+	bootID := func() string {
 		out, _ := d.TryCLI("exec", "vm-1", "--", "cat", "/proc/sys/kernel/random/boot_id")
 		return strings.TrimSpace(out)
 	}
-	before := boot()
+	before := bootID()
 	d.CLI("exec", "vm-1", "--", "sh", "-c", "echo linux-image > /run/reboot-required.pkgs; touch /run/reboot-required")
 	d.Eventually("it has booted again", 20*time.Minute, func() error {
-		if now := boot(); now == "" || now == before {
+		if now := bootID(); now == "" || now == before {
 			return fmt.Errorf("boot id %q, was %q", now, before)
 		}
 		return nil
@@ -69,10 +71,10 @@ func checkDiskGrowsInPlace(t *testing.T, d *harness.Cluster, manifest string) {
 	if plan, err := d.TryCLI("plan", "-f", larger); !strings.Contains(plan, "Disk 1 grows in place to 3 GiB") {
 		t.Errorf("the plan does not say that the disk grows: %v\n%s", err, plan)
 	}
-	boot := d.CLI("exec", "vm-1", "--", "cat", "/proc/sys/kernel/random/boot_id")
+	bootID := d.CLI("exec", "vm-1", "--", "cat", "/proc/sys/kernel/random/boot_id")
 	d.CLI("apply", "-f", larger, "--yes", "--timeout", "5m")
 	got := d.CLI("exec", "vm-1", "--", "sh", "-c", "cat /proc/sys/kernel/random/boot_id; df -BG --output=size /data")
-	if !strings.HasPrefix(got, boot) || !strings.Contains(got, " 3G") {
-		t.Errorf("the machine says %q, want the boot %q and 3G", got, boot)
+	if !strings.HasPrefix(got, bootID) || !strings.Contains(got, " 3G") {
+		t.Errorf("the machine says %q, want the unchanged boot ID %q and 3G", got, bootID)
 	}
 }

@@ -22,33 +22,34 @@ func TestQemu(t *testing.T) {
 	testVirtualMachine(t, harness.StartCluster(t))
 }
 
-// testVirtualMachine is the life of a virtual machine: cloud-init, agent, proven; then the server is killed and takes it up again; then the pool is
-// deleted.
+// testVirtualMachine boots a virtual machine and checks that it is proven. Except in short runs, it also grows a disk, restarts the
+// server and reboots the machine. Finally it deletes the pool, and checks that only a cleanly unmounted kept disk is left.
 func testVirtualMachine(t *testing.T, d *harness.Cluster) {
 	vms := d.SecondSubnet.Fill(harness.QemuPoolManifest)
 	start := time.Now()
 	d.CLI("apply", "-f", d.WriteManifest(vms), "--yes", "--no-wait")
-	favourEmulator(d)
+	raiseQemuPriority(d)
 	d.CLI("apply", "-f", d.WriteManifest(vms), "--yes", "--timeout", "20m")
 	d.WaitReady("vm", 1)
 	t.Logf("ready after %v", time.Since(start).Round(time.Second))
-	// An emulated machine on a busy host may be late with an answer, and says so until it is asked again.
-	d.Eventually("every proof holds", 5*time.Minute, func() error {
+	// Retry, because a proof can time out when the machine is emulated on a busy host.
+	d.Eventually("every proof passes", 5*time.Minute, func() error {
 		_, err := d.TryCLI("verify", "vm")
 		return err
 	})
 	d.ExpectDNSRecords(t, "vm")
 	m := d.MachinesBySlot("vm")["vm-1"]
-	said := d.CLI("exec", "vm-1", "--", "sh", "-c", "cat /etc/kept; systemd-detect-virt --vm")
-	if !strings.HasPrefix(said, m.Spec.Fqdn+"\n") || strings.Contains(said, "none") {
-		t.Errorf("the machine says %q", said)
+	output := d.CLI("exec", "vm-1", "--", "sh", "-c", "cat /etc/kept; systemd-detect-virt --vm")
+	if !strings.HasPrefix(output, m.Spec.Fqdn+"\n") || strings.Contains(output, "none") {
+		t.Errorf("the machine prints %q, want its DNS name and a hypervisor", output)
 	}
-	d.CLI("exec", "vm-1", "--", "grep", "-q", "sysctl.extra", "/sys/firmware/dmi/tables/DMI") // Its QEMU is the one on the server's PATH.
+	// The harness's QEMU wrapper adds this DMI string, which shows that the server ran the QEMU on its PATH.
+	d.CLI("exec", "vm-1", "--", "grep", "-q", "sysctl.extra", "/sys/firmware/dmi/tables/DMI")
 
-	// It exits with 2, for there is something to change.
-	if plan, err := d.TryCLI("plan", "--full", "-f", d.WriteManifest(strings.Replace(vms, "size: 1", "size: 2", 1))); !strings.Contains(plan,
-		"this host") {
-		t.Errorf("the plan does not tell what the second machine would be: %v\n%s", err, plan)
+	// plan exits with 2 because there are changes, so only its output is checked.
+	twoMachines := d.WriteManifest(strings.Replace(vms, "size: 1", "size: 2", 1))
+	if plan, err := d.TryCLI("plan", "--full", "-f", twoMachines); !strings.Contains(plan, "this host") {
+		t.Errorf("the plan does not describe the second machine: %v\n%s", err, plan)
 	}
 
 	checkKernelSettings(t, d)
@@ -58,7 +59,7 @@ func testVirtualMachine(t *testing.T, d *harness.Cluster) {
 		d.Start()
 		d.WaitReady("vm", 1)
 		if now := d.MachinesBySlot("vm")["vm-1"]; now.Metadata.Name != m.Metadata.Name {
-			t.Errorf("a new server made another machine: %s instead of %s", now.Metadata.Name, m.Metadata.Name)
+			t.Errorf("the restarted server replaced the machine: %s instead of %s", now.Metadata.Name, m.Metadata.Name)
 		}
 		checkCoordinatedReboot(t, d)
 	}
@@ -77,9 +78,10 @@ func testVirtualMachine(t *testing.T, d *harness.Cluster) {
 	}
 }
 
-// favourEmulator waits for the first virtual machine and raises its share of the processors. Linux shares them among sessions (sched(7),
-// "The autogroup feature"), and each service in the other tests' containers is one, so a whole guest would get no more than one of those.
-func favourEmulator(d *harness.Cluster) {
+// raiseQemuPriority waits for the first virtual machine and gives its QEMU more CPU time. Linux divides CPU time among sessions
+// (sched(7), "The autogroup feature"), and each service in the other tests' containers is a session. Without this, a whole guest would
+// get no more time than one such service.
+func raiseQemuPriority(d *harness.Cluster) {
 	d.T.Helper()
 	var vm struct{ Process process.Process }
 	d.Eventually("QEMU runs", 15*time.Minute, func() error { // Its image may have to be built first.
@@ -94,6 +96,6 @@ func favourEmulator(d *harness.Cluster) {
 		return json.Unmarshal(data, &vm)
 	})
 	if err := os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", vm.Process.PID), []byte("-10"), 0); err != nil {
-		d.T.Logf("the emulator keeps its share: %v", err)
+		d.T.Logf("cannot raise QEMU's priority: %v", err)
 	}
 }

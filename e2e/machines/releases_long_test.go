@@ -11,18 +11,20 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 
-// What machines of this host are made from.
+// These directories cache the containers' root file systems and the virtual machines' disk images.
 const (
 	rootFileSystems = harness.HostCache + "/rootfs"
 	images          = harness.HostCache + "/qemu"
 )
 
-// TestReleases has the tests of machines on the releases of Debian that the others do not boot.
+// TestReleases repeats this package's main tests on the oldest and the newest supported release of Debian. The other tests use Debian
+// 12 by default.
 func TestReleases(t *testing.T) {
 	for _, r := range []rootfs.Release{rootfs.Releases()[2], rootfs.Releases()[0]} {
 		t.Run(r.Number, func(t *testing.T) {
-			s := harness.DebianRelease{Number: r.Number, Codename: r.Codename}
-			// What machines are made from takes minutes, which no test of a machine waits for.
+			debian := harness.DebianRelease{Number: r.Number, Codename: r.Codename}
+			// The subtests "files" and "image" fill the caches, because building them takes longer than the other subtests wait for a
+			// machine.
 			t.Run("files", func(t *testing.T) {
 				if _, err := archive.Open(archive.Config{}).Build(t.Context(), rootFileSystems, rootfs.Container(r)); err != nil {
 					t.Fatal(err)
@@ -30,12 +32,12 @@ func TestReleases(t *testing.T) {
 			})
 			t.Run("assumptions", func(t *testing.T) {
 				d := harness.StartCluster(t)
-				d.Debian = s
+				d.Debian = debian
 				testAssumptions(t, d)
 			})
 			t.Run("pool", func(t *testing.T) {
 				d := harness.StartCluster(t)
-				d.Debian = s
+				d.Debian = debian
 				testPoolLifecycle(t, d)
 			})
 			t.Run("image", func(t *testing.T) {
@@ -45,7 +47,7 @@ func TestReleases(t *testing.T) {
 			})
 			t.Run("virtual machine", func(t *testing.T) {
 				d := harness.StartCluster(t)
-				d.Debian = s
+				d.Debian = debian
 				testVirtualMachine(t, d)
 			})
 		})
