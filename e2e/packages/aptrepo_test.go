@@ -64,7 +64,7 @@ func (r *aptRepo) publish(packages ...testDeb) {
 	files := fstest.MapFS{}
 	var index []byte
 	for _, p := range packages {
-		// The local provider's proxy keeps packages by their URL, also from one test to the next.
+		// Name the file after its hash, because the local provider's proxy caches packages by URL, even across tests.
 		sum := sha256.Sum256(p.content)
 		name := fmt.Sprintf("pool/%x.deb", sum)
 		files[name] = &fstest.MapFile{Data: p.content}
@@ -86,7 +86,7 @@ type testDeb struct {
 	content []byte
 }
 
-// build returns a package with files by their relative paths. Those that begin with #! are executable.
+// build builds a Debian package. files maps relative paths to contents, and a file that begins with #! is made executable.
 func (r *aptRepo) build(name, version, depends string, files map[string]string) testDeb {
 	r.t.Helper()
 	control := fmt.Sprintf("Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: Lab <lab@example.org>\nDescription: test\n", name, version)
@@ -112,7 +112,7 @@ func (r *aptRepo) build(name, version, depends string, files map[string]string) 
 	return testDeb{control, content}
 }
 
-// libapp returns a Perl library that knows its version.
+// libapp builds the package of a Perl library that returns its own version.
 func (r *aptRepo) libapp(version string) testDeb {
 	return r.build("libapp", version, "", map[string]string{"usr/share/libapp/version.pl": "'" + version + "';\n"})
 }

@@ -41,7 +41,9 @@ func (r *aptRepo) publishFlat(version string) {
 	r.files.Store(&files)
 }
 
-// A pool without a lock grows after a release. Its repository is flat and has a port.
+// TestMachinesDiffer grows a pool without a package lock after a new version is published, so that its two machines get different
+// versions. The CLI and the console must report the difference, and suggest a command that removes it. The test also covers a flat apt
+// repository whose URL has a port.
 func TestMachinesDiffer(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -52,9 +54,9 @@ func TestMachinesDiffer(t *testing.T) {
 	}
 	d.WaitReady("web", 2)
 	verified, browser := d.CLI("verify", "web"), d.SignIn("differences")
-	for _, screen := range []string{verified, d.CLI("status"), browser.Get("/pools/web/proofs")} {
-		if !strings.Contains(screen, "libapp: 1.0 on web-1, 2.0 on web-2") || !strings.Contains(screen, "packages=app=2.0,libapp=2.0") {
-			t.Fatalf("the difference or its command is missing:\n%s", screen)
+	for _, output := range []string{verified, d.CLI("status"), browser.Get("/pools/web/proofs")} {
+		if !strings.Contains(output, "libapp: 1.0 on web-1, 2.0 on web-2") || !strings.Contains(output, "packages=app=2.0,libapp=2.0") {
+			t.Fatalf("the difference or its command is missing:\n%s", output)
 		}
 	}
 
@@ -62,10 +64,10 @@ func TestMachinesDiffer(t *testing.T) {
 		d.CLI(strings.Fields(command)...)
 	}
 	if out, answer := d.CLI("verify", "web"), appAnswer(d, "web-1"); strings.Contains(out, "differ") || answer != "app 2.0 lib 2.0" {
-		t.Errorf("after the command, web-1 answers %q, and verify says:\n%s", answer, out)
+		t.Errorf("want version 2.0 and no difference after the suggested command; web-1 answers %q, and verify says:\n%s", answer, out)
 	}
 
-	// The repository fails, and the daily update of the lists becomes due.
+	// When the repository fails and the daily refresh of the package lists is due, `updates` must report the state as unknown.
 	r.switchOff()
 	d.CLI("exec", "web-1", "--", "touch", "-d", "2 days ago", "/var/lib/provisionr-agent/apt-updated", "/var/lib/provisionr-agent/apt-answer")
 	d.Eventually("updates answers unknown", 4*time.Minute, func() error {

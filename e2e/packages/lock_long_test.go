@@ -26,12 +26,13 @@ spec:
   checks: [{name: answers, tcp: 8080}]
 `
 
-// TestPackageLock follows the manual with a package whose repository changes and goes away.
+// TestPackageLock follows the manual's page on package locks. A lock records the versions of a pool's packages and stores their files
+// on the servers, so machines must get the same versions even after the repository changes or goes offline.
 func TestPackageLock(t *testing.T) {
 	d, mirrorOff := harness.StartClusterWithMirror(t)
-	lab := serveAptRepo(t, d.Subnet.Gateway()+":80")
-	publishOnly := func(version string) { lab.publish(lab.app(version, "libapp (= "+version+")"), lab.libapp(version)) }
-	serves := func(d *harness.Cluster, slot, version string) {
+	repo := serveAptRepo(t, d.Subnet.Gateway()+":80")
+	publishOnly := func(version string) { repo.publish(repo.app(version, "libapp (= "+version+")"), repo.libapp(version)) }
+	expectVersion := func(d *harness.Cluster, slot, version string) {
 		d.T.Helper()
 		if got, want := appAnswer(d, slot), "app "+version+" lib "+version; got != want {
 			d.T.Fatalf("%s answers %q, want %q", slot, got, want)
@@ -39,18 +40,18 @@ func TestPackageLock(t *testing.T) {
 	}
 	archive := filepath.Join(d.Dir, "web-lock.tar")
 	publishOnly("1.0")
-	d.ApplyAndWait(fmt.Sprintf(lockedPool, "web", lab.entry(), "auto"))
-	first, firstLock := d.InstalledPackages("web-1"), d.CLI(doctest.Args(t, "how-to/pools/lock.md: lock show web")...)
-	var second, secondID string
+	d.ApplyAndWait(fmt.Sprintf(lockedPool, "web", repo.entry(), "auto"))
+	firstPackages, firstLock := d.InstalledPackages("web-1"), d.CLI(doctest.Args(t, "how-to/pools/lock.md: lock show web")...)
+	var secondPackages, secondLockID string
 
 	nextStep(d, "a new machine gets the versions that were withdrawn", func(d *harness.Cluster) {
 		publishOnly("2.0")
-		d.ApplyAndWait(strings.Replace(fmt.Sprintf(lockedPool, "unlocked", lab.entry(), ""), "size: 1", "size: 0", 1))
-		with, without := timeToScale(d, "web", 2), timeToScale(d, "unlocked", 1)
-		harness.PrintResult("ready_with_lock", with.Seconds(), "s", without.Round(time.Millisecond).Seconds())
-		serves(d, "unlocked-1", "2.0")
-		serves(d, "web-2", "1.0")
-		d.ExpectPackages(first, "web")
+		d.ApplyAndWait(strings.Replace(fmt.Sprintf(lockedPool, "unlocked", repo.entry(), ""), "size: 1", "size: 0", 1))
+		withLock, withoutLock := timeToScale(d, "web", 2), timeToScale(d, "unlocked", 1)
+		harness.PrintResult("ready_with_lock", withLock.Seconds(), "s", withoutLock.Round(time.Millisecond).Seconds())
+		expectVersion(d, "unlocked-1", "2.0")
+		expectVersion(d, "web-2", "1.0")
+		d.ExpectPackages(firstPackages, "web")
 		d.CLI("delete", "pool", "unlocked", "--yes")
 	})
 	nextStep(d, "updates are reported and not installed", func(d *harness.Cluster) {
@@ -59,47 +60,47 @@ func TestPackageLock(t *testing.T) {
 		expectExit(d, 2, "libapp", doctest.Args(t, "how-to/pools/lock.md: lock update web --dry-run")...)
 		d.CLI("workflow", "install", "security-updates")
 		expectExit(d, 1, "provisionr lock update web", "workflow", "run", "security-updates", "-p", "pool=web")
-		d.ExpectPackages(first, "web")
+		d.ExpectPackages(firstPackages, "web")
 	})
 	nextStep(d, "an update reaches every machine", func(d *harness.Cluster) {
 		update := append(doctest.Args(t, "how-to/pools/lock.md: lock update web nginx-light", "nginx-light", "app"), "--yes")
 		expectExit(d, 0, "libapp", update...)
-		serves(d, "web-1", "2.0")
-		serves(d, "web-2", "2.0")
-		second, secondID = d.InstalledPackages("web-1"), lockID(d, "web")
-		d.ExpectPackages(second, "web")
+		expectVersion(d, "web-1", "2.0")
+		expectVersion(d, "web-2", "2.0")
+		secondPackages, secondLockID = d.InstalledPackages("web-1"), lockID(d, "web")
+		d.ExpectPackages(secondPackages, "web")
 		expectExit(d, 0, "nothing to update", update...)
-		expectExit(d, 0, secondID, "describe", "pool", "web")
-		expectExit(d, 0, secondID, "rollout", "history", "web")
+		expectExit(d, 0, secondLockID, "describe", "pool", "web")
+		expectExit(d, 0, secondLockID, "rollout", "history", "web")
 	})
 
-	lab.switchOff()
+	repo.switchOff()
 	mirrorOff.Store(true)
 	nextStep(d, "a replacement needs no repository", func(d *harness.Cluster) {
 		expectExit(d, 1, "503", "lock", "update", "web", "--yes")
 		d.ReplaceAndWait("web", "web-1")
-		d.ExpectPackages(second, "web")
+		d.ExpectPackages(secondPackages, "web")
 		d.CLI(doctest.Args(t, "how-to/pools/lock.md: lock export", "web-lock.tar", archive)...)
 	})
 	nextStep(d, "undo returns to the earlier versions", func(d *harness.Cluster) {
 		undoInPlace(d, "web")
-		serves(d, "web-1", "1.0")
-		d.ExpectPackages(first, "web")
+		expectVersion(d, "web-1", "1.0")
+		d.ExpectPackages(firstPackages, "web")
 		expectExit(d, 0, firstLock, "lock", "show", "web")
 	})
 	nextStep(d, "another cluster takes the lock without any repository", func(d *harness.Cluster) {
 		production, mirrorOff := harness.StartClusterWithMirror(d.T)
 		mirrorOff.Store(true)
-		manifest := fmt.Sprintf(lockedPool, "web", lab.entry(), secondID)
+		manifest := fmt.Sprintf(lockedPool, "web", repo.entry(), secondLockID)
 		expectExit(production, 1, "lock import", "apply", "--yes", "-f", production.WriteManifest(manifest))
 		expectExit(production, 1, "incomplete", "lock", "import", d.WriteFile("part.tar", string(harness.ReadFile(t, archive)[:1<<20])))
-		expectExit(production, 0, secondID, "lock", "import", archive)
+		expectExit(production, 0, secondLockID, "lock", "import", archive)
 		production.ApplyAndWait(manifest)
-		production.ExpectPackages(second, "web")
+		production.ExpectPackages(secondPackages, "web")
 	})
 }
 
-// TestPackageLockOfPostgreSQL takes the recipe between the two versions of PostgreSQL that Debian offers.
+// TestPackageLockOfPostgreSQL moves the PostgreSQL example's package lock between the two versions that Debian offers.
 func TestPackageLockOfPostgreSQL(t *testing.T) {
 	d, mirrorOff := harness.StartClusterWithMirror(t)
 	d.SetSecret("postgres-replication", "0123456789abcdef\n")
@@ -187,7 +188,7 @@ func undoInPlace(d *harness.Cluster, pool string) {
 	}
 }
 
-// nextStep runs a subtest that the later ones build on.
+// nextStep runs a subtest, and ends the parent test if it fails, because later subtests depend on it.
 func nextStep(d *harness.Cluster, name string, run func(d *harness.Cluster)) {
 	if !d.T.(*testing.T).Run(name, func(t *testing.T) { run(d.ForTest(t)) }) {
 		d.T.FailNow()

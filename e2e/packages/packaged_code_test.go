@@ -26,7 +26,9 @@ spec:
     - {name: bystander, content: "[Service]\nExecStart=/usr/bin/perl -e sleep\n[Install]\nWantedBy=multi-user.target\n"}
 `
 
-// TestPackagedCodeIsWhatRuns upgrades the library of a Perl daemon, and then edits its program while the repository is off.
+// TestPackagedCodeIsWhatRuns upgrades the library of a Perl daemon, and then edits the daemon's program while the repository is
+// offline. The agent must restore the program. In both cases it must restart the daemon exactly once, and not restart an unrelated Perl
+// service.
 func TestPackagedCodeIsWhatRuns(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -35,20 +37,20 @@ func TestPackagedCodeIsWhatRuns(t *testing.T) {
 	sh := func(script string) string {
 		return strings.TrimSpace(d.CLI("exec", "web-1", "--", "sh", "-ec", script))
 	}
-	restartedOnce := func(after string) {
+	expectOneRestart := func(after string) {
 		t.Helper()
 		const started = `journalctl --sync; journalctl -o cat --cursor-file=/run/cursor _PID=1 | grep -oE '^Started (app|bystander)' || true`
 		d.WaitReady("web", 1)
 		d.WaitProven("web")
 		if answer, starts := appAnswer(d, "web-1"), sh(started); answer != "app 1.0 lib 2.0" || starts != "Started app" {
-			t.Errorf("after %s, app answers %q, and systemd says %q", after, answer, starts)
+			t.Errorf("after %s, app answers %q, and systemd says %q; want lib 2.0 and one start of app", after, answer, starts)
 		}
 	}
 	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(packagedCodePool, r.entry(), "1.0")), "--yes")
 	sh("journalctl --sync; journalctl -n1 --cursor-file=/run/cursor _PID=1")
 
 	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(packagedCodePool, r.entry(), "2.0")), "--yes")
-	restartedOnce("the upgrade")
+	expectOneRestart("the upgrade")
 
 	r.switchOff()
 	sh("echo '# edited' >>/usr/bin/app")
@@ -58,5 +60,5 @@ func TestPackagedCodeIsWhatRuns(t *testing.T) {
 		}
 		return nil
 	})
-	restartedOnce("the repair")
+	expectOneRestart("the repair")
 }

@@ -23,7 +23,8 @@ spec:
   services: [app]
 `
 
-// TestPinnedVersion follows a pin that is not the newest version through an installation, an undo and its withdrawal from the repository.
+// TestPinnedVersion pins a package to a version that is not the newest. It checks the installation, the undo of an upgrade, and a
+// replacement after the version is removed from the repository.
 func TestPinnedVersion(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -33,24 +34,26 @@ func TestPinnedVersion(t *testing.T) {
 	pin := func(version string) {
 		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(pinnedApp, r.entry(), version)), "--yes", "--timeout", "5m")
 	}
-	serves := func(want string) {
+	expectAnswer := func(want string) {
 		t.Helper()
 		if got := appAnswer(d, "web-1"); got != want {
 			t.Fatalf("web-1 answers %q, want %q", got, want)
 		}
 	}
 	pin("1.0")
-	serves("app 1.0 lib 1.0")
+	expectAnswer("app 1.0 lib 1.0")
 	pin("2.0")
 	d.CLI("rollout", "undo", "web", "--yes", "--timeout", "5m")
-	serves("app 1.0 lib 1.0")
+	expectAnswer("app 1.0 lib 1.0")
 
+	// Remove version 1.0. The machine must not be replaced while its replacement could not install the pinned version.
 	r.publish(newApp, newLibrary)
 	old := d.MachinesBySlot("web")["web-1"].Metadata.Name
 	d.CLI("machine", "replace", "web-1", "--yes")
 	d.WaitForOutput("its replacement could not install", "get", "machine", old, "-o", "json")
-	serves("app 1.0 lib 1.0")
+	expectAnswer("app 1.0 lib 1.0")
 
+	// The replacement proceeds once the pin names an available version.
 	pin("2.0")
 	d.Eventually("web-1 is replaced", 5*time.Minute, func() error {
 		if now := d.MachinesBySlot("web")["web-1"].Metadata.Name; now == "" || now == old {
@@ -59,5 +62,5 @@ func TestPinnedVersion(t *testing.T) {
 		return nil
 	})
 	d.WaitReady("web", 1)
-	serves("app 2.0 lib 2.0")
+	expectAnswer("app 2.0 lib 2.0")
 }

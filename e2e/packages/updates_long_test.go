@@ -16,8 +16,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// oldOpenSSL installs the archive's oldest OpenSSL, and starts a service whose child process uses it. Its last line is the newest version.
-const oldOpenSSL = `
+// installOldOpenSSL is a script that installs the oldest available OpenSSL, and starts a service whose child process uses it. It prints
+// the newest available version.
+const installOldOpenSSL = `
 apt-get -qq update
 versions=$(apt-cache madison libssl3 | awk '{print $3}')
 old=$(echo "$versions" | tail -1)
@@ -25,7 +26,8 @@ apt-get -qq install --allow-downgrades libssl3=$old openssl=$old >&2
 systemd-run --unit=tls sh -c 'openssl s_server -quiet -nocert -accept 127.0.0.1:4433; exit'
 echo "$versions" | head -1`
 
-// TestUpdates follows a real security update of OpenSSL on a machine in audit mode.
+// TestUpdates checks what `provisionr updates` reports before and after a real security update of OpenSSL, on a machine in audit mode.
+// The command exits with 0 if nothing is pending, 2 if something is, and 1 if the answer is unknown.
 func TestUpdates(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -47,14 +49,14 @@ func TestUpdates(t *testing.T) {
 			t.Errorf("%v, want exit code %d and %s", err, code, pattern)
 		}
 	}
-	older := append(doctest.Args(t, "how-to/pools/updates.md: updates --package", "3.0.17-1~deb12u2", sh(oldOpenSSL)), "plain-1")
+	olderThanArgs := append(doctest.Args(t, "how-to/pools/updates.md: updates --package", "3.0.17-1~deb12u2", sh(installOldOpenSSL)), "plain-1")
 
-	// Asking writes neither a file nor the log, and runs apt once.
+	// Queries must change neither the machine's files nor the Raft log, and must run apt-cache only once. This wrapper counts its runs.
 	sh(`printf '#!/bin/sh\necho ran >>/run/apt-runs\nexec /usr/bin/apt-cache "$@"' >/usr/local/bin/apt-cache; chmod +x /usr/local/bin/apt-cache; touch /run/mark`)
-	expect(2, `(?s)libssl3 +openssl .* older, security +plain-1.*plain-1 +older`, older...)
+	expect(2, `(?s)libssl3 +openssl .* older, security +plain-1.*plain-1 +older`, olderThanArgs...)
 	expect(1, `(?s)plain-1 +security update pending.*plain-2 +unknown .*lists are missing`, "updates", "plain")
 	expect(2, `"security": +true`, "updates", "plain-1", "-o", "json")
-	d.Eventually("questions leave the log as it is", time.Minute, func() error {
+	d.Eventually("a query adds nothing to the Raft log", time.Minute, func() error {
 		before := logIndex(d)
 		expect(0, "not installed on 2", "updates", "--package", "nothing")
 		if after := logIndex(d); after != before {
@@ -64,29 +66,31 @@ func TestUpdates(t *testing.T) {
 	})
 	d.StartPrometheus(t).WaitForResult(`ALERTS{alertname="ProvisionrSecurityUpdatesPending", pool="plain", alertstate="firing"}`)
 	if got := sh(`cat /run/apt-runs; find / -xdev ! -type d -cnewer /run/mark ! -path '/var/log/journal/*' ! -path '/var/lib/chrony/*'`); got != "ran" {
-		t.Errorf("runs of apt, and changed files:\n%s", got)
+		t.Errorf("want one run of apt-cache and no changed files, got:\n%s", got)
 	}
 
-	// A refresh that fails makes no list younger.
+	// A failed apt-get update must leave the lists' change times alone, and a successful one must renew them all.
 	const times = "stat -c %z /var/lib/apt/lists/*Release"
 	if before, after := sh(times), sh("unshare --net apt-get -qq -o Acquire::Retries=0 update >&2 || true; "+times); before != after {
-		t.Errorf("the lists were of\n%s\nand are of\n%s", before, after)
+		t.Errorf("a failed update changed the lists' times from\n%s\nto\n%s", before, after)
 	}
 	if before, after := sh(times), sh("apt-get -qq update; "+times); slices.ContainsFunc(strings.Split(before, "\n"), func(old string) bool {
 		return strings.Contains(after, old)
 	}) {
-		t.Errorf("a list that was found current kept its age:\n%s", after)
+		t.Errorf("a successful update did not renew the time of every list:\n%s", after)
 	}
+	// Without package lists, pending updates are unknown, but installed versions can still be compared.
 	sh("rm /var/lib/apt/lists/*_*")
 	expect(1, `plain-1 +unknown`, "updates")
-	expect(2, `plain-1 +older`, older...)
+	expect(2, `plain-1 +older`, olderThanArgs...)
 
+	// After the upgrade, services still run the old library until the machine reboots.
 	sh("apt-get -qq update; apt-get -qq install libssl3 openssl")
-	expect(2, `plain-1 +restart pending`, older...)
-	expect(2, `(?s)"systemd-journald.service",\s+"file": +"\S+/libcrypto.so.3".*"tls.service"`, append(older, "-o", "json")...)
+	expect(2, `plain-1 +restart pending`, olderThanArgs...)
+	expect(2, `(?s)"systemd-journald.service",\s+"file": +"\S+/libcrypto.so.3".*"tls.service"`, append(olderThanArgs, "-o", "json")...)
 	d.CLI("machine", "reboot", "plain-1", "--yes")
 	d.Eventually("no replaced code runs", 3*time.Minute, func() error {
-		_, err := d.TryCLI(older...)
+		_, err := d.TryCLI(olderThanArgs...)
 		return err
 	})
 	expect(0, `plain-1 +no update pending`, "updates", "plain-1", "--package", "openssl")
@@ -94,7 +98,7 @@ func TestUpdates(t *testing.T) {
 	expect(1, `plain-1 +unknown .* over a week old`, "updates", "plain-1", "--package", "openssl")
 }
 
-// logIndex returns the index of the last entry of the log that the server has applied.
+// logIndex returns the index of the last Raft log entry that the server has applied.
 func logIndex(d *harness.Cluster) string {
 	members := d.CLI("cluster", "members", "-o", "json")
 	index := regexp.MustCompile(`"applied\w*": +"?\d+`).FindString(members)
