@@ -9,6 +9,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
+// TestBackupsOfZooKeeper backs up a znode and deletes it. The backup must pass a drill (a trial restore), and the manual's restore
+// procedure must bring the znode back.
 func TestBackupsOfZooKeeper(t *testing.T) {
 	d := harness.StartCluster(t)
 	d.ApplyAndWait(harness.ExampleManifest(t, "zookeeper"))
@@ -24,14 +26,15 @@ func TestBackupsOfZooKeeper(t *testing.T) {
 	d.WaitReady("zk", 3)
 }
 
+// TestBackupsOfNameNode backs up HDFS's metadata and renames a file. A restore must bring back the old name.
 func TestBackupsOfNameNode(t *testing.T) {
 	h := startHadoop(t)
-	h.oneWorker()
-	h.ApplyAndWait(h.text)
-	h.prints(hadoopMaster, "echo saved | "+hdfs+"-put - /word", "")
+	h.useOneWorker()
+	h.ApplyAndWait(h.manifest)
+	h.expectOn(hadoopMaster, "echo saved | "+hdfs+"-put - /word", "")
 	h.CLI("backup", "run", "hadoop-master")
 	h.ExpectOutput(`"FilesTotal" : 2`, "backup", "drill", "hadoop-master")
-	h.prints(hadoopMaster, hdfs+"-mv /word /lost", "")
+	h.expectOn(hadoopMaster, hdfs+"-mv /word /lost", "")
 	h.CLI("backup", "restore", hadoopMaster, "--yes")
-	h.prints(hadoopMaster, hdfs+"-cat /word", "saved")
+	h.expectOn(hadoopMaster, hdfs+"-cat /word", "saved")
 }

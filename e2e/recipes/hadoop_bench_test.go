@@ -20,24 +20,26 @@ import (
 
 var hadoopRounds = flag.Int("hadoop-rounds", 1, "pairs of runs that BenchmarkHadoop measures")
 
-// BenchmarkHadoop measures the time to the first finished job, alternating between apply and tools/baseline-hadoop.
-// The recipe has its backups and its package lock. Each round resolves new locks, but the servers have their files from the warm-up.
+// BenchmarkHadoop compares the time to the first finished job between `provisionr apply` and the plain script tools/baseline-hadoop.
+// The manifest keeps its backups and its package lock. Each round resolves new locks, but the servers have the package files from the
+// warm-up.
 func BenchmarkHadoop(b *testing.B) {
 	h := startHadoop(b)
 	h.DisableBaking() // The script installs everything in each round, so Provisionr must too.
 	// A client machine warms the package cache and renders the configuration for the script.
-	client, _, _ := strings.Cut(h.text, "---\n")
+	client, _, _ := strings.Cut(h.manifest, "---\n")
 	h.CLI("apply", "--yes", "-f", h.WriteManifest(strings.Replace(client, "size: 0", "size: 1", 1)))
 	configuration := h.CLI("exec", "hadoop-1", "--", "sh", "-c",
 		"tar -C / -cz etc/hadoop etc/profile.d/hadoop.sh usr/local/bin/hadoop-java | base64 -w0")
 	h.CLI("delete", "pool", "hadoop", "--yes", "--wait")
 
-	// This boots nothing, but installs systemd-nspawn before the clock runs.
+	// This boots nothing, but installs systemd-nspawn before the measurement starts.
 	harness.RunOnHost(b, "bash", filepath.Join(harness.RepoRoot, "tools", "baseline-machines"), "", "", h.Subnet.Gateway(), b.TempDir())
 
 	var ratios []float64
 	for range *hadoopRounds {
-		script, began := h.byScript(strings.TrimSpace(configuration)), time.Now()
+		script := h.timeBaselineScript(strings.TrimSpace(configuration))
+		began := time.Now()
 		h.apply()
 		h.wordCount(hadoopMaster)
 		ours := time.Since(began)
@@ -50,8 +52,8 @@ func BenchmarkHadoop(b *testing.B) {
 	harness.PrintResult("hadoop_first_job_ratio", harness.Median(ratios), "x", 0.9)
 }
 
-// byScript returns the time until the script prints the job's result, which excludes its cleanup.
-func (h *hadoop) byScript(configuration string) time.Duration {
+// timeBaselineScript runs tools/baseline-hadoop, and returns the time until it prints the job's result, which excludes its cleanup.
+func (h *hadoop) timeBaselineScript(configuration string) time.Duration {
 	t := h.T
 	rootfs, _, _ := strings.Cut(harness.RunOnHost(t, "sh", "-c", `grep -lx 'VERSION_ID="12"' /var/cache/provisionr/rootfs/*/etc/os-release`), "/etc/")
 	bridge := strings.Fields(harness.RunOnHost(t, "ip", "-o", "addr", "show", "to", h.Subnet.Gateway()+"/32"))[1]

@@ -23,11 +23,11 @@ const (
 func TestHadoopLife(t *testing.T) {
 	h := startHadoop(t, "--servers", "3")
 	h.apply()
-	h.allProven()
+	h.awaitAllProven()
 	h.wordCount(hadoopMaster)
-	h.prints(hadoopMaster, runJob+"pi '0 500' '500 1000' | xargs", "millionths 3141")
+	h.expectOn(hadoopMaster, runJob+"pi '0 500' '500 1000' | xargs", "millionths 3141")
 	// With small blocks, every worker has some.
-	h.prints(hadoopMaster, "head -c 300000000 /dev/urandom >/root/data; "+hdfs+"-D dfs.blocksize=8m -put /root/data /data", "")
+	h.expectOn(hadoopMaster, "head -c 300000000 /dev/urandom >/root/data; "+hdfs+"-D dfs.blocksize=8m -put /root/data /data", "")
 	for _, stage := range []struct {
 		name    string
 		run     func()
@@ -35,7 +35,7 @@ func TestHadoopLife(t *testing.T) {
 	}{
 		{"a rolling upgrade", h.upgrade, 3},
 		{"the master was rebooted", func() { h.RebootAndCheck(t, "hadoop-master", hadoopMaster, 1) }, 3},
-		{"reverse names were broken and mended", h.deniedAsPredicted, 3},
+		{"reverse names were broken and mended", h.checkPredictedDenial, 3},
 		{"a lost worker was replaced", h.loseWorker, 3},
 		{"all DataNodes were rolled under a job", h.rollUnderJob, 3},
 		{"a worker was decommissioned while the leader was killed", h.decommission, 2},
@@ -45,11 +45,11 @@ func TestHadoopLife(t *testing.T) {
 		stage.run()
 		h.awaitOn(hadoopMaster, nameNode+"FSNamesystem | jq -c '.beans[0] | [.NumLiveDataNodes, .LowRedundancyBlocks, .MissingBlocks]'",
 			fmt.Sprintf("[%d,0,0]", stage.workers))
-		h.allProven()
-		h.prints(hadoopMaster, hdfs+"-cat /data | cmp - /root/data", "")
+		h.awaitAllProven()
+		h.expectOn(hadoopMaster, hdfs+"-cat /data | cmp - /root/data", "")
 		t.Logf("the file is unchanged after: %s (%s)", stage.name, time.Since(began).Round(time.Second))
 	}
-	h.neverFormatsAgain()
+	h.checkNoSecondFormat()
 }
 
 // awaitOn repeats a script until it prints a text.
@@ -58,10 +58,10 @@ func (h *hadoop) awaitOn(slot, script, want string) {
 	h.awaitOutput(want, "exec", slot, "--", "sh", "-c", script)
 }
 
-// WaitForOutput repeats a command of the CLI until it prints a text.
+// awaitOutput repeats a CLI command until it prints want, whatever its exit code.
 func (h *hadoop) awaitOutput(want string, args ...string) {
 	h.T.Helper()
-	h.Eventually(fmt.Sprintf("%q prints %q", args, want), hadoopPatience, func() error {
+	h.Eventually(fmt.Sprintf("%q prints %q", args, want), hadoopTimeout, func() error {
 		if code, out := h.CLIExitCode(args...); !strings.Contains(out, want) {
 			return fmt.Errorf("exit %d: %s", code, out)
 		}
@@ -71,7 +71,7 @@ func (h *hadoop) awaitOutput(want string, args ...string) {
 
 func (h *hadoop) loseWorker() {
 	const slot = "hadoop-worker-2"
-	h.prints(slot, "find /var/lib/hadoop/dfs -name 'blk_*'", "blk_")
+	h.expectOn(slot, "find /var/lib/hadoop/dfs -name 'blk_*'", "blk_")
 	if err := syscall.Kill(harness.InitPID(h.T, h.MachinesBySlot(hadoopWorkers)[slot].Metadata.Name), syscall.SIGKILL); err != nil {
 		h.T.Fatal(err)
 	}
@@ -80,37 +80,40 @@ func (h *hadoop) loseWorker() {
 	h.WaitReady(hadoopWorkers, 3)
 }
 
+// rollUnderJob rolls out a change that restarts every DataNode while a job keeps reading the file. The job must need only one attempt.
 func (h *hadoop) rollUnderJob() {
-	h.prints(hadoopMaster, "systemd-run -p StandardOutput=file:/root/job "+runJob+"reread /data", "")
+	h.expectOn(hadoopMaster, "systemd-run -p StandardOutput=file:/root/job "+runJob+"reread /data", "")
 	h.awaitOn(hadoopMaster, "curl -s 'localhost:9870/webhdfs/v1/?op=LISTSTATUS'", "data.reading")
 	h.edit("  rollout: {mustDrain", "  variables: {dataNodeHandlers: \"12\"}\n  rollout: {mustDrain")
 	h.apply()
 	for slot := range h.MachinesBySlot(hadoopWorkers) {
-		h.prints(slot, "curl -fsS localhost:9864/conf?name=dfs.datanode.handler.count", ">12<")
+		h.expectOn(slot, "curl -fsS localhost:9864/conf?name=dfs.datanode.handler.count", ">12<")
 	}
-	h.prints(hadoopMaster, hdfs+"-rm /data.reading", "")
+	h.expectOn(hadoopMaster, hdfs+"-rm /data.reading", "")
 	h.awaitOn(hadoopMaster, "tail -1 /root/job | xargs", "attempts 1")
 }
 
+// decommission removes a worker, and kills Provisionr's leader while the decommissioning workflow is moving the worker's blocks.
 func (h *hadoop) decommission() {
-	h.refusesToShrink("1")
+	h.expectShrinkRefused("1")
 	c := h.ConnectToServers()
 	h.CLI(append(doctest.Args(h.T, "how-to/recipes/hadoop.md: unprotect hadoop-worker"), "--yes")...)
 	h.CLI(append(doctest.Args(h.T, "how-to/recipes/hadoop.md: machine remove", "-2", "-1"), "--yes")...)
 	h.awaitOutput("step move begins", "workflow", "logs", "hadoop-decommission-1")
 	h.KillServer(c.Leader())
 	h.awaitOutput("run hadoop-decommission-1 succeeded", "workflow", "logs", "hadoop-decommission-1")
-	h.prints(hadoopMaster, "journalctl -u hadoop-namenode --grep 'Decommissioning complete'", "Decommissioning complete")
+	h.expectOn(hadoopMaster, "journalctl -u hadoop-namenode --grep 'Decommissioning complete'", "Decommissioning complete")
 	h.WaitReady(hadoopWorkers, 2)
 
-	// The workflow has a safeguard of its own, for a pool whose other workers are down.
+	// The workflow itself also refuses to go below the replication factor, which matters if other workers are down.
 	if code, out := h.CLIExitCode("workflow", "run", "hadoop-decommission", "-p", "machine=hadoop-worker-2", "--follow"); code == 0 ||
 		!strings.Contains(out, "1 DataNodes would remain") {
-		h.T.Fatalf("decommissioning below the replication factor: exit %d: %s", code, out)
+		h.T.Fatalf("decommissioning below the replication factor: want a refusal, got exit %d: %s", code, out)
 	}
 }
 
-// upgrade installs the same jars from a tarball with another hash, since 3.5.0 is the first release for Java 17.
+// upgrade follows the manual's rolling upgrade. It installs the same jars from a tarball with another hash, because 3.5.0 is the first
+// release for Java 17, so there is no older release to start from.
 func (h *hadoop) upgrade() {
 	const run, status = "hadoop-upgrade-1", nameNode + "NameNodeInfo | jq -c '.beans[0].RollingUpgradeStatus'"
 	const process = "systemctl show -P InvocationID hadoop-datanode"
@@ -125,31 +128,34 @@ func (h *hadoop) upgrade() {
 	h.CLI(doctest.Args(h.T, "how-to/recipes/hadoop.md: rollout pause")...)
 	h.apply("--no-wait")
 	h.CLI(doctest.Args(h.T, "how-to/recipes/hadoop.md: rollout status hadoop-master")...)
-	h.prints(hadoopMaster, "xargs -0 </proc/$(systemctl show -P MainPID hadoop-namenode)/cmdline", "-rollingUpgrade started")
-	h.prints("hadoop-worker-2", process, before)
+	h.expectOn(hadoopMaster, "xargs -0 </proc/$(systemctl show -P MainPID hadoop-namenode)/cmdline", "-rollingUpgrade started")
+	h.expectOn("hadoop-worker-2", process, before)
 	h.CLI(doctest.Args(h.T, "how-to/recipes/hadoop.md: rollout resume")...)
 	h.CLI(append(doctest.Args(h.T, "how-to/recipes/hadoop.md: workflow approve", "RUN", run), "--yes")...)
 
 	h.awaitOutput("step point-of-no-return begins", "workflow", "logs", run)
-	h.prints("hadoop-worker-2", process+" | grep -v "+before, "")
-	h.prints(hadoopMaster, status, `"createdRollbackImages":true`)
+	h.expectOn("hadoop-worker-2", process+" | grep -v "+before, "")
+	h.expectOn(hadoopMaster, status, `"createdRollbackImages":true`)
 	h.ApproveAndFinish(run)
-	h.prints(hadoopMaster, status, "null")
+	h.expectOn(hadoopMaster, status, "null")
 }
 
-func (h *hadoop) deniedAsPredicted() {
+// checkPredictedDenial breaks reverse DNS on the master, and checks that a DataNode logs the error that the failed proof predicted. It
+// then restores DNS.
+func (h *hadoop) checkPredictedDenial() {
 	const slot = "hadoop-worker-1"
 	predicted := h.breakReverseName(slot)
-	h.prints(slot, "! journalctl -u hadoop-datanode --grep 'denied communication' && systemctl restart hadoop-datanode", "")
+	h.expectOn(slot, "! journalctl -u hadoop-datanode --grep 'denied communication' && systemctl restart hadoop-datanode", "")
 	h.awaitOn(slot, "journalctl -u hadoop-datanode --grep 'denied communication' -n 1", predicted)
-	h.prints(hadoopMaster, "mv /etc/nsswitch.conf.good /etc/nsswitch.conf", "")
-	h.prints(slot, "systemctl restart hadoop-datanode", "")
+	h.expectOn(hadoopMaster, "mv /etc/nsswitch.conf.good /etc/nsswitch.conf", "")
+	h.expectOn(slot, "systemctl restart hadoop-datanode", "")
 }
 
-// neverFormatsAgain replaces the master. A container has no kept disk, so the new one has no data.
-func (h *hadoop) neverFormatsAgain() {
+// checkNoSecondFormat replaces the master with a machine that has no data, because a container has no kept disk. The new machine must
+// refuse to format HDFS again.
+func (h *hadoop) checkNoSecondFormat() {
 	h.CLI("unprotect", "hadoop-master", "--yes")
 	h.CLI("delete", "machine", hadoopMaster, "--yes")
 	h.awaitOutput("was already initialized", "rollout", "status", "hadoop-master", "-o", "json")
-	h.prints(hadoopMaster, "test ! -e /var/lib/hadoop/dfs/name && ! systemctl is-active hadoop-namenode", "")
+	h.expectOn(hadoopMaster, "test ! -e /var/lib/hadoop/dfs/name && ! systemctl is-active hadoop-namenode", "")
 }

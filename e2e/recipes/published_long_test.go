@@ -11,8 +11,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// publishing is a pool whose check passes over IPv6, whatever the verb makes its IPv4 port. Nothing listens on two of its endpoints.
-const publishing = `
+// endpointPoolFormat is a pool that publishes port 8181 in DNS. Its argument is the port on which nginx listens over IPv4. The health
+// check passes with any value, because it connects over IPv6. Nothing listens on the two other endpoints.
+const endpointPoolFormat = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: web}
@@ -27,17 +28,19 @@ spec:
   checks: [{name: up, http: "http://localhost:8181/"}]
 `
 
+// TestPublishedPort checks that a machine fails its proof if a published port is open only over IPv6. A new machine then stays out of
+// DNS, and a rollout to an existing machine halts.
 func TestPublishedPort(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	const cause = "open only on [::]:8181 for IPv6 (nginx)"
-	right, wrong := fmt.Sprintf(publishing, 8181), fmt.Sprintf(publishing, 8182)
-	inNames := func() bool { return strings.Contains(d.CLI("dns", "records"), "_http._tcp.web") }
-	correct := func() {
+	right, wrong := fmt.Sprintf(endpointPoolFormat, 8181), fmt.Sprintf(endpointPoolFormat, 8182)
+	isInDNS := func() bool { return strings.Contains(d.CLI("dns", "records"), "_http._tcp.web") }
+	applyCorrectPort := func() {
 		t.Helper()
 		d.CLI("apply", "-f", d.WriteManifest(right), "--yes", "--timeout", "3m")
 		t.Log(d.CLI("verify", "web"))
-		if !inNames() || !harness.AcceptsTCP(d.MachinesBySlot("web")["web-1"], "8181") {
+		if !isInDNS() || !harness.AcceptsTCP(d.MachinesBySlot("web")["web-1"], "8181") {
 			t.Fatal("the corrected machine does not serve")
 		}
 	}
@@ -49,12 +52,12 @@ func TestPublishedPort(t *testing.T) {
 		}
 		return nil
 	})
-	if code, out := d.CLIExitCode("verify", "web"); code == 0 || !strings.Contains(out, "listen on 0.0.0.0:8181") || inNames() {
+	if code, out := d.CLIExitCode("verify", "web"); code == 0 || !strings.Contains(out, "listen on 0.0.0.0:8181") || isInDNS() {
 		t.Fatalf("the new machine is published, or verify does not say what to change:\n%s", out)
 	}
-	correct()
+	applyCorrectPort()
 
 	d.ExpectApplyFails(wrong, "halted", cause)
 	t.Log(d.CLIExitCode("verify", "web"))
-	correct()
+	applyCorrectPort()
 }

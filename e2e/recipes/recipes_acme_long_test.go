@@ -19,74 +19,81 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// acme is a cluster with the recipe of docs/how-to/recipes/acme.md and an authority.
+// acme is a cluster that runs the recipe of docs/how-to/recipes/acme.md, with Pebble as the ACME certificate authority.
 type acme struct {
 	*harness.Cluster
 	authority     *x509.CertPool
 	token, dnsKey string
 }
 
+// TestRecipeACME checks that the recipe's workflow obtains and renews a certificate for two web servers, and how it handles failures.
 func TestRecipeACME(t *testing.T) {
 	a := startACME(t)
 	a.applyIssuer()
 	a.CLI(doctest.Args(t, "how-to/recipes/acme.md: wait")...)
-	a.succeeds("renew-certificate-1")
-	first := a.served()
+	a.awaitRunSuccess("renew-certificate-1")
+	first := a.servedSerial()
 
-	masters := func() string {
-		return a.on("www-1", "cat /run/nginx.pid") + a.on("www-2", "cat /run/nginx.pid")
+	nginxPIDs := func() string {
+		return a.runOn("www-1", "cat /run/nginx.pid") + a.runOn("www-2", "cat /run/nginx.pid")
 	}
 	state := func() string {
-		return a.CLI("get", "secret", "www-tls", "-o", "json") + a.on("www-1", "cat /sys/fs/cgroup/system.slice/nginx.service/cgroup.procs")
+		return a.CLI("get", "secret", "www-tls", "-o", "json") + a.runOn("www-1", "cat /sys/fs/cgroup/system.slice/nginx.service/cgroup.procs")
 	}
-	started, before := masters(), state()
+	// A run changes nothing while no renewal is due.
+	originalPIDs, before := nginxPIDs(), state()
 	a.CLI("workflow", "run", "renew-certificate")
-	if a.served() != first || state() != before {
+	if a.servedSerial() != first || state() != before {
 		t.Fatalf("a run with nothing due changed\n%s\nto\n%s", before, state())
 	}
 
+	// A forced renewal delivers a new certificate without restarting nginx.
 	renew := doctest.Args(t, "how-to/recipes/acme.md: workflow run")
 	a.CLI(renew...)
-	second := a.served()
-	if second == first || masters() != started {
-		t.Fatalf("want a new serial and no restart; got %s after %s, from processes %q after %q", second, first, masters(), started)
+	second := a.servedSerial()
+	if second == first || nginxPIDs() != originalPIDs {
+		t.Fatalf("want a new serial and no restart; got %s after %s, from processes %q after %q", second, first, nginxPIDs(), originalPIDs)
 	}
 
+	// If a run cannot store its certificate, the next run stores it without ordering another.
 	a.SetSecret("acme-token", "no-longer-valid")
-	if out, err := a.TryCLI(renew...); err == nil || a.served() != second {
+	if out, err := a.TryCLI(renew...); err == nil || a.servedSerial() != second {
 		t.Fatalf("a run that cannot store its certificate must fail and change nothing:\n%s", out)
 	}
 	a.SetSecret("acme-token", a.token)
 	out := a.CLI("workflow", "run", "renew-certificate")
-	third := a.served()
+	third := a.servedSerial()
 	if third == second || strings.Contains(out, "Obtaining") {
 		t.Fatalf("the next run must store that certificate without another order:\n%s", out)
 	}
-	a.leaksNothing(5)
+	a.expectNoLeakedSecrets(5)
 
+	// A replaced web server gets the existing certificate, and a replaced issuer machine orders a new one.
 	a.replace("www", "www-2")
-	if a.served() != third {
+	if a.servedSerial() != third {
 		t.Fatal("a new web server caused a new certificate")
 	}
 	a.replace("acme", "acme-1")
 	out = a.CLI("workflow", "run", "renew-certificate")
-	fourth := a.served()
+	fourth := a.servedSerial()
 	if fourth == third {
 		t.Fatalf("a new issuer got no certificate:\n%s", out)
 	}
 
+	// Changing the list of domains triggers a run.
 	a.applyIssuer("[example.com, ", "[")
-	a.succeeds("renew-certificate-7")
-	last := a.served()
+	a.awaitRunSuccess("renew-certificate-7")
+	last := a.servedSerial()
 	if last == fourth {
-		t.Fatal("other domains got no certificate")
+		t.Fatal("changing the domains did not cause a new certificate")
 	}
 
+	// With the certificate authority down, a scheduled renewal fails, and `status` reports it.
 	a.CLI("scale", "pebble", "0", "--wait")
 	a.WaitReady("pebble", 0)
 	a.applyIssuer("[example.com, ", "[", `"43 4 * * *"`, `"* * * * *", parameters: {days: "9999"}`)
 	a.WaitForOutput("step issue failed", "status")
-	if a.served() != last {
+	if a.servedSerial() != last {
 		t.Fatal("a failed renewal changed the certificate")
 	}
 }
@@ -101,11 +108,12 @@ func startACME(t *testing.T) *acme {
 	a.SetSecret("acme-cluster-ca", a.CABundle())
 	a.CLI("apply", "--yes", "--no-wait", "-f", a.WriteManifest(harness.ExampleManifest(t, "acme/www")))
 	a.ApplyAndWait(string(harness.ReadFile(t, "testdata/pebble.yaml")))
-	a.authority.AppendCertsFromPEM([]byte(a.on("pebble-1", "curl -sS --cacert /etc/tls/ca.pem https://localhost:15000/roots/0")))
+	a.authority.AppendCertsFromPEM([]byte(a.runOn("pebble-1", "curl -sS --cacert /etc/tls/ca.pem https://localhost:15000/roots/0")))
 	return a
 }
 
-// applyIssuer points the recipe at pebble, shortens lego's pauses, and has strace record every command line.
+// applyIssuer applies the recipe's issuer manifest with the replacements in oldnew. It also points the recipe at Pebble, shortens the
+// pauses of the ACME client lego, and has strace record every command line.
 func (a *acme) applyIssuer(oldnew ...string) {
 	text := harness.ExampleManifest(a.T, "acme/issuer")
 	for pair := range slices.Chunk(append(oldnew,
@@ -124,19 +132,19 @@ func (a *acme) applyIssuer(oldnew ...string) {
 	a.CLI("apply", "--yes", "--no-wait", "-f", a.WriteManifest(text))
 }
 
-// succeeds waits for a run that a trigger starts.
-func (a *acme) succeeds(run string) {
+// awaitRunSuccess waits until a workflow run that a trigger starts has succeeded.
+func (a *acme) awaitRunSuccess(run string) {
 	a.T.Helper()
 	a.CLI("wait", "run/"+run, "--for", "state=succeeded", "--timeout", "10m")
 }
 
-func (a *acme) on(slot, script string) string {
+func (a *acme) runOn(slot, script string) string {
 	a.T.Helper()
 	return a.CLI("exec", slot, "--", "sh", "-c", script)
 }
 
-// served returns the serial of the trusted certificate that both web servers present.
-func (a *acme) served() string {
+// servedSerial returns the serial of the trusted certificate that both web servers present.
+func (a *acme) servedSerial() string {
 	a.T.Helper()
 	var serials []string
 	for _, m := range a.Machines("www") {
@@ -149,7 +157,7 @@ func (a *acme) served() string {
 		conn.Close()
 	}
 	if len(serials) != 2 || serials[0] != serials[1] {
-		a.T.Fatalf("the web servers present %q", serials)
+		a.T.Fatalf("the web servers present the serials %q, want two equal ones", serials)
 	}
 	return serials[0]
 }
@@ -165,13 +173,14 @@ func (a *acme) replace(pool, slot string) {
 	})
 }
 
-// leaksNothing looks for the credentials and the current private key in all that the runs have left behind.
-func (a *acme) leaksNothing(runs int) {
-	bundle := a.on("www-1", "cat /etc/nginx/www.pem")
+// expectNoLeakedSecrets checks that the credentials and the current private key appear in no command line, event, audit record or log
+// of the first runs.
+func (a *acme) expectNoLeakedSecrets(runs int) {
+	bundle := a.runOn("www-1", "cat /etc/nginx/www.pem")
 	_, key, _ := strings.Cut(bundle, "PRIVATE KEY-----\n")
 	secrets := []string{a.token, a.dnsKey, "PRIVATE KEY", key[:64], base64.StdEncoding.EncodeToString([]byte(bundle))[:100]}
 	places := map[string]string{
-		"command lines": a.on("acme-1", "grep -q /v1/secrets /root/commands && cat /root/commands"),
+		"command lines": a.runOn("acme-1", "grep -q /v1/secrets /root/commands && cat /root/commands"),
 		"events":        a.CLI("events", "--limit", "1000", "-o", "json"),
 		"audit trail":   a.CLI("audit", "export", "s1"),
 		"server's log":  string(harness.ReadFile(a.T, filepath.Join(a.Dir, "server.log"))),

@@ -15,14 +15,15 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// These tests replace the virtual machine that the others of a recipe depend on. What they read afterwards was only on its kept disk.
-// The other machines of the recipes for Java are containers, because each emulated one takes a quarter of an hour.
+// Each test in this file replaces the virtual machine that stores a recipe's data, and then reads data that was only on its kept disk
+// (a disk that passes to the machine's replacement). In the Java recipes, the other machines are containers, because each emulated
+// machine takes a quarter of an hour.
 
 func TestKeptPostgreSQL(t *testing.T) {
 	d := harness.StartCluster(t)
 	d.SetSecret("postgres-replication", "0123456789abcdef\n")
 	first, next := harness.BuildImage(t, "", "postgres"), harness.BuildImage(t, "", "postgres", "renumbered")
-	text := emulated(t, harness.ExampleManifest(t, "postgresql"), first, "postgres", "postgres-standby")
+	text := onVirtualMachines(t, harness.ExampleManifest(t, "postgresql"), first, "postgres", "postgres-standby")
 	launchGuests(d, text)
 	d.CLI(harness.PsqlArgs("postgres-1", "CREATE TABLE t AS SELECT 'before' AS word")...)
 
@@ -45,7 +46,7 @@ func TestKeptKafka(t *testing.T) {
 		"2@{{ .Pool.Name }}-2", "11@peer-1", "3@{{ .Pool.Name }}-3", "12@peer-2").Replace(javaRecipe(t, "kafka", d.Subnet.Gateway()))
 	guest, peers := splitPool(text, "kafka", 2)
 	peers = strings.ReplaceAll(peers, "{{ .Machine.Index }}", "1{{ .Machine.Index }}")
-	launchGuests(d, emulated(t, guest+peers, harness.BuildImage(t, "", "java"), "kafka"))
+	launchGuests(d, onVirtualMachines(t, guest+peers, harness.BuildImage(t, "", "java"), "kafka"))
 	const kcat = "kcat -m 60 -b peer.provisionr.internal -t numbers "
 	d.CLI("exec", "--timeout", "10m", "peer-1", "--", "sh", "-ec", "for p in 0 1 2; do seq 1000 | "+kcat+"-P -p $p -X enable.idempotence=true; done")
 	d.WaitForOutput("leader 1, replicas: 1,", "exec", "peer-1", "--", "sh", "-c", kcat+"-L")
@@ -56,7 +57,7 @@ func TestKeptKafka(t *testing.T) {
 func TestKeptCassandra(t *testing.T) {
 	d := harness.StartCluster(t)
 	guest, peer := splitPool(javaRecipe(t, "cassandra", d.Subnet.Gateway()), "cassandra", 1)
-	launchGuests(d, emulated(t, guest+peer, harness.BuildImage(t, "", "java"), "cassandra"))
+	launchGuests(d, onVirtualMachines(t, guest+peer, harness.BuildImage(t, "", "java"), "cassandra"))
 	d.WaitForOutput("2", "exec", "peer-1", "--", "sh", "-c", "nodetool status | grep -c ^UN")
 	cql := func(want string, statements ...string) {
 		d.WaitForOutput(want, append([]string{"exec", "--timeout", "4m", "peer-1", "--", "cassandra-java", "Cql"}, statements...)...)
@@ -75,25 +76,26 @@ func TestKeptCassandra(t *testing.T) {
 
 func TestKeptHadoop(t *testing.T) {
 	h := startHadoop(t)
-	h.oneWorker()
-	launchGuests(h.Cluster, emulated(t, h.text, harness.BuildImage(t, "", "java"), "hadoop-master"))
+	h.useOneWorker()
+	launchGuests(h.Cluster, onVirtualMachines(t, h.manifest, harness.BuildImage(t, "", "java"), "hadoop-master"))
 	const worker = hadoopWorkers + "-1"
-	h.prints(worker, "seq 1000 | "+hdfs+"-put - /numbers", "")
+	h.expectOn(worker, "seq 1000 | "+hdfs+"-put - /numbers", "")
 	replaceGuest(h.Cluster, "hadoop-master", "machine", "replace", hadoopMaster)
-	h.prints(worker, hdfs+"-cat /numbers | jq -s add", "500500")
+	h.expectOn(worker, hdfs+"-cat /numbers | jq -s add", "500500")
 	h.wordCount(worker)
 }
 
 func TestKeptSpark(t *testing.T) {
 	h := startHadoop(t)
-	h.oneWorker()
-	launchGuests(h.Cluster, h.text+"---\n"+emulated(t, smallSpark(t, h.Subnet.Gateway()), harness.BuildImage(t, "", "java"), "spark-master"))
+	h.useOneWorker()
+	launchGuests(h.Cluster,
+		h.manifest+"---\n"+onVirtualMachines(t, smallSpark(t, h.Subnet.Gateway()), harness.BuildImage(t, "", "java"), "spark-master"))
 	replaceGuest(h.Cluster, "spark-master", "machine", "replace", "spark-master-1")
-	h.prints("spark-master-1", "journalctl -u spark-master", "Trying to recover worker")
+	h.expectOn("spark-master-1", "journalctl -u spark-master", "Trying to recover worker")
 	h.sparkSums("spark-worker-1")
 }
 
-// splitPool divides a recipe's pool of three into the documents of one machine and of a pool "peer".
+// splitPool splits a recipe's pool of three into two manifests: the same pool with one machine, and a pool "peer" whose size is others.
 func splitPool(manifest, pool string, others int) (guest, peers string) {
 	part := func(name string, size int) string {
 		return strings.NewReplacer("metadata: {name: "+pool, "metadata: {name: "+name, "{{ .Pool.Name }}", pool,
@@ -103,8 +105,9 @@ func splitPool(manifest, pool string, others int) (guest, peers string) {
 	return part(pool, 1) + "---\n", part("peer", others)
 }
 
-// emulated puts some of a manifest's pools on small virtual machines, and gives all the time that emulation needs.
-func emulated(t *testing.T, manifest string, image harness.PoolImage, pools ...string) string {
+// onVirtualMachines returns the manifest with the named pools moved to small QEMU machines that boot image. It relaxes the timeouts of
+// all pools, because emulation is slow.
+func onVirtualMachines(t *testing.T, manifest string, image harness.PoolImage, pools ...string) string {
 	type object = map[string]any
 	var documents []string
 	// A JVM starts sooner if it verifies no classes.

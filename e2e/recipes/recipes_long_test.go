@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
+// TestRecipePostgreSQL checks that the example replicates to a read-only standby, and that the standby accepts writes after a failover.
 func TestRecipePostgreSQL(t *testing.T) {
 	d := harness.StartCluster(t)
 	d.SetSecret("postgres-replication", "0123456789abcdef\n")
@@ -38,6 +39,7 @@ func TestRecipePostgreSQL(t *testing.T) {
 	d.WaitForOutput("replicated", harness.PsqlArgs("postgres-standby-1", "DELETE FROM t RETURNING word")...)
 }
 
+// TestRecipeKafka checks that a change of configuration restarts each broker once, and loses no message.
 func TestRecipeKafka(t *testing.T) {
 	d := harness.StartCluster(t)
 	text := javaRecipe(t, "kafka", d.Subnet.Gateway())
@@ -65,8 +67,8 @@ func TestRecipeCassandra(t *testing.T) {
 
 func TestRecipeSpark(t *testing.T) {
 	h := startHadoop(t)
-	h.oneWorker()
-	h.ApplyAndWait(h.text + "---\n" + smallSpark(t, h.Subnet.Gateway()))
+	h.useOneWorker()
+	h.ApplyAndWait(h.manifest + "---\n" + smallSpark(t, h.Subnet.Gateway()))
 	h.sparkSums("spark-master-1")
 }
 
@@ -76,10 +78,10 @@ func smallSpark(t *testing.T, gateway string) string {
 
 // sparkSums runs a job that writes to HDFS and reads the result.
 func (h *hadoop) sparkSums(driver string) {
-	h.prints(hadoopMaster, hdfs+"-mkdir -p /user/spark; "+hdfs+"-chown spark /user/spark", "")
-	h.prints(driver, "runuser -u spark -- spark-java org.apache.spark.deploy.SparkSubmit --class Sum "+
+	h.expectOn(hadoopMaster, hdfs+"-mkdir -p /user/spark; "+hdfs+"-chown spark /user/spark", "")
+	h.expectOn(driver, "runuser -u spark -- spark-java org.apache.spark.deploy.SparkSubmit --class Sum "+
 		"--conf spark.executor.extraJavaOptions=-XX:TieredStopAtLevel=1 /opt/spark/jars/test-client.jar numbers", "sum 5050 on spark://")
-	h.prints(hadoopMaster, hdfs+"-cat '/user/spark/numbers/part-*' | jq -s add", "5050")
+	h.expectOn(hadoopMaster, hdfs+"-cat '/user/spark/numbers/part-*' | jq -s add", "5050")
 }
 
 // javaRecipe returns a recipe that downloads its tarball from the host, and whose JVMs are small and start fast.

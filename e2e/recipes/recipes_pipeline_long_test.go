@@ -32,41 +32,46 @@ spec:
   services: [{name: app, restartOn: [/etc/app]}]
 `
 
-// pipeline is a cluster, a Vault and a git repository. Every secret's value contains "classified".
+// pipeline is the fixture for examples/pipeline: a cluster, a Vault and a git repository. Every secret's value contains "classified",
+// so that a leak is easy to detect.
 type pipeline struct {
 	*harness.Cluster
 	checkout      string
-	review, merge []string // the environments of the two jobs
+	review, merge []string // the environments of the CI jobs for a review (a viewer) and a merge (an operator)
 }
 
+// TestRecipePipeline runs the example's deploy script as a CI system would, with secrets from sops and Vault.
 func TestRecipePipeline(t *testing.T) {
 	p := startPipeline(t)
 	encrypt := " | " + doctest.Line(t, "how-to/tools/git.md: sops encrypt", "<password ", "")
-	plan, apply := doctest.Line(t, "how-to/tools/git.md: ./deploy plan", "origin/", ""), doctest.Line(t, "how-to/tools/git.md: ./deploy apply")
+	plan := doctest.Line(t, "how-to/tools/git.md: ./deploy plan", "origin/", "")
+	apply := doctest.Line(t, "how-to/tools/git.md: ./deploy apply")
 	p.WriteFile("app.yaml", pipelinePool)
-	p.passes(p.merge, `git switch -c change; mkdir manifests secrets; cp ../app.yaml manifests
+	p.expectSuccess(p.merge, `git switch -c change; mkdir manifests secrets; cp ../app.yaml manifests
 		printf 'classified\0\377\n\n'`+encrypt+`
 		vault kv put secret/api key=classified-1; echo secret/api key >secrets/api-key.vault
 		vault kv put secret/mail password=classified-2 empty=; echo secret/mail password >secrets/mail-password.vault
 		git add .; git commit -m app`)
 
-	before := p.stored()
-	p.passes(p.review, plan, "+ pool app", "A\tsecrets/db-password.sops")
-	p.fails(slices.Concat(p.merge, p.review), apply, "operator")
-	p.unchanged(before, "a viewer")
+	// The review job can plan but not apply.
+	before := p.describeState()
+	p.expectSuccess(p.review, plan, "+ pool app", "A\tsecrets/db-password.sops")
+	p.expectJobFailure(slices.Concat(p.merge, p.review), apply, "operator")
+	p.expectUnchanged(before, "a viewer")
 
-	p.passes(p.merge, "git switch main; git merge change; "+apply)
+	p.expectSuccess(p.merge, "git switch main; git merge change; "+apply)
 	p.WaitProven("app")
-	before = p.stored()
-	// Values cannot be read back, but only the same bytes make no revision.
+	before = p.describeState()
+	// Secrets cannot be read back. Setting the expected values checks them instead, because only identical bytes create no new
+	// revision.
 	p.SetSecret("db-password", "classified\x00\xff\n\n")
 	p.SetSecret("api-key", "classified-1")
-	p.unchanged(before, "setting the expected values")
-	p.passes(p.merge, `printf 'classified\0\377\n\n'`+encrypt+"; git commit -am again; bash -x "+apply)
-	p.unchanged(before, "encrypting the same value again")
+	p.expectUnchanged(before, "setting the expected values")
+	p.expectSuccess(p.merge, `printf 'classified\0\377\n\n'`+encrypt+"; git commit -am again; bash -x "+apply)
+	p.expectUnchanged(before, "encrypting the same value again")
 
-	// The first secret now has a new value, which none of these may store.
-	p.passes(p.merge, "vault kv put secret/api key=classified-3")
+	// Change the first secret in Vault. A deployment that fails for any of the following reasons must not store the new value.
+	p.expectSuccess(p.merge, "vault kv put secret/api key=classified-3")
 	for fault, message := range map[string]string{
 		"unset SOPS_AGE_KEY_FILE":                             "cannot read secrets/db-password.sops",
 		"truncate -s 200 secrets/db-password.sops":            "cannot read secrets/db-password.sops",
@@ -79,16 +84,16 @@ func TestRecipePipeline(t *testing.T) {
 		"touch secrets/plain.txt":                             "is not NAME.sops",
 		"sed -i s/size/sise/ manifests/app.yaml":              "sise",
 	} {
-		p.fails(p.merge, fault+"; "+apply, message)
-		p.unchanged(before, fault)
-		p.passes(p.merge, "git reset --hard; git clean -f")
+		p.expectJobFailure(p.merge, fault+"; "+apply, message)
+		p.expectUnchanged(before, fault)
+		p.expectSuccess(p.merge, "git reset --hard; git clean -f")
 	}
 
-	p.passes(p.merge, apply, "generation 2")
-	if n := p.turns(); n != 2 {
+	p.expectSuccess(p.merge, apply, "generation 2")
+	if n := p.restartCount(); n != 2 {
 		t.Errorf("%d machines had restarted for a new secret when the job ended, want 2", n)
 	}
-	p.fails(p.review, "sed -i s/size/sise/ manifests/app.yaml; "+plan, "sise")
+	p.expectJobFailure(p.review, "sed -i s/size/sise/ manifests/app.yaml; "+plan, "sise")
 }
 
 func startPipeline(t *testing.T) *pipeline {
@@ -121,15 +126,16 @@ func startPipeline(t *testing.T) *pipeline {
 	}
 	t.Cleanup(func() { _ = server.Wait() })
 	p.Eventually("Vault accepts writes", 2*time.Minute, func() error {
-		_, err := p.job(p.merge, "vault kv put secret/ready ready=yes")
+		_, err := p.runJob(p.merge, "vault kv put secret/ready ready=yes")
 		return err
 	})
 	p.WriteFile("checkout/ca.pem", p.CABundle())
-	p.passes(p.merge, "git init -b main; git config user.name Ann; git config user.email ann@example.com; git add .; git commit -m start")
+	p.expectSuccess(p.merge, "git init -b main; git config user.name Ann; git config user.email ann@example.com; git add .; git commit -m start")
 	return p
 }
 
-func (p *pipeline) job(env []string, script string) (string, error) {
+// runJob runs a script in the checkout, and fails the test if the output contains a secret.
+func (p *pipeline) runJob(env []string, script string) (string, error) {
 	cmd := exec.CommandContext(p.T.Context(), "bash", "-ec", script)
 	cmd.Dir, cmd.Env = p.checkout, env
 	out, err := cmd.CombinedOutput()
@@ -140,32 +146,35 @@ func (p *pipeline) job(env []string, script string) (string, error) {
 	return text, err
 }
 
-func (p *pipeline) passes(env []string, script string, prints ...string) {
+func (p *pipeline) expectSuccess(env []string, script string, prints ...string) {
 	p.T.Helper()
-	out, err := p.job(env, script)
+	out, err := p.runJob(env, script)
 	if err != nil || slices.ContainsFunc(prints, func(s string) bool { return !strings.Contains(out, s) }) {
 		p.T.Fatalf("%s: got %v, want success and %q:\n%s", script, err, prints, out)
 	}
 }
 
-func (p *pipeline) fails(env []string, script, message string) {
+func (p *pipeline) expectJobFailure(env []string, script, message string) {
 	p.T.Helper()
-	if out, err := p.job(env, script); err == nil || !strings.Contains(out, message) {
+	if out, err := p.runJob(env, script); err == nil || !strings.Contains(out, message) {
 		p.T.Errorf("%s: got %v, want a failure with %q:\n%s", script, err, message, out)
 	}
 }
 
-func (p *pipeline) turns() int { return strings.Count(p.CLI("events", "--limit", "1000"), "TurnBegun") }
-
-// stored describes the revisions of the secrets, the generations of the pools, and the restarts so far.
-func (p *pipeline) stored() string {
-	pools := p.WriteFile("pools.json", p.CLI("get", "pools", "-o", "json"))
-	return fmt.Sprintln(p.CLI("get", "secrets", "-o", "json"), harness.RunOnHost(p.T, "jq", "..|.metadata?.generation//empty", pools), p.turns())
+func (p *pipeline) restartCount() int {
+	return strings.Count(p.CLI("events", "--limit", "1000"), "TurnBegun")
 }
 
-func (p *pipeline) unchanged(before, cause string) {
+// describeState describes the revisions of the secrets, the generations of the pools, and the restarts so far.
+func (p *pipeline) describeState() string {
+	pools := p.WriteFile("pools.json", p.CLI("get", "pools", "-o", "json"))
+	return fmt.Sprintln(p.CLI("get", "secrets", "-o", "json"),
+		harness.RunOnHost(p.T, "jq", "..|.metadata?.generation//empty", pools), p.restartCount())
+}
+
+func (p *pipeline) expectUnchanged(before, cause string) {
 	p.T.Helper()
-	if after := p.stored(); after != before {
+	if after := p.describeState(); after != before {
 		p.T.Fatalf("%s changed\n%s\nto\n%s", cause, before, after)
 	}
 }

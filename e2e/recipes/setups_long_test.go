@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// setupShell has the functions that the scripts of a setup may call, and those with which the test replaces and reboots a machine.
+// setupShell defines shell functions for the scripts of a setup. The test itself calls disturb, which replaces or reboots a machine and
+// waits until its pool is ready again.
 const setupShell = `
 await() { local end=$((SECONDS + 180)); until "$@"; do [ $SECONDS -lt $end ] || return; sleep 1; done; }
 exits() { local code=0; "${@:2}" || code=$?; [ $code = "$1" ]; }
@@ -30,10 +31,12 @@ disturb() {
 }
 `
 
-// TestSetups runs ordinary servers, each through a change, replacements and reboots, and has it do its real job after every step.
+// TestSetups runs common server setups, such as Apache with PHP or Postfix, through a change, replacements and reboots. After every
+// step it checks that the server does its real job.
 //
-// A file in testdata/setups has the bash scripts start, job and change, which share one shell, and the lists of machines replace and
-// reboot. Its other files are saved in the scripts' directory. $REPO is the checkout, and $SUBNET the first three numbers of the network.
+// Each archive in testdata/setups has the bash scripts "start", "job" and "change", which share one shell. Its files "replace" and
+// "reboot" list machines. Its other files are saved in the scripts' directory. $REPO is the checkout, and $SUBNET is the network's
+// first three octets.
 func TestSetups(t *testing.T) {
 	paths, _ := filepath.Glob("testdata/setups/*.txtar")
 	for _, path := range paths {
