@@ -11,8 +11,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// guarded is a pool whose service needs the right password, and whose check needs a database. The verb is its configuration.
-const guarded = `
+// guardedPoolFormat is a pool whose service starts only if its password contains "right", and whose check fails while
+// /run/database-down exists. Its argument is the content of the service's configuration file.
+const guardedPoolFormat = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: guarded}
@@ -34,10 +35,11 @@ spec:
   rollout: {pause: true}
 `
 
+// TestBrakes checks that a halt, a pending approval and a pause each keep a change from reaching further machines.
 func TestBrakes(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
-	prints := func(want string, args ...string) {
+	awaitOutput := func(want string, args ...string) {
 		t.Helper()
 		d.Eventually(strings.Join(args, " ")+" prints "+want, 2*time.Minute, func() error {
 			if _, out := d.CLIExitCode(args...); !strings.Contains(out, want) {
@@ -46,35 +48,35 @@ func TestBrakes(t *testing.T) {
 			return nil
 		})
 	}
-	has := func(slot, path, want string) {
+	expectFile := func(slot, path, want string) {
 		t.Helper()
 		if string(harness.ReadFile(t, rootOf(d, slot)+path)) != want {
 			t.Fatalf("%s of %s is not %q", path, slot, want)
 		}
 	}
 	d.SetSecret("till", "right")
-	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(guarded, "v1")), "--yes", "--timeout", "8m")
-	untouched := watchFile(d, "guarded-2", "/etc/till/password")
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(guardedPoolFormat, "v1")), "--yes", "--timeout", "8m")
+	expectSecondUntouched := watchFile(d, "guarded-2", "/etc/till/password")
 
-	// A wrong value halts on the first machine, and can be taken back.
+	// A wrong password halts the rollout on the first machine, and can be undone.
 	d.SetSecret("till", "wrong")
-	prints("secret till changed, and guarded-1", "rollout", "status", "guarded")
+	awaitOutput("secret till changed, and guarded-1", "rollout", "status", "guarded")
 	d.CLI("rollout", "undo", "guarded", "--yes", "--timeout", "3m")
-	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(guarded, "v1")), "--yes", "--timeout", "3m")
-	has("guarded-1", "/etc/till/password", "right")
-	untouched()
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(guardedPoolFormat, "v1")), "--yes", "--timeout", "3m")
+	expectFile("guarded-1", "/etc/till/password", "right")
+	expectSecondUntouched()
 
 	// The next value waits for approval.
 	d.SetSecret("till", "right again")
-	prints("waiting for approval", "rollout", "status", "guarded")
-	untouched()
+	awaitOutput("waiting for approval", "rollout", "status", "guarded")
+	expectSecondUntouched()
 	d.CLI("rollout", "resume", "guarded")
 	d.CLI("rollout", "status", "guarded", "--wait")
-	has("guarded-2", "/etc/till/password", "right again")
+	expectFile("guarded-2", "/etc/till/password", "right again")
 
-	// An outage releases no frozen change.
+	// A paused change stays paused even while all machines fail their check.
 	d.CLI("rollout", "pause", "--all")
-	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(guarded, "v2")), "--yes", "--no-wait")
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(guardedPoolFormat, "v2")), "--yes", "--no-wait")
 	for _, slot := range []string{"guarded-1", "guarded-2"} {
 		d.CLI("exec", slot, "--", "touch", "/run/database-down")
 	}
@@ -88,11 +90,13 @@ func TestBrakes(t *testing.T) {
 		d.CLI("exec", slot, "--", "rm", "/run/database-down")
 	}
 	d.WaitReady("guarded", 2)
-	has("guarded-1", "/etc/till/conf", "v1")
-	has("guarded-2", "/etc/till/conf", "v1")
+	expectFile("guarded-1", "/etc/till/conf", "v1")
+	expectFile("guarded-2", "/etc/till/conf", "v1")
 }
 
-// Two machines are each other's only witness, so a first wave with other rules looks like a failure to both.
+// TestRulesAndVpnChangeInWaves uses a pool of two, in which each machine is the only peer that probes the other. After the first wave
+// their rules differ, which looks like a failure to both, but must not halt the rollout.
+//
 // Safeguard: Changing a firewall rule, joining a VPN and leaving it each roll out to the end and leave the pool proven.
 func TestRulesAndVpnChangeInWaves(t *testing.T) {
 	t.Parallel()

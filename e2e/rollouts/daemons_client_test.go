@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// unanswered is the answer that stands for a failed request.
+// unanswered is recorded in place of the answer when a request fails.
 const unanswered = "no answer"
 
 // streak is a run of requests with the same answer.
@@ -21,10 +21,10 @@ type streak struct {
 	answer string
 	since  time.Time
 	count  int
-	err    error // of the first request
+	err    error // the error of the streak's first request
 }
 
-// streaks is what a client has seen, oldest first.
+// streaks is the history of a client's answers, oldest first.
 type streaks []streak
 
 func (all streaks) String() string {
@@ -38,19 +38,20 @@ func (all streaks) String() string {
 	return b.String()
 }
 
-// steadyClient uses a service ten times a second until its test ends, and knows nothing of Provisionr.
+// steadyClient sends a request to a service ten times a second until its test ends, and records the answers. Tests use it to detect
+// interruptions independently of Provisionr's own reports.
 type steadyClient struct {
 	mu   sync.Mutex
 	seen streaks
 }
 
-func startSteadyClient(t testing.TB, ask func() (string, error)) *steadyClient {
+func startSteadyClient(t testing.TB, sendRequest func() (string, error)) *steadyClient {
 	c := &steadyClient{}
-	var asking sync.WaitGroup
-	t.Cleanup(asking.Wait)
-	asking.Go(func() {
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
 		for tick := time.Tick(100 * time.Millisecond); t.Context().Err() == nil; <-tick {
-			c.record(ask())
+			c.record(sendRequest())
 		}
 	})
 	return c
@@ -68,8 +69,8 @@ func (c *steadyClient) record(answer string, err error) {
 	c.seen[len(c.seen)-1].count++
 }
 
-// take returns and forgets what the client has seen, if that ends in ten answers as wanted.
-func (c *steadyClient) take(want string) (streaks, error) {
+// takeHistory returns and clears the client's history if its last ten answers equal want. Otherwise it returns an error.
+func (c *steadyClient) takeHistory(want string) (streaks, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	seen := c.seen
@@ -80,15 +81,15 @@ func (c *steadyClient) take(want string) (streaks, error) {
 	return seen, nil
 }
 
-// askTCP sends a request on a new connection, and reads until the answer has a match, which it returns.
-func askTCP(address, request string, pattern *regexp.Regexp) (string, error) {
-	const patience = 5 * time.Second
-	conn, err := net.DialTimeout("tcp", address, patience)
+// requestTCP sends a request on a new connection, reads until the response matches pattern, and returns the match.
+func requestTCP(address, request string, pattern *regexp.Regexp) (string, error) {
+	const timeout = 5 * time.Second
+	conn, err := net.DialTimeout("tcp", address, timeout)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(timeout))
 	if _, err := io.WriteString(conn, request); err != nil {
 		return "", err
 	}

@@ -12,27 +12,30 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// TestReloadAccidents gives PostgreSQL and nginx files that they reject or ignore when they reload.
+// TestReloadAccidents gives PostgreSQL and nginx configurations that they reject or silently ignore on a reload. It checks that
+// Provisionr's reports agree with what a client of the service sees.
 func TestReloadAccidents(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	d.DrainQuickly()
-	for name, try := range map[string]func(*testing.T, *trial){
+	for name, try := range map[string]func(*testing.T, *daemonTrial){
 		"wrapper":    reloadWrapper,
-		"postgresql": reloadManualsPostgreSQL,
-		"nginx":      reloadManualsNginx,
+		"postgresql": reloadDocumentedPostgreSQL,
+		"nginx":      reloadDocumentedNginx,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := &trial{Cluster: d.ForTest(t), pool: name}
-			defer r.end()
+			r := &daemonTrial{Cluster: d.ForTest(t), pool: name}
+			defer r.cleanUp()
 			try(t, r)
 		})
 	}
 }
 
-// createPostgreSQL boots a database whose client asks for work_mem, which is 8MB. It returns the manifest for any value.
-func (r *trial) createPostgreSQL(service map[string]any) func(workMem string) string {
+// createPostgreSQL boots a database with work_mem set to 8MB, and starts a client that keeps querying that setting. It returns a
+// function that builds the manifest for another value.
+func (r *daemonTrial) createPostgreSQL(service map[string]any) func(workMem string) string {
+	// These are messages of PostgreSQL's wire protocol.
 	const (
 		login = "\x00\x00\x00\x17\x00\x03\x00\x00user\x00postgres\x00\x00"
 		query = "Q\x00\x00\x00\x12SHOW work_mem\x00"
@@ -48,57 +51,59 @@ func (r *trial) createPostgreSQL(service map[string]any) func(workMem string) st
 			map[string]any{"path": "/etc/postgresql/15/main/pg_hba.conf", "line": "host postgres postgres samenet trust"},
 		},
 	}
-	manifest := func(workMem string) string { return database.pool(service, workMem, "") }
+	manifest := func(workMem string) string { return database.poolManifest(service, workMem, "") }
 	r.unit = "postgresql@15-main.service"
 	r.create(manifest("8MB"), "8MB", login+query+leave, regexp.MustCompile(`\d+MB`))
 	return manifest
 }
 
-// reloadWrapper shows that the reload command of a wrapper is not taken for its daemon, whose end would call for a restart.
-func reloadWrapper(t *testing.T, r *trial) {
+// reloadWrapper reloads through postgresql.service, a wrapper unit without a daemon of its own. The agent must not mistake the
+// wrapper's reload command for a daemon, because it would then restart the service when that command exits.
+func reloadWrapper(t *testing.T, r *daemonTrial) {
 	r.unconfirmed = true
 	manifest := r.createPostgreSQL(map[string]any{
 		"name":     "postgresql",
 		"reloadOn": []string{"/etc/postgresql/15/main"},
 		"override": "[Service]\nExecReload=/bin/sleep 1\n", // The agent is then certain to see the command.
 	})
-	r.step(t, "rejected", func() { r.reject(manifest("8 MB"), "reload", "invalid line") })
+	r.step(t, "rejected", func() { r.applyRejected(manifest("8 MB"), "reload", "invalid line") })
 	r.step(t, "undone", r.undo)
 	r.step(t, "reloaded by hand", func() {
 		r.CLI("exec", r.machine.Spec.Slot, "--", "sh", "-ec", "for i in $(seq 20); do systemctl reload postgresql; sleep 0.2; done")
-		r.judge("8MB", leeway{})
+		r.expectAnswer("8MB", allowedDisruption{})
 	})
-	r.step(t, "good", func() { r.accept(manifest("16MB"), "reload", "16MB") })
-	r.step(t, "ignored and unconfirmed", func() { r.accept(manifest("8MBB"), "reload", "16MB") })
+	r.step(t, "good", func() { r.applyAccepted(manifest("16MB"), "reload", "16MB") })
+	r.step(t, "ignored and unconfirmed", func() { r.applyAccepted(manifest("8MBB"), "reload", "16MB") })
 }
 
-func reloadManualsPostgreSQL(t *testing.T, r *trial) {
-	manifest := r.createPostgreSQL(manualsService(t, "postgresql"))
-	r.step(t, "good", func() { r.accept(manifest("16MB"), "reload", "16MB") })
-	r.step(t, "ignored", func() { r.reject(manifest("8MBB"), "reload", "work_mem") })
+func reloadDocumentedPostgreSQL(t *testing.T, r *daemonTrial) {
+	manifest := r.createPostgreSQL(serviceFromManual(t, "postgresql"))
+	r.step(t, "good", func() { r.applyAccepted(manifest("16MB"), "reload", "16MB") })
+	r.step(t, "ignored", func() { r.applyRejected(manifest("8MBB"), "reload", "work_mem") })
 	r.step(t, "rebooted", r.reboot)
 	r.step(t, "undone", r.undo)
-	r.step(t, "corrected", func() { r.accept(manifest("32MB"), "reload", "32MB") })
+	r.step(t, "corrected", func() { r.applyAccepted(manifest("32MB"), "reload", "32MB") })
 }
 
-// reloadManualsNginx narrows the address of a port. nginx -t accepts that, but the running nginx cannot bind it.
-func reloadManualsNginx(t *testing.T, r *trial) {
+// reloadDocumentedNginx changes a listener from all addresses to 127.0.0.1. nginx -t accepts that, but the running nginx cannot bind
+// it.
+func reloadDocumentedNginx(t *testing.T, r *daemonTrial) {
 	web := daemon{Name: r.pool, Packages: []string{"nginx-light"}, Path: "/etc/nginx/conf.d/site.conf"}
-	service := manualsService(t, "nginx")
+	service := serviceFromManual(t, "nginx")
 	manifest := func(listen, mark string) string {
-		return web.pool(service, mark, "server { listen "+listen+"; return 200 {{ .Vars.mark }}; }")
+		return web.poolManifest(service, mark, "server { listen "+listen+"; return 200 {{ .Vars.mark }}; }")
 	}
 	r.unit = "nginx.service"
 	r.create(manifest("8000", "9990001"), "9990001", "GET / HTTP/1.0\r\n\r\n", markPattern)
-	r.step(t, "good", func() { r.accept(manifest("8000", "9990002"), "reload", "9990002") })
-	r.step(t, "ignored", func() { r.reject(manifest("127.0.0.1:8000", "9990003"), "reload", "bind()") })
+	r.step(t, "good", func() { r.applyAccepted(manifest("8000", "9990002"), "reload", "9990002") })
+	r.step(t, "ignored", func() { r.applyRejected(manifest("127.0.0.1:8000", "9990003"), "reload", "bind()") })
 	r.step(t, "rebooted", r.reboot)
 	r.step(t, "undone", r.undo)
-	r.step(t, "corrected", func() { r.accept(manifest("8000", "9990004"), "reload", "9990004") })
+	r.step(t, "corrected", func() { r.applyAccepted(manifest("8000", "9990004"), "reload", "9990004") })
 }
 
-// manualsService returns the manual's first entry of services that reloads the named one.
-func manualsService(t *testing.T, name string) map[string]any {
+// serviceFromManual returns the manual's first example of a service with this name that has reloadOn.
+func serviceFromManual(t *testing.T, name string) map[string]any {
 	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```")
 	for _, block := range blocks.FindAllStringSubmatch(doctest.Page(t, "reference/machines/services.md"), -1) {
 		var example struct{ Services []map[string]any }

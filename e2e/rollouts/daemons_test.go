@@ -21,27 +21,28 @@ import (
 type daemon struct {
 	Name     string
 	Type     string // simple, notify, forking, wrapper, socket or SysV
-	Sample   bool   // it also runs with -short
+	Sample   bool   // whether the row also runs with -short
 	Packages []string
 	Unit     string
-	Part     string // the unit behind a wrapper
-	Files    []any  // more entries of the pool
+	Part     string // the unit that runs the daemon, if Unit is only a wrapper
+	Files    []any  // Files and Services are added to the pool's spec
 	Services []any
 
-	Path    string // of the configuration
-	Config  string // a template that makes the variable mark a part of each answer
-	Typo    string // a line with which the program rejects the configuration
-	Says    string // its words then
+	Path    string // the path of the configuration file
+	Config  string // the file's template, which makes the daemon include the variable "mark" in each response
+	Typo    string // a line that makes the daemon reject the configuration
+	Says    string // the daemon's error message for Typo
 	Request string // what the client sends
 
 	CannotReload bool   `yaml:"cannotReload"`
-	Reopens      bool   // it closes its port for a moment when it reloads
-	Validate     string // only for reloads, and only if the program would not survive a bad one
-	Confirm      string
+	Reopens      bool   // whether the daemon closes its port for a moment when it reloads
+	Validate     string // the service's validate command; set only if a bad reload would kill the daemon
+	Confirm      string // the service's confirm command, which checks that a reload took effect
 }
 
-// markPattern matches the marks of configurations. They are numbers, because some daemons can repeat nothing else, and whole
-// words, because answers also have random tokens.
+// markPattern matches a mark: a unique value in each configuration, which the daemon echoes so that the client can tell which
+// configuration is active. Marks are numbers because some daemons can echo nothing else, and whole words because responses also contain
+// random tokens.
 var markPattern = regexp.MustCompile(`\b99900\d\d\b`)
 
 // TestDaemons takes daemons that no example uses through good and rejected changes, undo and reboots, while a client uses them.
@@ -58,82 +59,84 @@ func TestDaemons(t *testing.T) {
 	d.DisableBaking() // Each row has a pool of one machine, so baking would double the boots for images that nothing uses.
 
 	// The rows mostly wait, so three run at once whatever -parallel says.
-	booted := make(chan struct{}, 3)
+	semaphore := make(chan struct{}, 3)
 	var rows sync.WaitGroup
 	for _, row := range table {
 		if testing.Short() && !row.Sample {
 			continue
 		}
-		booted <- struct{}{}
+		semaphore <- struct{}{}
 		rows.Go(func() {
-			defer func() { <-booted }()
-			t.Run(row.Name, func(t *testing.T) { row.try(t, d.ForTest(t)) })
+			defer func() { <-semaphore }()
+			t.Run(row.Name, func(t *testing.T) { row.runSteps(t, d.ForTest(t)) })
 		})
 	}
 	rows.Wait()
 }
 
-func (row daemon) try(t *testing.T, d *harness.Cluster) {
-	ways := []string{"reload", "restart"}
+func (row daemon) runSteps(t *testing.T, d *harness.Cluster) {
+	actions := []string{"reload", "restart"}
 	if row.CannotReload {
-		ways = ways[1:]
+		actions = actions[1:]
 	}
 	marks := 0
 	nextMark := func() string {
 		marks++
 		return fmt.Sprintf("99900%02d", marks)
 	}
-	r := &trial{Cluster: d, pool: row.Name, unit: cmp.Or(row.Part, row.Unit), reopens: row.Reopens, unconfirmed: row.Confirm == ""}
-	defer r.end()
+	r := &daemonTrial{Cluster: d, pool: row.Name, unit: cmp.Or(row.Part, row.Unit), reopens: row.Reopens, unconfirmed: row.Confirm == ""}
+	defer r.cleanUp()
 	first := nextMark()
-	r.create(row.manifest(ways[0], first, ""), first, row.Request, markPattern)
+	r.create(row.manifest(actions[0], first, ""), first, row.Request, markPattern)
 	row.checkUnit(d)
 
-	for _, way := range ways {
+	for _, action := range actions {
 		good := func() {
 			mark := nextMark()
-			r.accept(row.manifest(way, mark, ""), way, mark)
+			r.applyAccepted(row.manifest(action, mark, ""), action, mark)
 		}
-		bad := func() { r.reject(row.manifest(way, nextMark(), row.Typo), way, row.Says) }
-		r.step(t, way+" good", good)
-		// A dependent of a wrapper would be a part that still serves. That is owed a restart, which the other parts get too.
+		bad := func() { r.applyRejected(row.manifest(action, nextMark(), row.Typo), action, row.Says) }
+		r.step(t, action+" good", good)
+		// Wrappers are tested without a dependent unit. It would count as a part of the wrapper that is still running and needs a
+		// restart, and that restart would reach the other parts too.
 		if testing.Short() || row.Type == "wrapper" {
-			r.step(t, way+" rejected", bad)
+			r.step(t, action+" rejected", bad)
 		} else {
-			r.step(t, way+" rejected", func() { r.withDependent(row.Unit, bad) })
+			r.step(t, action+" rejected", func() { r.withDependent(row.Unit, bad) })
 		}
-		if way == "restart" {
+		if action == "restart" {
 			r.step(t, "workflow in the halt", r.runWorkflow)
 		}
-		r.step(t, way+" undone", r.undo)
-		if testing.Short() && way == "reload" {
-			continue // The sample has the other steps only by restart.
+		r.step(t, action+" undone", r.undo)
+		if testing.Short() && action == "reload" {
+			continue // Short runs do the remaining steps only with restarts.
 		}
-		r.step(t, way+" rejected again", bad)
-		r.step(t, way+" rejected and rebooted", r.reboot)
-		r.step(t, way+" corrected", good)
+		r.step(t, action+" rejected again", bad)
+		r.step(t, action+" rejected and rebooted", r.reboot)
+		r.step(t, action+" corrected", good)
 	}
 	if !testing.Short() {
 		r.step(t, "reboot", r.reboot)
 	}
 }
 
-// manifest is the daemon's pool, in which a change of the configuration causes a reload or a restart, as way says.
-func (row daemon) manifest(way, mark, lastLine string) string {
-	service := map[string]any{"name": row.Unit, way + "On": []string{row.Path}}
-	if way == "reload" {
+// manifest returns the daemon's pool, with lastLine appended to its configuration. action, "reload" or "restart", is the effect of
+// changing that configuration.
+func (row daemon) manifest(action, mark, lastLine string) string {
+	service := map[string]any{"name": row.Unit, action + "On": []string{row.Path}}
+	if action == "reload" {
 		service["validate"] = row.Validate
 	}
-	if way == "reload" && row.Confirm != "" {
+	if action == "reload" && row.Confirm != "" {
 		service["confirm"], service["render"] = row.Confirm, true
 	}
-	return row.pool(service, mark, lastLine)
+	return row.poolManifest(service, mark, lastLine)
 }
 
-// pool is a manifest with the daemon's configuration, and with this entry for its service.
-func (row daemon) pool(service map[string]any, mark, lastLine string) string {
+// poolManifest returns a pool with the daemon's configuration and the given entry for its service.
+func (row daemon) poolManifest(service map[string]any, mark, lastLine string) string {
 	type object = map[string]any
-	text, _ := json.Marshal(object{ // It holds only what YAML gave.
+	text, _ := json.Marshal(object{ // Values that were decoded from YAML always marshal.
 		"apiVersion": "provisionr/v1",
 		"kind":       "Pool",
 		"metadata":   object{"name": row.Name},

@@ -13,9 +13,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host"
 )
 
-// TestDemo is what the README promises of `make demo` and `make demo-down`. In between, it changes the demo's ensemble.
-// It has its own directory, ports and subnet, so a demo that the user has started keeps running.
-// It is not parallel: it compares times, which the changing load of other tests would distort.
+// TestDemo checks that `make demo` and `make demo-down` do what the README says. In between, it changes the demo's ZooKeeper ensemble.
+// It has its own directory, ports and subnet, so a demo that the user has started keeps running. It is not parallel because it compares
+// times, which the changing load of other tests would distort.
+//
 // Safeguard: A change that needs restarts keeps a real ensemble in service.
 func TestDemo(t *testing.T) {
 	d := harness.NewCluster(t)
@@ -47,17 +48,17 @@ func TestDemo(t *testing.T) {
 	}
 	if got := run(harness.Binary("provisionr"), "ssh", "zk-1", "-i", filepath.Join(folder, "id_ed25519"),
 		"--", "hostname -f; sudo -n id -un"); !strings.Contains(got, "zk-1.provisionr.internal\nroot") {
-		t.Errorf("ssh as the admin: %q", got)
+		t.Errorf("ssh as the admin printed %q, want the machine's DNS name and root", got)
 	}
 	scope := host.Scope(d.ClusterID(), "")
-	if traces(t, scope) == "" {
-		t.Errorf("no link and no table is %s while the demo runs", scope)
+	if hostResources(t, scope) == "" {
+		t.Errorf("no network link or nftables table has %s in its name while the demo runs", scope)
 	}
 	if !t.Failed() {
 		t.Run("ensemble", func(t *testing.T) { changeEnsemble(t, &harness.Cluster{T: t, Dir: d.Dir, DataParent: folder}) })
 	}
 	run(demo, "down")
-	if left := traces(t, scope) + traces(t, folder); left != "" {
+	if left := hostResources(t, scope) + hostResources(t, folder); left != "" {
 		t.Errorf("the demo left something behind:\n%s", left)
 	}
 	if _, err := os.Stat(folder); err == nil {
@@ -65,8 +66,8 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-// traces are the host's links, tables and mounts that bear a mark.
-func traces(t *testing.T, mark string) string {
+// hostResources lists the host's network links, nftables tables and mounts whose description contains mark.
+func hostResources(t *testing.T, mark string) string {
 	t.Helper()
 	var found strings.Builder
 	for _, list := range []string{harness.RunOnHost(t, "ip", "-o", "link"), harness.RunOnHost(t, "nft", "list", "tables"),

@@ -4,7 +4,7 @@ package rollouts
 
 import (
 	"context"
-	octets "encoding/binary"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -26,18 +26,18 @@ const (
 
 const (
 	zkPort = "2181"
-	// zkPatience bounds every answer: a write that takes longer has no known outcome.
-	zkPatience = 5 * time.Second
-	// zkMaxReply bounds what is read of a server.
+	// zkTimeout is the timeout of each request. The outcome of a write that exceeds it is unknown.
+	zkTimeout = 5 * time.Second
+	// zkMaxReply is the maximum size of a response, in bytes.
 	zkMaxReply = 64 << 20
 )
 
-// zkError is a server's refusal.
+// zkError is an error code that a ZooKeeper server returned.
 type zkError int32
 
 func (e zkError) Error() string { return fmt.Sprintf("ZooKeeper answers with error %d", int32(e)) }
 
-// zkSession is a session with one server of an ensemble, for one goroutine.
+// zkSession is a minimal ZooKeeper client, connected to one server. It is not safe for concurrent use.
 type zkSession struct {
 	conn net.Conn
 	xid  int32
@@ -46,15 +46,15 @@ type zkSession struct {
 // record is a message in jute, ZooKeeper's encoding.
 type record []byte
 
-func (r record) int(v int32) record { return octets.BigEndian.AppendUint32(r, uint32(v)) }
+func (r record) int(v int32) record { return binary.BigEndian.AppendUint32(r, uint32(v)) }
 func (r record) long(v int64) record {
-	return octets.BigEndian.AppendUint64(r, uint64(v))
+	return binary.BigEndian.AppendUint64(r, uint64(v))
 }
 func (r record) text(s string) record { return append(r.int(int32(len(s))), s...) }
 
 // connectZK opens a session.
 func connectZK(ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), host string) (*zkSession, error) {
-	ctx, cancel := context.WithTimeout(ctx, zkPatience)
+	ctx, cancel := context.WithTimeout(ctx, zkTimeout)
 	defer cancel()
 	conn, err := dial(ctx, "tcp", net.JoinHostPort(host, zkPort))
 	if err != nil {
@@ -64,7 +64,7 @@ func connectZK(ctx context.Context, dial func(ctx context.Context, network, addr
 	// Version, last transaction seen, timeout in milliseconds, session, password, read-only.
 	hello := record(nil).int(0).long(0).int(10000).long(0).text(string(make([]byte, 16)))
 	answer, err := s.exchange(append(hello, 0))
-	if err == nil && (len(answer) < 8 || octets.BigEndian.Uint32(answer[4:]) == 0) {
+	if err == nil && (len(answer) < 8 || binary.BigEndian.Uint32(answer[4:]) == 0) {
 		err = errors.New("the server gives no session")
 	}
 	if err != nil {
@@ -76,7 +76,7 @@ func connectZK(ctx context.Context, dial func(ctx context.Context, network, addr
 
 // exchange sends a message and reads the next one.
 func (s *zkSession) exchange(message record) (record, error) {
-	if err := s.conn.SetDeadline(time.Now().Add(zkPatience)); err != nil {
+	if err := s.conn.SetDeadline(time.Now().Add(zkTimeout)); err != nil {
 		return nil, err
 	}
 	if _, err := s.conn.Write(record(nil).text(string(message))); err != nil {
@@ -86,40 +86,41 @@ func (s *zkSession) exchange(message record) (record, error) {
 	if _, err := io.ReadFull(s.conn, size[:]); err != nil {
 		return nil, err
 	}
-	n := octets.BigEndian.Uint32(size[:])
+	n := binary.BigEndian.Uint32(size[:])
 	if n > zkMaxReply {
-		return nil, fmt.Errorf("an answer of %d octets", n)
+		return nil, fmt.Errorf("a response of %d bytes is too large", n)
 	}
 	answer := make(record, n)
 	_, err := io.ReadFull(s.conn, answer)
 	return answer, err
 }
 
-// call makes a request; a refusal is a zkError, after which the session goes on.
+// call sends a request and returns the body of the response. If the server returns an error code, the error is a zkError and the
+// session remains usable.
 func (s *zkSession) call(operation int32, body record) (record, error) {
 	s.xid++
 	answer, err := s.exchange(append(record(nil).int(s.xid).int(operation), body...))
 	if err != nil {
 		return nil, err
 	}
-	// The request's number, the transaction, the error.
-	if len(answer) < 16 || int32(octets.BigEndian.Uint32(answer)) != s.xid {
-		return nil, errors.New("an answer to another question")
+	// The response's header has the request's xid (4 bytes), the transaction ID (8) and the error code (4).
+	if len(answer) < 16 || int32(binary.BigEndian.Uint32(answer)) != s.xid {
+		return nil, errors.New("the response does not match the request")
 	}
-	if code := int32(octets.BigEndian.Uint32(answer[12:])); code != 0 {
+	if code := int32(binary.BigEndian.Uint32(answer[12:])); code != 0 {
 		return nil, zkError(code)
 	}
 	return answer[16:], nil
 }
 
-// create makes a node that stays, open to everybody.
+// create creates a persistent znode that everyone may access.
 func (s *zkSession) create(path string) error {
 	_, err := s.call(zkCreate, record(nil).text(path).text("").int(1).int(31).text("world").text("anyone").int(0))
 	return err
 }
 
-// has says whether there is a node, as of now and not as of what the server heard last.
-func (s *zkSession) has(path string) (bool, error) {
+// exists reports whether a znode exists. It syncs first, so that the result is not stale.
+func (s *zkSession) exists(path string) (bool, error) {
 	if _, err := s.call(zkSync, record(nil).text(path)); err != nil {
 		return false, err
 	}
@@ -130,52 +131,52 @@ func (s *zkSession) has(path string) (bool, error) {
 	return err == nil, err
 }
 
-// children are the names of the nodes below one, as of now.
+// children returns the names of a znode's children. It syncs first, so that the result is not stale.
 func (s *zkSession) children(path string) ([]string, error) {
 	if _, err := s.call(zkSync, record(nil).text(path)); err != nil {
 		return nil, err
 	}
 	answer, err := s.call(zkGetChildren, append(record(nil).text(path), 0))
 	if err != nil || len(answer) < 4 {
-		return nil, errors.Join(err, errShort(len(answer) < 4))
+		return nil, errors.Join(err, errIfTruncated(len(answer) < 4))
 	}
-	names := make([]string, 0, min(octets.BigEndian.Uint32(answer), zkMaxReply/4))
+	names := make([]string, 0, min(binary.BigEndian.Uint32(answer), zkMaxReply/4))
 	for answer = answer[4:]; len(names) < cap(names); {
-		if len(answer) < 4 || int(octets.BigEndian.Uint32(answer)) > len(answer)-4 {
-			return nil, errShort(true)
+		if len(answer) < 4 || int(binary.BigEndian.Uint32(answer)) > len(answer)-4 {
+			return nil, errIfTruncated(true)
 		}
-		n := octets.BigEndian.Uint32(answer)
+		n := binary.BigEndian.Uint32(answer)
 		names, answer = append(names, string(answer[4:4+n])), answer[4+n:]
 	}
 	return names, nil
 }
 
-func errShort(short bool) error {
+func errIfTruncated(short bool) error {
 	if !short {
 		return nil
 	}
-	return errors.New("an answer that ends too early")
+	return errors.New("the response is truncated")
 }
 
-// modes that a server may be in, as srvr says, beside leader, follower and standalone.
+// modeOf returns these modes in addition to ZooKeeper's own: leader, follower and standalone.
 const (
-	away = "away" // nothing listens
-	idle = "idle" // something listens, and serves nobody
+	modeDown       = "away" // nothing listens
+	modeNotServing = "idle" // the port is open, but the server reports no mode
 )
 
-// modeOf asks a server what it is.
+// modeOf returns a server's mode, as reported by the command srvr.
 func modeOf(ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), host string) string {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	conn, err := dial(ctx, "tcp", net.JoinHostPort(host, zkPort))
 	if err != nil {
-		return away
+		return modeDown
 	}
 	defer conn.Close()
 	deadline, _ := ctx.Deadline()
 	_ = conn.SetDeadline(deadline)
 	if _, err := conn.Write([]byte("srvr")); err != nil {
-		return idle
+		return modeNotServing
 	}
 	answer, _ := io.ReadAll(io.LimitReader(conn, 1<<16))
 	for line := range strings.Lines(string(answer)) {
@@ -183,5 +184,5 @@ func modeOf(ctx context.Context, dial func(ctx context.Context, network, address
 			return strings.TrimSpace(mode)
 		}
 	}
-	return idle
+	return modeNotServing
 }

@@ -20,21 +20,21 @@ import (
 const (
 	// zkRoot is the node below which the writers write.
 	zkRoot = "/e2e"
-	// zkPace is the pause between two writes, or two questions, to one server. No time that is measured is more exact.
-	zkPace = 100 * time.Millisecond
+	// zkInterval is the pause between two writes, or two status probes, to one server. It is also the resolution of all measured times.
+	zkInterval = 100 * time.Millisecond
 )
 
-// ensemble is a pool of ZooKeeper servers with clients that write and read through each of them until the test ends. They find
-// the servers by name, as any client would.
+// ensemble is a pool of ZooKeeper servers, with clients that write and read through each server until the test ends. Tests use it to
+// measure how much a change disrupts the service. The clients find the servers through DNS.
 type ensemble struct {
 	*harness.Cluster
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	mu sync.Mutex
-	// writes are those that were acknowledged, in order; missed are those of them that a later read did not find.
+	// writes lists the acknowledged writes in order, and missed lists the znodes among them that a later read did not find.
 	writes []write
 	missed []string
-	// spans are what each server was, in order.
+	// spans is the history of each server's mode, by slot name.
 	spans map[string][]span
 }
 
@@ -43,14 +43,14 @@ type write struct {
 	at   time.Time
 }
 
-// span is a time in which a server was the same whenever it was asked.
+// span is a period in which every probe of a server returned the same mode.
 type span struct {
 	mode     string
 	from, to time.Time
 }
 
-// watchEnsemble begins to use and to observe the servers of a pool up to a number. Those that do not exist yet are tried until they do. Names
-// are asked of the cluster's first DNS server, and of those at further ports where it does not answer.
+// watchEnsemble starts a writer and a status probe for each of the pool's slots 1 to upTo. They keep retrying servers that do not exist
+// yet. Names are resolved by the cluster's first DNS server, with the DNS servers on the given ports as fallbacks.
 func watchEnsemble(t testing.TB, d *harness.Cluster, pool string, upTo int, ports ...string) *ensemble {
 	t.Helper()
 	s := d.Settings()
@@ -75,37 +75,36 @@ func watchEnsemble(t testing.TB, d *harness.Cluster, pool string, upTo int, port
 	}
 	e := &ensemble{Cluster: d, dial: dial, spans: map[string][]span{}}
 	ctx, cancel := context.WithCancel(t.Context())
-	var all sync.WaitGroup
-	t.Cleanup(func() { cancel(); all.Wait() })
+	var clients sync.WaitGroup
+	t.Cleanup(func() { cancel(); clients.Wait() })
 	for n := range upTo {
 		name := fmt.Sprintf("%s-%d", pool, n+1)
 		host := name + "." + s["DOMAIN"]
-		all.Go(func() { e.write(ctx, name, host) })
-		all.Go(func() {
-			for pause(ctx) {
+		clients.Go(func() { e.writeLoop(ctx, name, host) })
+		clients.Go(func() {
+			for waitInterval(ctx) {
 				asked := time.Now()
-				e.observe(name, modeOf(ctx, e.dial, host), asked, time.Now())
+				e.recordMode(name, modeOf(ctx, e.dial, host), asked, time.Now())
 			}
 		})
 	}
 	return e
 }
 
-// pause waits for the next round, if there is one.
-func pause(ctx context.Context) bool {
+// waitInterval sleeps for zkInterval, and returns false if ctx ends first.
+func waitInterval(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-time.After(zkPace):
+	case <-time.After(zkInterval):
 		return true
 	}
 }
 
-// write writes through one server, and looks there for what was acknowledged last by any. A write whose outcome is not known is
-// not repeated.
-func (e *ensemble) write(ctx context.Context, name, host string) {
+// writeLoop keeps creating znodes through one server until ctx ends. A write whose outcome is unknown is not retried.
+func (e *ensemble) writeLoop(ctx context.Context, name, host string) {
 	var session *zkSession
-	for i := 0; pause(ctx); i++ {
+	for i := 0; waitInterval(ctx); i++ {
 		if session == nil {
 			s, err := connectZK(ctx, e.dial, host)
 			if err != nil {
@@ -123,11 +122,12 @@ func (e *ensemble) write(ctx context.Context, name, host string) {
 	}
 }
 
+// writeOnce creates a znode, and then checks that this server has the previous write that any server acknowledged.
 func (e *ensemble) writeOnce(s *zkSession, node string) error {
 	e.mu.Lock()
-	var before string
+	var previousNode string
 	if n := len(e.writes); n > 0 {
-		before = e.writes[n-1].node
+		previousNode = e.writes[n-1].node
 	}
 	e.mu.Unlock()
 	err := s.create(node)
@@ -142,20 +142,21 @@ func (e *ensemble) writeOnce(s *zkSession, node string) error {
 	e.mu.Lock()
 	e.writes = append(e.writes, write{node, time.Now()})
 	e.mu.Unlock()
-	if before == "" {
+	if previousNode == "" {
 		return nil
 	}
-	found, err := s.has(before)
+	found, err := s.exists(previousNode)
 	if err == nil && !found {
 		e.mu.Lock()
-		e.missed = append(e.missed, before)
+		e.missed = append(e.missed, previousNode)
 		e.mu.Unlock()
 	}
 	return err
 }
 
-// observe notes what a server was at some moment between two.
-func (e *ensemble) observe(name, mode string, asked, answered time.Time) {
+// recordMode records the result of a probe, which saw mode at some moment between asked and answered. A span covers only the time that
+// is certain: from the first probe's response to the last probe's request.
+func (e *ensemble) recordMode(name, mode string, asked, answered time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	spans := e.spans[name]
@@ -168,7 +169,7 @@ func (e *ensemble) observe(name, mode string, asked, answered time.Time) {
 	e.spans[name] = append(spans, span{mode, answered, answered})
 }
 
-// modes are what servers were when they were asked last, if that was after a time.
+// modes returns the latest mode of each named server, or "not asked yet" if it has not been probed since after.
 func (e *ensemble) modes(names []string, after time.Time) (modes []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -182,41 +183,44 @@ func (e *ensemble) modes(names []string, after time.Time) (modes []string) {
 	return modes
 }
 
-// lived is what clients lived through.
-type lived struct {
-	// took is how long it went on, writes how many were acknowledged.
+// clientImpact describes how a change affected the ensemble's clients.
+type clientImpact struct {
+	// took is the change's duration, and writes is the number of writes that were acknowledged during it.
 	took   time.Duration
 	writes int
 	// stall is the longest time without an acknowledged write through any server.
 	stall time.Duration
-	// unserved is the longest time in which fewer than a majority served, down that in which fewer than a majority ran at all,
-	// split that in which two led.
-	unserved, down, split time.Duration
+	// unserved is the longest time in which no majority was serving.
+	unserved time.Duration
+	// down is the longest time in which no majority was even running.
+	down time.Duration
+	// split is the longest time in which two servers were leaders.
+	split time.Duration
 }
 
-func (l lived) String() string {
+func (l clientImpact) String() string {
 	return fmt.Sprintf("in %s %d writes, at most %s without one; no majority served for %s, ran for %s; two led for %s",
 		l.took.Round(time.Millisecond), l.writes, l.stall.Round(time.Millisecond), l.unserved.Round(time.Millisecond),
 		l.down.Round(time.Millisecond), l.split.Round(time.Millisecond))
 }
 
-// during says what clients live through while f runs. The names are of the servers that are there before and after.
-func (e *ensemble) during(names []string, f func()) lived {
+// measureImpact runs f and returns its effect on clients. names lists the servers that exist both before and after f.
+func (e *ensemble) measureImpact(names []string, f func()) clientImpact {
 	from := time.Now()
 	f()
 	to := time.Now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	l := lived{took: to.Sub(from)}
+	impact := clientImpact{took: to.Sub(from)}
 	last := from
 	for _, w := range e.writes {
 		if w.at.After(from) && !w.at.After(to) {
-			l.writes++
-			l.stall = max(l.stall, w.at.Sub(last))
+			impact.writes++
+			impact.stall = max(impact.stall, w.at.Sub(last))
 			last = w.at
 		}
 	}
-	l.stall = max(l.stall, to.Sub(last))
+	impact.stall = max(impact.stall, to.Sub(last))
 	var spans []span
 	for _, name := range names {
 		for _, s := range e.spans[name] {
@@ -225,19 +229,19 @@ func (e *ensemble) during(names []string, f func()) lived {
 			}
 		}
 	}
-	tooMany := len(names) - len(names)/2
-	// Without a majority there is no acknowledged write.
-	l.unserved = min(l.stall, together(spans, tooMany, away, idle))
-	l.down = min(l.stall, together(spans, tooMany, away))
-	l.split = together(spans, 2, "leader")
-	return l
+	breaksQuorum := len(names) - len(names)/2
+	// An acknowledged write proves that a majority was serving, so neither time can exceed the stall.
+	impact.unserved = min(impact.stall, longestOverlap(spans, breaksQuorum, modeDown, modeNotServing))
+	impact.down = min(impact.stall, longestOverlap(spans, breaksQuorum, modeDown))
+	impact.split = longestOverlap(spans, 2, "leader")
+	return impact
 }
 
-// together is the longest time in which so many servers were in one of some modes at once.
-func together(spans []span, n int, modes ...string) (longest time.Duration) {
+// longestOverlap returns the longest time in which at least n servers were in one of the modes simultaneously.
+func longestOverlap(spans []span, n int, modes ...string) (longest time.Duration) {
 	type edge struct {
-		at   time.Time
-		more int
+		at    time.Time
+		delta int
 	}
 	var edges []edge
 	for _, s := range spans {
@@ -245,23 +249,23 @@ func together(spans []span, n int, modes ...string) (longest time.Duration) {
 			edges = append(edges, edge{s.from, 1}, edge{s.to, -1})
 		}
 	}
-	slices.SortFunc(edges, func(a, b edge) int { return cmp.Or(a.at.Compare(b.at), a.more-b.more) })
+	slices.SortFunc(edges, func(a, b edge) int { return cmp.Or(a.at.Compare(b.at), a.delta-b.delta) })
 	count := 0
 	var since time.Time
 	for _, x := range edges {
-		if count+x.more == n && x.more > 0 {
+		if count+x.delta == n && x.delta > 0 {
 			since = x.at
 		}
-		if count == n && x.more < 0 {
+		if count == n && x.delta < 0 {
 			longest = max(longest, x.at.Sub(since))
 		}
-		count += x.more
+		count += x.delta
 	}
 	return longest
 }
 
-// lost are the acknowledged writes that the ensemble does not have, or did not have when it was asked.
-func (e *ensemble) lost(host string) ([]string, error) {
+// lostWrites returns the acknowledged writes that the server at host lacks, and those that an earlier read did not find.
+func (e *ensemble) lostWrites(host string) ([]string, error) {
 	s, err := connectZK(e.T.Context(), e.dial, host)
 	if err != nil {
 		return nil, err

@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// TestEnsembleMoves moves the example's ensemble to another provider and back while clients write to it. On the way there, the leader of
-// the control plane is killed.
+// TestEnsembleMoves moves the example's ZooKeeper ensemble to another provider and back while clients write to it. Provisionr's leader
+// is killed during the first move.
 func TestEnsembleMoves(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t, "--servers", "3")
@@ -23,11 +23,11 @@ func TestEnsembleMoves(t *testing.T) {
 	d.AddFarProvider()
 	d.CLI("apply", "-f", d.WriteManifest(harness.ExampleManifest(t, "zookeeper")), "--yes", "--timeout", "15m")
 	e := watchEnsemble(t, d, "zk", 3, "1053", "2053")
-	e.whole(3)
-	byHand := e.byHand(t)
+	e.awaitAllServing(3)
+	baseline := e.measureManualRestart(t)
 	for _, provider := range []string{"far", "local"} {
 		ok := t.Run("to "+provider, func(t *testing.T) {
-			l := e.unharmed(t, byHand, 3, 3, func() {
+			impact := e.expectLimitedImpact(t, baseline, 3, 3, func() {
 				d.CLI("apply", "-f", d.WriteManifest(harness.WithProvider(provider, harness.ExampleManifest(t, "zookeeper"))), "--yes", "--no-wait")
 				if provider == "far" {
 					d.Eventually("a slot is handed over", 10*time.Minute, func() error {
@@ -39,10 +39,10 @@ func TestEnsembleMoves(t *testing.T) {
 					control.KillServer(control.Leader())
 					control.WaitForVoters()
 				}
-				e.everywhere(3, "true")
+				e.awaitRolledOut(3, "true")
 			})
 			expectMovedTo(d, "zk", 3, provider)
-			harness.PrintResult("zookeeper-move-pause-to-"+provider, l.stall.Seconds(), "s", byHand.longestStall().Seconds())
+			harness.PrintResult("zookeeper-move-pause-to-"+provider, impact.stall.Seconds(), "s", baseline.stallLimit().Seconds())
 		})
 		if !ok {
 			t.Fatal(d.CLI("events"))
@@ -50,8 +50,9 @@ func TestEnsembleMoves(t *testing.T) {
 	}
 }
 
-// TestMoveThroughVpn lets nothing but WireGuard pass between two networks. The move halts and keeps the old machines, and goes on by
-// itself once the Vpn joins the networks.
+// TestMoveThroughVpn blocks all traffic except WireGuard between two networks. A move between them must halt and keep the old machines,
+// and must resume automatically once the Vpn connects the networks.
+//
 // Safeguard: A move halts and keeps the old machines while the path between the networks is broken.
 func TestMoveThroughVpn(t *testing.T) {
 	t.Parallel()
@@ -71,7 +72,7 @@ func TestMoveThroughVpn(t *testing.T) {
 
 	code, out := d.CLIExitCode("apply", "-f", d.WriteManifest(harness.WithProvider("far", pool)), "--yes", "--timeout", "5m")
 	if t.Log(out); code != 1 || !strings.Contains(out, "cannot reach the old plain-1 ("+old.Status.Address+")") {
-		t.Fatalf("apply ends with %d, want 1 and who cannot reach whom", code)
+		t.Fatalf("apply exits with %d, want 1 and the unreachable machine's name", code)
 	}
 	if name := d.CLI("exec", "client-1", "--", "getent", "hosts", old.Spec.Fqdn); !strings.HasPrefix(name, old.Status.Address+" ") {
 		t.Errorf("plain-1 is %s, want it to stay %s", name, old.Status.Address)
@@ -83,7 +84,7 @@ func TestMoveThroughVpn(t *testing.T) {
 		return err
 	})
 	expectMovedTo(d, "plain", 2, "far")
-	// sshd sees the client's own address, which has the client's name.
+	// Through the tunnel, sshd must see the client's ordinary address, because that address resolves to the client's name.
 	d.CLI("exec", "client-1", "--", "systemd-run", "bash", "-c", "exec 3<>/dev/tcp/"+old.Spec.Fqdn+"/22; sleep 100")
 	d.Eventually("the client is connected", 20*time.Second, func() error {
 		_, err := d.TryCLI("exec", "plain-1", "--", "sh", "-c",

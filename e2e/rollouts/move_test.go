@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// expectMovedTo fails the test unless a pool has n machines, all ready at local or far, and each resolves its last one there in both directions.
+// expectMovedTo checks that a pool has n ready machines in the subnet of provider, which is "local" or "far". Each machine must also
+// resolve the last machine's name and new address to each other.
 func expectMovedTo(d *harness.Cluster, pool string, n int, provider string) {
 	d.T.Helper()
 	d.WaitReady(pool, n)
@@ -36,7 +37,7 @@ spec:
   os: {distribution: debian, release: "12"}
 `
 
-// TestMove changes one line, and a pool moves to another provider and network.
+// TestMove checks that changing a pool's provider field moves its machines to the other provider and network.
 func TestMove(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -46,7 +47,7 @@ func TestMove(t *testing.T) {
 	moved := d.WriteManifest(harness.WithProvider("far", plainPool))
 	plan, _ := d.TryCLI("plan", "--full", "-f", moved)
 	if !strings.Contains(plan, "in network local through their host") || strings.Contains(plan, "7446") {
-		t.Errorf("the plan must name the way, and not the agent's own port:\n%s", plan)
+		t.Errorf("the plan must name the route between the networks, and not the agent's own port:\n%s", plan)
 	}
 	began := time.Now()
 	d.CLI("apply", "-f", moved, "--yes", "--timeout", "5m")

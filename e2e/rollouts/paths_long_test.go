@@ -32,18 +32,21 @@ spec:
     - {name: app, content: "[Service]\nUser=app\nEnvironmentFile=/etc/app/env\nExecStart=/bin/sleep infinity\n"}
 `
 
+// TestChangesReachRunningProcesses checks that indirect changes, such as a removed link or a user's new home, restart the affected
+// service or rerun the affected command, and that the plan announces this. A changed EnvironmentFile that is not in restartOn causes no
+// restart, but `verify` must mention it.
 func TestChangesReachRunningProcesses(t *testing.T) {
 	d, pool := harness.StartCluster(t), pathsPool
 	d.CLI("apply", "-f", d.WriteManifest(pool), "--yes")
 	d.WaitReady("paths", 1)
-	holds := func(script string) {
+	awaitScriptPasses := func(script string) {
 		t.Helper()
 		d.Eventually(script, time.Minute, func() error {
 			_, err := d.TryCLI("exec", "paths-1", "--", "sh", "-c", "app=/proc/$(systemctl show -P MainPID app); "+script)
 			return err
 		})
 	}
-	holds("test /etc/apt/preferences.d/rsync -ot /var/lib/dpkg/info/rsync.list && ss -ltn | grep :8080")
+	awaitScriptPasses("test /etc/apt/preferences.d/rsync -ot /var/lib/dpkg/info/rsync.list && ss -ltn | grep :8080")
 	for _, c := range []struct{ from, to, planned, script string }{
 		{"- {path: /etc/nginx/sites-enabled/shop", "#", "restart nginx.service", "! ss -ltn | grep :8080"},
 		{"/var/lib/app", "/srv/app", "restart app.service", "runuser -u app -- grep HOME=/srv/app $app/environ"},
@@ -56,9 +59,9 @@ func TestChangesReachRunningProcesses(t *testing.T) {
 			t.Errorf("the plan for %s lacks %q:\n%s", c.to, c.planned, plan)
 		}
 		d.CLI("apply", "-f", d.WriteManifest(pool), "--yes")
-		holds(c.script)
+		awaitScriptPasses(c.script)
 	}
-	d.Eventually("the proof names what app lacks", time.Minute, func() error {
+	d.Eventually("verify names the changed file that app has not loaded", time.Minute, func() error {
 		out, err := d.TryCLI("verify", "paths")
 		if !strings.Contains(out, "app.service (/etc/app/env)") {
 			return fmt.Errorf("got %s", out)

@@ -17,10 +17,11 @@ import (
 
 var rollouts = flag.Int("rollouts", 1, "changes of each kind that BenchmarkRollout measures")
 
-// defaultWatch is how long the first machine is watched after its restart, since the ZooKeeper recipe does not set rollout.healthyFor.
-const defaultWatch = 10 * time.Second
+// defaultHealthyFor is how long the first machine is watched after its restart, since the ZooKeeper recipe does not set rollout.healthyFor.
+const defaultHealthyFor = 10 * time.Second
 
-// BenchmarkRollout measures what `make bench-rollout` says of real machines.
+// BenchmarkRollout measures two ratios on real machines, for `make bench-rollout`: the time to change three machines versus one, and
+// the time of a rolling restart versus a manual one.
 func BenchmarkRollout(b *testing.B) {
 	d := harness.StartCluster(b)
 	d.DisableBaking() // A baking machine would slow down only the first measurements.
@@ -36,7 +37,7 @@ func BenchmarkRollout(b *testing.B) {
 				d.CLI("apply", "-f", d.WriteManifest(pool(size, round)), "--yes", "--timeout", "15m")
 				took[i] = rolloutDuration(d, fmt.Sprintf("plain%d", size))
 			}
-			if round > 0 { // The first one made the machines.
+			if round > 0 { // Round 0 creates the machines.
 				b.Logf("one machine %s, three %s", took[0], took[1])
 				ratios = append(ratios, took[1].Seconds()/took[0].Seconds())
 			}
@@ -49,24 +50,24 @@ func BenchmarkRollout(b *testing.B) {
 		manifest := harness.ExampleManifest(b, "zookeeper")
 		d.CLI("apply", "-f", d.WriteManifest(manifest), "--yes", "--timeout", "15m")
 		e := watchEnsemble(b, d, "zk", 3)
-		e.whole(3)
+		e.awaitAllServing(3)
 		var ratios []float64
 		for round := range *rollouts {
 			begun := time.Now()
-			e.byHand(b)
+			e.measureManualRestart(b)
 			byHand := time.Since(begun)
 			d.WaitReady("zk", 3)
 			d.CLI("apply", "-f", d.WriteManifest(strings.Replace(manifest, "purgeInterval=24", fmt.Sprintf("purgeInterval=%d", 25+round), 1)),
 				"--yes", "--timeout", "15m")
 			took := rolloutDuration(d, "zk")
-			b.Logf("by hand %s, as a change %s, of which healthyFor asks for %s", byHand, took, defaultWatch)
-			ratios = append(ratios, (took-defaultWatch).Seconds()/byHand.Seconds())
+			b.Logf("by hand %s, as a change %s, of which healthyFor asks for %s", byHand, took, defaultHealthyFor)
+			ratios = append(ratios, (took-defaultHealthyFor).Seconds()/byHand.Seconds())
 		}
 		harness.PrintResult("rolling_restart_ratio", harness.Median(ratios), "x", 1.5)
 	})
 }
 
-// rolloutDuration is the time from the commit of a pool's last change until that was proven on all machines.
+// rolloutDuration returns the time from the commit of a pool's last change until the change was proven on all machines.
 func rolloutDuration(d *harness.Cluster, pool string) time.Duration {
 	d.T.Helper()
 	var began, done time.Time

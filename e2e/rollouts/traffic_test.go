@@ -22,43 +22,43 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
-// TestTraffic: behind a real HAProxy that never tries twice, a pool's turns fail no request.
+// TestTraffic checks that a rolling restart, a replacement and a scale-in cause no failed request behind a real HAProxy that never
+// retries.
 func TestTraffic(t *testing.T) {
 	t.Parallel()
-	s := newShop(t)
-	s.open()
-	s.unnoticed("rolling restart", s.restart)
-	s.unnoticed("replacement", s.replace)
-	s.unnoticed("scale-in", s.scaleIn)
-	s.wantTargets()
+	s := newBalancedPool(t)
+	s.start()
+	s.expectNoFailedRequests("rolling restart", s.restart)
+	s.expectNoFailedRequests("replacement", s.replace)
+	s.expectNoFailedRequests("scale-in", s.scaleIn)
+	s.expectTargets()
 }
 
-// shop is the pool web of support/haproxyplugin, with its cluster and its HAProxy.
-type shop struct {
+// balancedPool is a cluster with the pool "web" of e2e/support/haproxyplugin, and the HAProxy in front of it.
+type balancedPool struct {
 	*harness.Cluster
-	url string
-	// config is HAProxy's, and objects is the manifest.
-	config, objects string
+	url                     string
+	haproxyConfig, manifest string
 }
 
-// newShop starts the cluster.
-func newShop(t *testing.T) *shop {
+// newBalancedPool starts the cluster. The caller may edit the configuration and the manifest before it calls start.
+func newBalancedPool(t *testing.T) *balancedPool {
 	address, front := harness.AddHostAddress(t), fmt.Sprint("127.0.0.1:", porttest.Reserve(t))
 	d := harness.StartCluster(t, "--no-local", "--network-host", "lab="+address, "--plugin", "haproxy="+plugintest.Build(t, "../support/haproxyplugin"))
 	d.DrainQuickly()
-	own := func(name string) string {
+	readAdapted := func(name string) string {
 		text, err := os.ReadFile("../support/haproxyplugin/" + name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return strings.NewReplacer("/tmp/lab", d.Dir, "10.215.0.0/24", d.Subnet.CIDR(), "127.0.0.1:8404", front).Replace(string(text))
 	}
-	return &shop{Cluster: d, url: "http://" + front, config: own("haproxy.cfg"), objects: own("lab.yaml")}
+	return &balancedPool{Cluster: d, url: "http://" + front, haproxyConfig: readAdapted("haproxy.cfg"), manifest: readAdapted("lab.yaml")}
 }
 
-// open starts HAProxy and the machines.
-func (s *shop) open() {
-	if err := os.WriteFile(filepath.Join(s.Dir, "haproxy.cfg"), []byte(s.config), 0o600); err != nil {
+// start starts HAProxy and the machines.
+func (s *balancedPool) start() {
+	if err := os.WriteFile(filepath.Join(s.Dir, "haproxy.cfg"), []byte(s.haproxyConfig), 0o600); err != nil {
 		s.T.Fatal(err)
 	}
 	haproxy := exec.CommandContext(s.T.Context(), "haproxy", "-f", "haproxy.cfg")
@@ -66,29 +66,31 @@ func (s *shop) open() {
 	if err := haproxy.Start(); err != nil {
 		s.T.Fatal(err)
 	}
-	s.T.Cleanup(func() { _ = haproxy.Wait() }) // It is killed.
+	s.T.Cleanup(func() { _ = haproxy.Wait() }) // The test's context kills it.
 	s.Eventually("HAProxy answers", time.Minute, func() error {
 		_, err := s.targets("status")
 		return err
 	})
-	s.CLI("apply", "-f", s.WriteManifest(s.objects), "--yes", "--timeout", "8m")
+	s.CLI("apply", "-f", s.WriteManifest(s.manifest), "--yes", "--timeout", "8m")
 }
 
-func (s *shop) restart() {
-	s.renews(3, func() {
-		s.CLI("apply", "-f", s.WriteManifest(strings.Replace(s.objects, "Edition 1", "Edition 2", 1)), "--yes", "--timeout", "4m")
+func (s *balancedPool) restart() {
+	s.expectNewProcesses(3, func() {
+		s.CLI("apply", "-f", s.WriteManifest(strings.Replace(s.manifest, "Edition 1", "Edition 2", 1)), "--yes", "--timeout", "4m")
 	})
 }
 
-func (s *shop) replace() { s.renews(1, func() { s.CLI("machine", "replace", "web-2", "--yes") }) }
+func (s *balancedPool) replace() {
+	s.expectNewProcesses(1, func() { s.CLI("machine", "replace", "web-2", "--yes") })
+}
 
-func (s *shop) scaleIn() {
+func (s *balancedPool) scaleIn() {
 	s.CLI("scale", "web", "2", "--yes")
 	s.WaitReady("web", 2)
 }
 
-// renews makes a change, and waits until all three machines answer again, n of them with a new process.
-func (s *shop) renews(n int, change func()) {
+// expectNewProcesses makes a change, and waits until all three machines answer again, n of them with a new process.
+func (s *balancedPool) expectNewProcesses(n int, change func()) {
 	s.T.Helper()
 	before := s.awaitProcesses(3, nil)
 	change()
@@ -96,8 +98,9 @@ func (s *shop) renews(n int, change func()) {
 	s.WaitReady("web", 3)
 }
 
-// awaitProcesses returns the answers of three machines, once n of them are not among the known ones. Each process has its own answer.
-func (s *shop) awaitProcesses(n int, known map[string]bool) map[string]bool {
+// awaitProcesses waits until three processes respond, exactly n of which are not in known, and returns their responses. Each process
+// has a unique response.
+func (s *balancedPool) awaitProcesses(n int, known map[string]bool) map[string]bool {
 	s.T.Helper()
 	answers := map[string]bool{}
 	s.Eventually(fmt.Sprintf("three processes answer, and %d are new", n), 4*time.Minute, func() error {
@@ -116,25 +119,25 @@ func (s *shop) awaitProcesses(n int, known map[string]bool) map[string]bool {
 	return answers
 }
 
-// unnoticed makes a change that must fail no request, and take no more than one machine out at a time.
-func (s *shop) unnoticed(name string, change func()) {
+// expectNoFailedRequests makes a change under load. No request may fail, and at most one machine may be out of service at a time.
+func (s *balancedPool) expectNoFailedRequests(name string, change func()) {
 	s.T.Helper()
-	if seen := s.underLoad(name, change); len(seen.failures) > 0 || seen.fewest < 2 {
-		s.T.Errorf("%s: at worst %d machines served, and these requests failed:\n%s", name, seen.fewest, strings.Join(seen.failures, "\n"))
+	if seen := s.underLoad(name, change); len(seen.failures) > 0 || seen.minServing < 2 {
+		s.T.Errorf("%s: at worst %d machines served, and these requests failed:\n%s", name, seen.minServing, strings.Join(seen.failures, "\n"))
 	}
 }
 
-// traffic is what clients saw of a change.
+// traffic summarises the requests that were sent during a change.
 type traffic struct {
 	sent, slow int
 	failures   []string
-	// fewest is the lowest number of machines that HAProxy sent requests to.
-	fewest int
+	// minServing is the lowest number of machines that HAProxy sent requests to.
+	minServing int
 }
 
 // underLoad makes a change under 20 requests a second, of which one in seven is slow, and prints the counts.
-func (s *shop) underLoad(name string, change func()) (seen traffic) {
-	seen.fewest = 3
+func (s *balancedPool) underLoad(name string, change func()) (seen traffic) {
+	seen.minServing = 3
 	var mu sync.Mutex // guards seen.failures
 	request := func(path string) {
 		if _, err := s.get(path); err != nil {
@@ -144,7 +147,9 @@ func (s *shop) underLoad(name string, change func()) (seen traffic) {
 		}
 	}
 	var clients sync.WaitGroup
-	start, busy, done := time.Now(), make(chan struct{}), make(chan struct{})
+	start := time.Now()
+	busy := make(chan struct{}) // closed once the load is established
+	done := make(chan struct{})
 	clients.Go(func() {
 		for tick := time.Tick(50 * time.Millisecond); ; {
 			select {
@@ -153,10 +158,10 @@ func (s *shop) underLoad(name string, change func()) (seen traffic) {
 			case <-tick:
 			}
 			path := "/"
-			if seen.sent++; seen.sent%7 == 0 { // A prime, so that the round robin gives slow ones to all.
+			if seen.sent++; seen.sent%7 == 0 { // A prime, so that the round robin gives slow requests to every machine.
 				path = "/slow"
 				seen.slow++
-				seen.fewest = min(seen.fewest, s.serving())
+				seen.minServing = min(seen.minServing, s.serving())
 			}
 			clients.Go(func() { request(path) })
 			if seen.sent == 30 {
@@ -175,8 +180,8 @@ func (s *shop) underLoad(name string, change func()) (seen traffic) {
 	return
 }
 
-// get makes one attempt: Go repeats requests only on connections that it has kept.
-func (s *shop) get(path string) (string, error) {
+// get sends one request through HAProxy. Keep-alives are disabled because Go's client retries requests on reused connections.
+func (s *balancedPool) get(path string) (string, error) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 30 * time.Second}
 	response, err := client.Get(s.url + path)
 	if err != nil {
@@ -190,8 +195,8 @@ func (s *shop) get(path string) (string, error) {
 	return string(body), err
 }
 
-// targets returns a column of HAProxy's statistics page, by machine id or the name of another server.
-func (s *shop) targets(column string) (map[string]string, error) {
+// targets returns a column of HAProxy's statistics page, keyed by backend server. The pool's machines appear under their IDs.
+func (s *balancedPool) targets(column string) (map[string]string, error) {
 	page, err := s.get("/stats;csv")
 	if err != nil {
 		return nil, err
@@ -207,7 +212,7 @@ func (s *shop) targets(column string) (map[string]string, error) {
 }
 
 // serving counts the machines that HAProxy sends requests to.
-func (s *shop) serving() (n int) {
+func (s *balancedPool) serving() (n int) {
 	targets, err := s.targets("status")
 	if err != nil {
 		s.T.Error(err)
@@ -220,8 +225,8 @@ func (s *shop) serving() (n int) {
 	return n
 }
 
-// wantTargets checks that HAProxy has the pool's machines and the others, all healthy, and nothing else.
-func (s *shop) wantTargets(others ...string) {
+// expectTargets checks that HAProxy's backends are exactly the pool's machines and the named others, and that all are up.
+func (s *balancedPool) expectTargets(others ...string) {
 	s.T.Helper()
 	want := map[string]string{}
 	for _, m := range s.Machines("web") {

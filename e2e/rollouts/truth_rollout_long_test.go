@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// database is a pool without checks. Its verb is a line of PostgreSQL's configuration.
-const database = `
+// databasePoolFormat is a PostgreSQL pool without health checks. Its argument is a line of PostgreSQL's configuration.
+const databasePoolFormat = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: db}
@@ -28,13 +28,16 @@ spec:
     rules: [{name: sql, ports: ["5432"], from: [any]}]
 `
 
+// TestTypoBehindWrapperStopsRollout checks that a configuration error halts the rollout even though the listed unit,
+// postgresql.service, is only a wrapper for the unit that fails. Both machines must serve afterwards, and the second must not be
+// restarted.
 func TestTypoBehindWrapperStopsRollout(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
-	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(database, "work_mem = 8MB")), "--yes", "--timeout", "10m")
-	untouched := watchFile(d, "db-2", "/var/lib/postgresql/15/main/postmaster.pid")
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(databasePoolFormat, "work_mem = 8MB")), "--yes", "--timeout", "10m")
+	expectSecondUntouched := watchFile(d, "db-2", "/var/lib/postgresql/15/main/postmaster.pid")
 
-	d.ExpectApplyFails(fmt.Sprintf(database, "wrok_mem = 16MB"), "halted", `unrecognized configuration parameter "wrok_mem"`)
+	d.ExpectApplyFails(fmt.Sprintf(databasePoolFormat, "wrok_mem = 16MB"), "halted", `unrecognized configuration parameter "wrok_mem"`)
 	for slot, m := range d.MachinesBySlot("db") {
 		d.Eventually(slot+" serves", time.Minute, func() error {
 			if !harness.AcceptsTCP(m, "5432") {
@@ -43,11 +46,11 @@ func TestTypoBehindWrapperStopsRollout(t *testing.T) {
 			return nil
 		})
 	}
-	untouched()
+	expectSecondUntouched()
 }
 
-// sluggish is a pool whose service passes its check after the time in its configuration, which is the verb.
-const sluggish = `
+// slowStartPoolFormat is a pool whose service passes its check only after a delay. Its argument is that delay in seconds.
+const slowStartPoolFormat = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: sluggish}
@@ -67,11 +70,12 @@ spec:
   rollout: {deadline: 20m, onFailure: undo}
 `
 
+// TestSlowStartHasUntilDeadline checks that a rollout waits for a service that needs a minute to start, instead of undoing the change.
 func TestSlowStartHasUntilDeadline(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	for _, seconds := range []int{0, 60} {
-		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(sluggish, seconds)), "--yes", "--timeout", "5m")
+		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(slowStartPoolFormat, seconds)), "--yes", "--timeout", "5m")
 	}
 	root := rootOf(d, "sluggish-1")
 	if got := string(harness.ReadFile(t, root+"/etc/warmup")); got != "60" {

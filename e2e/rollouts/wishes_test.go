@@ -9,8 +9,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// wishes is a pool of ordinary requests that other tools got wrong. TestWishes names the public thread of each.
-const wishes = `
+// edgeCasePool is a pool with ordinary settings that other configuration tools have handled incorrectly.
+const edgeCasePool = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: wish}
@@ -33,10 +33,11 @@ spec:
     - {name: systemd-journald}
 `
 
+// TestWishes checks the settings of edgeCasePool on a machine. Each case cites the other tool's public bug report.
 func TestWishes(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
-	d.CLI("apply", "-f", d.WriteManifest(wishes), "--yes", "--timeout", "5m")
+	d.CLI("apply", "-f", d.WriteManifest(edgeCasePool), "--yes", "--timeout", "5m")
 	for _, c := range []struct{ name, thread, command, want string }{
 		{"a virtual package that is provided already", "ansible/ansible-modules-core#1230", "awk 'BEGIN {print 1}'", "1"},
 		{"a virtual package that is not", "ansible/ansible#57416", "dpkg-query -Wf '${db:Status-Status}' zlib1g-dev", "installed"},
@@ -53,6 +54,6 @@ func TestWishes(t *testing.T) {
 			t.Errorf("%s (%s): %q, want %q: %v", c.name, c.thread, got, c.want, err)
 		}
 	}
-	// Half of the threads are about a second run that finds something to change.
+	// Half of the reports are about idempotence, so check that a second run finds nothing to change.
 	d.CLI("exec", "wish-1", "--", "/usr/local/lib/provisionr/provisionr-agent", "check")
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// lookingUp is a pool whose machines look a name up all the time, and record each look-up that fails or takes over two seconds. It also
-// lists bare template units, one that exists and one that does not. Its verb is further fields.
-const lookingUp = `
+// lookupPoolFormat is a pool whose machine continuously resolves a name, and records each lookup that fails or takes over two seconds.
+// It also lists two template units without an instance, of which only one exists. Its argument is a further field of the spec.
+const lookupPoolFormat = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: web}
@@ -57,15 +57,17 @@ metadata: {name: db}
 spec: {size: 1, zone: spare, os: {distribution: debian, release: "12"}}
 `
 
+// TestUnrelatedObjectsRestartNothing checks that adding networks, VPNs, zones and pools that a pool does not use neither restarts its
+// services nor interrupts its DNS lookups.
 func TestUnrelatedObjectsRestartNothing(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
-	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(lookingUp, "")))
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(lookupPoolFormat, "")))
 	on := func(script string) string { return strings.TrimSpace(d.CLI("exec", "web-1", "--", "sh", "-c", script)) }
 	const invocations = "systemctl show --value -p InvocationID systemd-resolved systemd-networkd chrony ssh look-up provisionr-agent"
 	before := on(invocations)
-	bytes := strings.Split(string(d.SecondSubnet), ".")
-	reverse := bytes[2] + "." + bytes[1] + "." + bytes[0]
+	octets := strings.Split(string(d.SecondSubnet), ".")
+	reverse := octets[2] + "." + octets[1] + "." + octets[0]
 	awaitZones := func(n string) {
 		d.Eventually("the machine knows "+n+" further zones", time.Minute, func() error {
 			if got := on(`grep -c 'spare\|` + reverse + `' /etc/systemd/resolved.conf.d/provisionr.conf || true`); got != n {
@@ -79,26 +81,26 @@ func TestUnrelatedObjectsRestartNothing(t *testing.T) {
 	d.CLI("apply", "--yes", "-f", d.WriteManifest(d.SecondSubnet.Fill(unrelatedObjects)))
 	awaitZones("2")
 	if got := on("getent hosts www.spare.example"); !strings.HasPrefix(got, "192.0.2.7") {
-		t.Errorf("the new zone's name is %q", got)
+		t.Errorf("www.spare.example resolves to %q, want 192.0.2.7", got)
 	}
 	d.CLI("delete", "network", "spare", "--yes")
 	awaitZones("1")
 	d.CLI("apply", "--yes", "-f", d.WriteManifest(poolInSpareZone))
 
 	if after := on(invocations); after != before {
-		t.Errorf("%s:\n%s\nwas\n%s", invocations, after, before)
+		t.Errorf("a service was restarted; %s:\n%s\nwas\n%s", invocations, after, before)
 	}
 	if got := on("sort -u /run/look-ups"); got != "ok" {
-		t.Errorf("the look-ups were %q", got)
+		t.Errorf("the look-ups were %q, want only ok", got)
 	}
 
-	// Once the pool uses the zone, the plan announces the restart that routes it.
-	using := d.WriteManifest(fmt.Sprintf(lookingUp, `firewall: {rules: [{name: db, ports: ["80"], from: ["pool:db"]}]}`))
+	// Once the pool uses the zone, systemd-resolved must restart to get a routing domain for it, and the plan announces that.
+	using := d.WriteManifest(fmt.Sprintf(lookupPoolFormat, `firewall: {rules: [{name: db, ports: ["80"], from: ["pool:db"]}]}`))
 	if out := d.CLI("apply", "--yes", "-f", using); !strings.Contains(out, "restart systemd-resolved.service") {
-		t.Errorf("apply printed\n%s", out)
+		t.Errorf("apply does not announce the restart:\n%s", out)
 	}
 	if got := on("resolvectl domain"); !strings.Contains(got, "~spare.example") {
-		t.Errorf("the routes are\n%s", got)
+		t.Errorf("the routing domains lack ~spare.example:\n%s", got)
 	}
 	d.CLI("verify", "web")
 }
