@@ -22,14 +22,15 @@ import (
 )
 
 const (
-	stale  = provisionrv1.Consistency_CONSISTENCY_STALE
-	leader = provisionrv1.Consistency_CONSISTENCY_LEADER
-	// writersEach write through each server, one object every writeEvery.
+	staleRead  = provisionrv1.Consistency_CONSISTENCY_STALE
+	leaderRead = provisionrv1.Consistency_CONSISTENCY_LEADER
+	// Each server gets writersEach concurrent writers, and each writer creates one object every writeEvery.
 	writersEach = 2
 	writeEvery  = 10 * time.Millisecond
 )
 
-// TestCluster is the life of three servers: writes through all, the death of each, and a restore.
+// TestCluster checks that three servers accept writes through any of them, lose no acknowledged write when one is killed, and can
+// restore a snapshot.
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	d := harness.StartServers(t, "", 3)
@@ -40,7 +41,7 @@ func TestCluster(t *testing.T) {
 	t.Run("snapshot and restore", func(t *testing.T) { checkRestore(t, c) })
 }
 
-// applyThrough writes objects through the nth server, and waits for it to come back where it is away.
+// applyThrough writes objects through the nth server. If that server is down, the call waits for it to return.
 func applyThrough(ctx context.Context, c *harness.Servers, n int, objects ...*provisionrv1.Object) error {
 	ctx, cancel := context.WithTimeout(ctx, harness.CallTimeout)
 	defer cancel()
@@ -48,7 +49,7 @@ func applyThrough(ctx context.Context, c *harness.Servers, n int, objects ...*pr
 	return err
 }
 
-// listNetworks are the names that the nth server answers.
+// listNetworks returns the names of all networks, as read from the nth server.
 func listNetworks(c *harness.Servers, n int, consistency provisionrv1.Consistency) (map[string]bool, error) {
 	ctx, cancel := context.WithTimeout(c.T.Context(), harness.CallTimeout)
 	defer cancel()
@@ -61,12 +62,12 @@ func listNetworks(c *harness.Servers, n int, consistency provisionrv1.Consistenc
 	return names, err
 }
 
-// history is what the writers were told.
+// history records the results of concurrent writes.
 type history struct {
 	mu           sync.Mutex
-	acknowledged map[string]bool
-	through      [3]int
-	unexpected   error
+	acknowledged map[string]bool // the names of the objects that were written
+	through      [3]int          // the number of acknowledged writes for each server
+	unexpected   error           // errors other than unavailability and timeouts
 }
 
 func (h *history) count(n int) int {
@@ -99,7 +100,8 @@ func (h *history) write(ctx context.Context, c *harness.Servers, n, writer int) 
 	}
 }
 
-// killEachServer kills the leader and then the others, while all are written through.
+// killEachServer kills the leader and then each other server, while clients write through all three. Afterwards every server must have
+// every acknowledged write.
 func killEachServer(t *testing.T, c *harness.Servers) {
 	h := &history{acknowledged: map[string]bool{}}
 	ctx, stop := context.WithCancel(t.Context())
@@ -112,13 +114,13 @@ func killEachServer(t *testing.T, c *harness.Servers) {
 	first := c.Leader()
 	for _, victim := range []int{first, first%3 + 1, (first+1)%3 + 1} {
 		before := [3]int{h.count(1), h.count(2), h.count(3)}
-		ahead, err := c.ClusterInfo(c.Leader(), leader)
+		ahead, err := c.ClusterInfo(c.Leader(), leaderRead)
 		if err != nil {
 			t.Fatal(err)
 		}
 		c.KillServer(victim)
 		c.Eventually(fmt.Sprintf("server %d has caught up", victim), 20*time.Second, func() error {
-			behind, err := c.ClusterInfo(victim, stale)
+			behind, err := c.ClusterInfo(victim, staleRead)
 			if err == nil && behind.GetVersion().GetIndex() < ahead.GetVersion().GetIndex() {
 				err = fmt.Errorf("it is at %d of %d", behind.GetVersion().GetIndex(), ahead.GetVersion().GetIndex())
 			}
@@ -137,20 +139,20 @@ func killEachServer(t *testing.T, c *harness.Servers) {
 	stop()
 	writers.Wait()
 	if h.unexpected != nil {
-		t.Errorf("a kill is seen as more than unavailable: %v", h.unexpected)
+		t.Errorf("writers got errors other than unavailable or timeout: %v", h.unexpected)
 	}
-	end, err := c.ClusterInfo(c.Leader(), leader)
+	end, err := c.ClusterInfo(c.Leader(), leaderRead)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for n := 1; n <= 3; n++ {
-		c.Eventually(fmt.Sprintf("server %d is at the end", n), 10*time.Second, func() error {
-			if now, err := c.ClusterInfo(n, stale); err != nil || now.GetVersion().GetIndex() < end.GetVersion().GetIndex() {
+		c.Eventually(fmt.Sprintf("server %d has applied the whole log", n), 10*time.Second, func() error {
+			if now, err := c.ClusterInfo(n, staleRead); err != nil || now.GetVersion().GetIndex() < end.GetVersion().GetIndex() {
 				return errors.Join(err, fmt.Errorf("it is at %d of %d", now.GetVersion().GetIndex(), end.GetVersion().GetIndex()))
 			}
 			return nil
 		})
-		names, err := listNetworks(c, n, stale)
+		names, err := listNetworks(c, n, staleRead)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -167,7 +169,7 @@ func killEachServer(t *testing.T, c *harness.Servers) {
 	t.Logf("%d writes acknowledged, %v through each server", len(h.acknowledged), h.through)
 }
 
-// writeThroughFollowers writes through each follower; whoever is asked next has it.
+// writeThroughFollowers writes through each server, and checks that the write is visible at once on that server and through another.
 func writeThroughFollowers(t *testing.T, c *harness.Servers) {
 	leading := c.Leader()
 	for n := 1; n <= 3; n++ {
@@ -175,21 +177,22 @@ func writeThroughFollowers(t *testing.T, c *harness.Servers) {
 		if err := applyThrough(t.Context(), c, n, harness.NetworkObject(name, 1<<20-n)); err != nil {
 			t.Fatalf("a write through server %d, while %d leads: %v", n, leading, err)
 		}
-		if names, err := listNetworks(c, n, stale); err != nil || !names[name] {
+		if names, err := listNetworks(c, n, staleRead); err != nil || !names[name] {
 			t.Errorf("server %d does not have what was written through it (%v)", n, err)
 		}
-		if names, err := listNetworks(c, n%3+1, leader); err != nil || !names[name] {
+		if names, err := listNetworks(c, n%3+1, leaderRead); err != nil || !names[name] {
 			t.Errorf("server %d does not have what was written through server %d (%v)", n%3+1, n, err)
 		}
 	}
 }
 
-// checkRestore saves, changes and restores through a follower.
+// checkRestore saves a snapshot, changes the state, and restores the snapshot through a follower. The objects must return to their
+// saved values, while the Raft index, the DNS serial and the incarnation (a counter of restores) keep increasing.
 func checkRestore(t *testing.T, c *harness.Servers) {
 	need.Program(t, "dig")
 	follower := c.Leader()%3 + 1
-	server, file := "--server="+c.APIAddress(follower), filepath.Join(c.Dir, "saved")
-	zone := func(address string) {
+	serverFlag, file := "--server="+c.APIAddress(follower), filepath.Join(c.Dir, "saved")
+	applyZone := func(address string) {
 		c.CLI("apply", "--yes", "-f", c.WriteManifest(`
 apiVersion: provisionr/v1
 kind: Zone
@@ -199,20 +202,20 @@ spec:
   records: [{name: host, addresses: ["`+address+`"]}]
 `))
 	}
-	zone("192.0.2.1")
-	c.CLI("cluster", "snapshot", "save", file, server)
-	saved, err := c.ClusterInfo(follower, leader)
+	applyZone("192.0.2.1")
+	c.CLI("cluster", "snapshot", "save", file, serverFlag)
+	saved, err := c.ClusterInfo(follower, leaderRead)
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Names that change advance the serial beyond what the snapshot says.
+	// Each change raises the zone's serial further above the one in the snapshot.
 	for i := range 5 {
-		zone(fmt.Sprintf("192.0.2.%d", 2+i))
+		applyZone(fmt.Sprintf("192.0.2.%d", 2+i))
 	}
 	if err := applyThrough(t.Context(), c, follower, harness.NetworkObject("later", 1<<20-9)); err != nil {
 		t.Fatal(err)
 	}
-	changed, err := c.ClusterInfo(follower, leader)
+	changed, err := c.ClusterInfo(follower, leaderRead)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,10 +224,10 @@ spec:
 		c.Eventually("the change is in DNS", 10*time.Second, func() error { return checkDNSAnswer(c, n+1, "192.0.2.6", &serials[n]) })
 	}
 
-	c.CLI("cluster", "snapshot", "restore", file, "--yes", server)
+	c.CLI("cluster", "snapshot", "restore", file, "--yes", serverFlag)
 	for n := 1; n <= 3; n++ {
 		c.Eventually(fmt.Sprintf("server %d is in the new incarnation", n), 10*time.Second, func() error {
-			now, err := c.ClusterInfo(n, stale)
+			now, err := c.ClusterInfo(n, staleRead)
 			if err != nil {
 				return err
 			}
@@ -236,27 +239,28 @@ spec:
 			}
 			return nil
 		})
-		names, err := listNetworks(c, n, stale)
+		names, err := listNetworks(c, n, staleRead)
 		if err != nil || names["later"] || !names["through-1"] {
-			t.Errorf("server %d: later %v, through-1 %v (%v)", n, names["later"], names["through-1"], err)
+			t.Errorf("server %d: has later = %v, want false; has through-1 = %v, want true (%v)", n, names["later"], names["through-1"], err)
 		}
 		var serial uint32
 		c.Eventually("the old record is in DNS", 10*time.Second, func() error { return checkDNSAnswer(c, n, "192.0.2.1", &serial) })
-		// RFC 1982 section 3.2.
+		// Compare with serial number arithmetic (RFC 1982, section 3.2).
 		if int32(serial-serials[n-1]) <= 0 {
-			t.Errorf("server %d: the serial went from %d to %d", n, serials[n-1], serial)
+			t.Errorf("server %d: the serial went from %d to %d, want an increase", n, serials[n-1], serial)
 		}
 	}
 	c.WaitForVoters()
-	// What was restored lasts: the leader dies, and the rest takes a write.
+	// The restored state must survive the leader's death, and the remaining servers must accept a write.
 	victim := c.Leader()
 	c.KillServer(victim)
 	if err := applyThrough(t.Context(), c, victim%3+1, harness.NetworkObject("after", 1<<20-10)); err != nil {
 		t.Fatal(err)
 	}
-	names, err := listNetworks(c, victim, leader)
+	names, err := listNetworks(c, victim, leaderRead)
 	if err != nil || names["later"] || !names["through-1"] || !names["after"] {
-		t.Errorf("server %d came back with later %v, through-1 %v, after %v (%v)", victim, names["later"], names["through-1"], names["after"], err)
+		t.Errorf("server %d came back with later %v, through-1 %v, after %v; want false, true, true (%v)",
+			victim, names["later"], names["through-1"], names["after"], err)
 	}
 }
 

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// appliers run at once, each with manifests of batchPools pools, their network and their zone.
+	// appliers is the number of concurrent applies. Each manifest has batchPools pools, a network and a zone.
 	appliers   = 4
 	batchPools = 6
 )
 
-// batch is a manifest of objects that refer to each other, and their names as `get -o name` prints them.
-func batch(name string, number int) (manifest string, pools []string) {
+// batchManifest returns a manifest of objects that refer to each other, and the names of its pools. number selects the network's CIDR.
+func batchManifest(name string, number int) (manifest string, pools []string) {
 	var b strings.Builder
 	fmt.Fprintf(&b, `
 apiVersion: provisionr/v1
@@ -47,8 +47,8 @@ spec: {size: 0, zone: %s, network: %s, provider: nobody, os: {distribution: debi
 	return b.String(), pools
 }
 
-// TestCrash kills the server in the midst of applies, again and again: each is whole or absent, and whole where the
-// command succeeded.
+// TestCrash repeatedly kills the server during concurrent applies. Each apply must be atomic, with all or none of its objects stored,
+// and all of them must be stored if the command succeeded.
 func TestCrash(t *testing.T) {
 	t.Parallel()
 	d := harness.StartServers(t, "", 1)
@@ -76,9 +76,9 @@ spec: {static: {}}
 			running.Go(func() {
 				for i := 0; ; i++ {
 					name := fmt.Sprintf("r%da%di%d", round, a, i)
-					manifest, pools := batch(name, (round*appliers+a)<<6|i&63)
+					manifest, pools := batchManifest(name, (round*appliers+a)<<6|i&63)
 					path := d.WriteFile(name+".yaml", manifest)
-					// Left alone it would wait for the server to come back, and try again.
+					// The context kills the command, which would otherwise wait for the server to return and retry.
 					cmd := exec.CommandContext(ctx, harness.Binary("provisionr"), "apply", "--yes", "--no-wait", "-f", path)
 					cmd.Env = d.Env()
 					err := cmd.Run()
@@ -89,7 +89,7 @@ spec: {static: {}}
 				}
 			})
 		}
-		// So many applies end, and the others are somewhere in their midst.
+		// Let a random number of applies finish, so that the kill hits the others at arbitrary points.
 		for range 1 + rand.IntN(2*appliers) {
 			all = append(all, <-done)
 		}
@@ -100,13 +100,17 @@ spec: {static: {}}
 			all = append(all, a)
 		}
 		d.Start()
-		pools, zones, networks := d.CLI("get", "pools", "-o", "name"), d.CLI("get", "zones", "-o", "name"), d.CLI("get", "networks", "-o", "name")
+		pools := d.CLI("get", "pools", "-o", "name")
+		zones := d.CLI("get", "zones", "-o", "name")
+		networks := d.CLI("get", "networks", "-o", "name")
 		for _, a := range all {
 			n := strings.Count(zones+"\n", a.name+"\n") + strings.Count(networks+"\n", a.name+"\n")
 			for _, pool := range a.pools {
 				n += strings.Count(pools+"\n", pool+"\n")
 			}
-			if whole := len(a.pools) + 2; n != whole && (n != 0 || a.acknowledged) {
+			whole := len(a.pools) + 2
+			failedCleanly := n == 0 && !a.acknowledged
+			if n != whole && !failedCleanly {
 				t.Errorf("round %d: %s has %d of %d objects (acknowledged: %v)", round, a.name, n, whole, a.acknowledged)
 			}
 		}
@@ -118,7 +122,7 @@ spec: {static: {}}
 		}
 	}
 	if acknowledged == 0 || acknowledged == len(all) {
-		t.Errorf("%d of %d applies succeeded: no crash was within one", acknowledged, len(all))
+		t.Errorf("%d of %d applies succeeded, want some successes and some interrupted applies", acknowledged, len(all))
 	}
 	t.Logf("%d of %d applies succeeded", acknowledged, len(all))
 }

@@ -29,7 +29,8 @@ const (
 	clusterFinish  = "how-to/servers/upgrade.md: cluster upgrade --finish"
 )
 
-// killAt kills a command some time after a line of its progress. Half of the time, its ssh processes die too.
+// killAt runs the manual's command ref, and kills it when the delay after has passed since it printed line. Half of the time, its ssh
+// processes are killed too.
 func (r *rack) killAt(ref, line string, after time.Duration) {
 	r.t.Helper()
 	cmd := r.command(ref)
@@ -38,26 +39,27 @@ func (r *rack) killAt(ref, line string, after time.Duration) {
 	if err := cmd.Start(); err != nil {
 		r.t.Fatal(err)
 	}
-	victim := cmd.Process.Pid * (1 - 2*rand.N(2))
+	victim := cmd.Process.Pid * (1 - 2*rand.N(2)) // A negative PID means the process group.
 	r.t.Logf("killing %d, %s after %q", victim, after, line)
-	var said string
-	for lines := bufio.NewScanner(progress); lines.Scan(); said += lines.Text() + "\n" {
+	var output string
+	for lines := bufio.NewScanner(progress); lines.Scan(); output += lines.Text() + "\n" {
 		if strings.Contains(lines.Text(), line) {
 			defer time.AfterFunc(after, func() { syscall.Kill(victim, syscall.SIGKILL) }).Stop()
 		}
 	}
 	if err := cmd.Wait(); cmd.ProcessState.Exited() {
-		r.t.Fatalf("it ended before it was killed: %v\n%s", err, said)
+		r.t.Fatalf("it ended before it was killed: %v\n%s", err, output)
 	}
 }
 
+// TestClusterUpKilled kills `cluster up` at many points, and checks that running it again completes the same cluster.
 func TestClusterUpKilled(t *testing.T) {
 	t.Parallel()
 	r := newRack(t, "t-killed", 3)
 	began := time.Now()
 	out := r.run(clusterUp, "3 healthy servers")
-	copying, _ := time.ParseDuration(regexp.MustCompile(`copy .*\n  done in (.*)`).FindStringSubmatch(out)[1])
-	harness.PrintResult("cluster-up-beyond-copying", (time.Since(began) - copying).Seconds(), "s", 60)
+	copyTime, _ := time.ParseDuration(regexp.MustCompile(`copy .*\n  done in (.*)`).FindStringSubmatch(out)[1])
+	harness.PrintResult("cluster-up-beyond-copying", (time.Since(began) - copyTime).Seconds(), "s", 60)
 	r.killAt(clusterDown, "the server on s3", 0)
 
 	const ms = time.Millisecond
@@ -65,39 +67,41 @@ func TestClusterUpKilled(t *testing.T) {
 		line  string
 		after time.Duration
 	}{
-		{"asking s3", 50 * ms}, {"confirm the system", 300 * ms}, {"copy version", copying * 2 / 3}, {"create the cluster", 0},
+		{"asking s3", 50 * ms}, {"confirm the system", 300 * ms}, {"copy version", copyTime * 2 / 3}, {"create the cluster", 0},
 		{"create the cluster", 700 * ms}, {"join s2", 100 * ms}, {"join s2", 900 * ms}, {"join s3", 0}, {"join s3", 500 * ms}, {"connect this", 0},
 	} {
 		r.run(clusterDown, "no listed host runs a server")
 		r.killAt(clusterUp, point.line, point.after)
 		const identity = "flock /run/provisionr-cluster/step.lock cat /var/lib/provisionr/identity/member.json 2>/dev/null || true"
-		founded := r.on(1, identity)
+		identityBefore := r.runOn(1, identity)
 		r.run(clusterUp, "3 healthy servers")
-		r.wantServers(1, 2, 3)
-		if founded != "" && founded != r.on(1, identity) {
+		r.expectServers(1, 2, 3)
+		if identityBefore != "" && identityBefore != r.runOn(1, identity) {
 			t.Fatal("a second cluster was created")
 		}
 	}
 }
 
+// TestClusterChanges edits the file that lists the servers' hosts, and checks that `cluster up` makes the cluster match it.
+//
 // Safeguard: Nothing is installed on the listed hosts unless they can reach each other.
 func TestClusterChanges(t *testing.T) {
 	t.Parallel()
 	r := newRack(t, "t-changes", 5)
 	const filter = "nft 'add table inet test; add chain inet test in { type filter hook input priority 0; }; add rule inet test in %s'"
-	r.on(3, fmt.Sprintf(filter, "iif != lo tcp dport 7445 reject with tcp reset"))
-	r.refused(clusterUp, "s1: cannot reach s3 at "+r.hosts[3].Address+":7445")
-	r.on(3, "nft delete table inet test && ! ls /opt/provisionr")
-	r.list("s3.example.com", "s3.example.com, advertise: "+r.hosts[2].Address)
-	r.refused(clusterUp, "another host answers")
+	r.runOn(3, fmt.Sprintf(filter, "iif != lo tcp dport 7445 reject with tcp reset"))
+	r.expectRefusal(clusterUp, "s1: cannot reach s3 at "+r.hosts[3].Address+":7445")
+	r.runOn(3, "nft delete table inet test && ! ls /opt/provisionr")
+	r.writeClusterFile("s3.example.com", "s3.example.com, advertise: "+r.hosts[2].Address)
+	r.expectRefusal(clusterUp, "another host answers")
 
 	t.Log("one server grows to three")
-	r.list("- {name: s1", "#", "- {name: s3", "#")
+	r.writeClusterFile("- {name: s1", "#", "- {name: s3", "#")
 	r.run(clusterUp, "1 healthy server")
 	r.CLI("token", "create", "witness")
-	r.list("- {name: s1", "#", "- {name: s2", "#")
-	r.refused(clusterUp, "no listed host belongs to it")
-	r.list()
+	r.writeClusterFile("- {name: s1", "#", "- {name: s2", "#")
+	r.expectRefusal(clusterUp, "no listed host belongs to it")
+	r.writeClusterFile()
 	r.run(clusterUp, "copy the release of s2 to s1, s3")
 
 	t.Log("the host that created the cluster is lost")
@@ -105,68 +109,70 @@ func TestClusterChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	delete(r.hosts, 2)
-	r.refused(clusterUp, "cannot ask s2, so nothing was changed")
-	list := func(oldnew ...string) { r.list(append(oldnew, "s2.example.com", "s4.example.com")...) }
+	r.expectRefusal(clusterUp, "cannot ask s2, so nothing was changed")
+	list := func(oldnew ...string) { r.writeClusterFile(append(oldnew, "s2.example.com", "s4.example.com")...) }
 	list()
 	r.run(clusterUp, "remove the server s2")
-	r.wantServers(1, 3, 4)
+	r.expectServers(1, 3, 4)
 
 	t.Log("the first host loses its data")
-	r.on(1, "systemctl stop provisionr && rm -r /var/lib/provisionr && systemctl start provisionr")
+	r.runOn(1, "systemctl stop provisionr && rm -r /var/lib/provisionr && systemctl start provisionr")
 	r.run(clusterUp, "join s1")
 
 	t.Log("the leader moves to another host, and back")
 	r.CLI("cluster", "transfer", "s3")
 	list("s3.example.com", "s5.example.com")
 	r.run(clusterUp, "join s3")
-	r.wantServers(1, 4, 5)
+	r.expectServers(1, 4, 5)
 	list()
 	r.run(clusterUp, "join s3")
 
 	t.Log("flags change")
 	list("servers:", "flags: [--audit-dais=3]\nservers:")
-	r.refused(clusterUp, "audit-dais")
+	r.expectRefusal(clusterUp, "audit-dais")
 	list("servers:", "flags: [--log-level=loud]\nservers:")
-	r.refused(clusterUp, "it serves again with its earlier release and flags")
-	const odd = `--plugin=odd=/a b/"$HOME"/%n\`
-	list("servers:", "flags: ['"+odd+"']\nservers:")
+	r.expectRefusal(clusterUp, "it serves again with its earlier release and flags")
+	const flagNeedingQuotes = `--plugin=odd=/a b/"$HOME"/%n\`
+	list("servers:", "flags: ['"+flagNeedingQuotes+"']\nservers:")
 	r.run(clusterUp, "restart s1, s2, s3")
-	if line := r.on(3, "cat /proc/$(systemctl show -P MainPID provisionr)/cmdline"); !strings.Contains(line, "\x00"+odd+"\x00") {
-		t.Errorf("the server runs as %q", line)
+	if line := r.runOn(3, "cat /proc/$(systemctl show -P MainPID provisionr)/cmdline"); !strings.Contains(line, "\x00"+flagNeedingQuotes+"\x00") {
+		t.Errorf("the server runs as %q, want the argument %q", line, flagNeedingQuotes)
 	}
 
 	t.Log("all servers are stopped, and a new workstation reaches them only by SSH")
 	for n, h := range r.hosts {
-		r.on(n, "systemctl stop provisionr; "+fmt.Sprintf(filter, "ip saddr "+h.Subnet.Gateway()+" tcp dport 7443 drop"))
+		r.runOn(n, "systemctl stop provisionr; "+fmt.Sprintf(filter, "ip saddr "+h.Subnet.Gateway()+" tcp dport 7443 drop"))
 	}
 	r.CLI("context", "delete", "prod")
 	r.run(clusterUp, "commands go through ssh")
-	r.wantServers(1, 3, 4)
+	r.expectServers(1, 3, 4)
 
 	t.Log("three shrink to one, which advertises a name beside systemd-resolved")
-	r.list("- {name: s2", "#", "- {name: s3", "#")
+	r.writeClusterFile("- {name: s2", "#", "- {name: s3", "#")
 	r.run(clusterUp, "1 healthy server")
 	// No resolver asks the network for this name (RFC 7686).
-	r.on(1, "echo 127.0.1.1 s1.onion >>/etc/hosts && systemctl start systemd-resolved")
-	r.list("- {name: s2", "#", "- {name: s3", "#", "s1.example.com", "s1.example.com, advertise: s1.onion")
+	r.runOn(1, "echo 127.0.1.1 s1.onion >>/etc/hosts && systemctl start systemd-resolved")
+	r.writeClusterFile("- {name: s2", "#", "- {name: s3", "#", "s1.example.com", "s1.example.com, advertise: s1.onion")
 	r.run(clusterUp, "1 healthy server")
 	if harness.RunOnHost(t, "dig", "+short", "@"+r.hosts[1].Address, "ns-s1.provisionr.internal") != r.hosts[1].Address {
 		t.Error("the server does not answer with its own address")
 	}
 
-	t.Log("the last server is lost, and restored on a bare host from what up said to keep")
+	t.Log("the last server is lost, and restored on a bare host from the files that `cluster up` said to keep")
 	r.CLI("cluster", "snapshot", "save", r.path("snapshot"))
 	harness.RunOnHost(t, "scp", "-F", r.path("ssh_config"), r.path("snapshot"), "s1.example.com:/root")
-	r.on(1, "cp -r /var/lib/provisionr/identity /opt/provisionr/*/provisionr /root")
+	r.runOn(1, "cp -r /var/lib/provisionr/identity /opt/provisionr/*/provisionr /root")
 	r.run(clusterDown, "no listed host runs a server")
-	r.on(1, "rm -r /var/lib/provisionr && cd /root && ./provisionr server restore snapshot --identity identity --yes")
+	r.runOn(1, "rm -r /var/lib/provisionr && cd /root && ./provisionr server restore snapshot --identity identity --yes")
 	list()
 	r.run(clusterUp, "start it on the data that is there")
-	r.wantServers(1, 3, 4)
+	r.expectServers(1, 3, 4)
 	r.WaitForOutput("witness", "token", "list")
 }
 
-// TestClusterUpgrade begins with the last release, in its package's places and set up by its own commands.
+// TestClusterUpgrade tests `cluster upgrade` on servers of the previous release, which are installed at the paths of its package and
+// set up with its own commands.
+//
 // Safeguard: An upgrade stops at a server that does not start, and can be resumed, or taken back until it is finished.
 func TestClusterUpgrade(t *testing.T) {
 	last := version.Earlier[len(version.Earlier)-1]
@@ -174,69 +180,71 @@ func TestClusterUpgrade(t *testing.T) {
 	for n := 1; n <= 3; n++ {
 		harness.RunOnHost(t, "sh", "-c", `tar -c -C "$0" . -C "$1" packaging | ssh -F "$2" "$3" tar -xC /tmp --no-overwrite-dir --one-top-level=old`,
 			releasetest.Dir(t, harness.Binary(""), last), harness.RepoRoot, r.path("ssh_config"), fmt.Sprintf("s%d.example.com", n))
-		r.on(n, `cd /tmp/old && mv provisionr /usr/bin && install -Dt /usr/lib/provisionr provisionr-* && cd packaging &&
+		r.runOn(n, `cd /tmp/old && mv provisionr /usr/bin && install -Dt /usr/lib/provisionr provisionr-* && cd packaging &&
 			install -Dt /usr/share/provisionr root.conf && cp provisionr.service /usr/lib/systemd/system && systemd-sysusers - <sysusers.conf`)
 		entry := "--cluster prod"
 		if n > 1 {
-			entry = fmt.Sprintf("--join-address %s:7443 --join %s", r.hosts[1].Address, r.on(1, "provisionr cluster join-token 2>/dev/null"))
+			entry = fmt.Sprintf("--join-address %s:7443 --join %s", r.hosts[1].Address, r.runOn(1, "provisionr cluster join-token 2>/dev/null"))
 		}
-		r.on(n, fmt.Sprintf("provisionr server setup --name s%d --advertise %s --audit-days 33 %s", n, r.hosts[n].Address, entry))
+		r.runOn(n, fmt.Sprintf("provisionr server setup --name s%d --advertise %s --audit-days 33 %s", n, r.hosts[n].Address, entry))
 	}
 	if out := r.run(clusterUp, "take --bootstrap from s1"); strings.Contains(out, "restart") {
 		t.Error("servers that match the file were restarted")
 	}
-	r.on(1, "! grep bootstrap /etc/default/provisionr")
-	want := func(runs version.Release, servers int, level uint32) {
+	r.runOn(1, "! grep bootstrap /etc/default/provisionr")
+	expectVersions := func(release version.Release, servers int, level uint32) {
 		t.Helper()
 		out := r.CLI("cluster", "members", "-o", "wide")
-		if strings.Count(out, " "+runs.Version) != servers || !strings.Contains(r.CLI("cluster", "info"), version.Level(level)) {
-			t.Fatalf("want %d servers of %s at level %d:\n%s%s", servers, runs.Version, level, out, r.CLI("cluster", "info"))
+		if strings.Count(out, " "+release.Version) != servers || !strings.Contains(r.CLI("cluster", "info"), version.Level(level)) {
+			t.Fatalf("want %d servers of %s at level %d:\n%s%s", servers, release.Version, level, out, r.CLI("cluster", "info"))
 		}
 	}
 
-	stop := r.write()
-	r.on(1, "systemctl kill --signal=KILL provisionr")
+	// The baseline for the upgrade is the slowest write while a server is killed.
+	stop := r.startWriter()
+	r.runOn(1, "systemctl kill --signal=KILL provisionr")
 	r.run(clusterUp, "3 healthy servers")
-	election := stop()
+	electionPause := stop()
 
 	t.Log("the new version does not start on the second server")
 	r.CLI("cluster", "transfer", "s1")
-	stop = r.write()
-	const hurdle = "/etc/systemd/system/provisionr.service.d/hurdle.conf"
-	r.on(3, `printf '[Service]\nInaccessiblePaths=/opt\n' | install -Dm644 /dev/stdin `+hurdle)
-	r.refused(clusterUpgrade, "stopped at s3")
-	want(last, 2, last.Level)
-	r.refused(clusterFinish, "without --finish")
-	r.on(3, "rm "+hurdle)
+	stop = r.startWriter()
+	const breakingDropIn = "/etc/systemd/system/provisionr.service.d/hurdle.conf"
+	r.runOn(3, `printf '[Service]\nInaccessiblePaths=/opt\n' | install -Dm644 /dev/stdin `+breakingDropIn)
+	r.expectRefusal(clusterUpgrade, "stopped at s3")
+	expectVersions(last, 2, last.Level)
+	r.expectRefusal(clusterFinish, "without --finish")
+	r.runOn(3, "rm "+breakingDropIn)
 	r.killAt(clusterUpgrade, "restarting s3", time.Second)
 	r.run(clusterUpgrade, "0 differences")
-	want(version.Current, 3, last.Level)
-	r.on(1, `test -s /var/lib/provisionr/before-upgrade.snapshot && grep -q audit-days=33 /proc/$(systemctl show -P MainPID provisionr)/cmdline`)
+	expectVersions(version.Current, 3, last.Level)
+	r.runOn(1, `test -s /var/lib/provisionr/before-upgrade.snapshot && grep -q audit-days=33 /proc/$(systemctl show -P MainPID provisionr)/cmdline`)
 	pause := stop()
 
 	t.Log("a host is replaced, and then all go back")
-	r.list("s3.example.com", "s4.example.com")
+	r.writeClusterFile("s3.example.com", "s4.example.com")
 	r.run(clusterUp, "--back")
-	stop = r.write()
+	stop = r.startWriter()
 	r.run(clusterBack, "s3 runs version "+last.Version)
-	want(last, 3, last.Level)
+	expectVersions(last, 3, last.Level)
 
 	r.run(clusterUpgrade, "--finish")
 	r.run(clusterFinish, fmt.Sprint("feature level ", version.Current.Level))
-	want(version.Current, 3, version.Current.Level)
-	r.refused(clusterBack, "cannot go back")
-	harness.PrintResult("cluster-upgrade-longest-write", max(pause, stop()).Seconds(), "s", election.Round(time.Millisecond).Seconds())
+	expectVersions(version.Current, 3, version.Current.Level)
+	r.expectRefusal(clusterBack, "cannot go back")
+	harness.PrintResult("cluster-upgrade-longest-write", max(pause, stop()).Seconds(), "s", electionPause.Round(time.Millisecond).Seconds())
 
 	t.Log("the server starts with its data and flags after its package is purged")
-	r.on(2, `rm -r /usr/bin/provisionr /usr/share/provisionr /usr/lib/systemd/system/provisionr.service &&
+	r.runOn(2, `rm -r /usr/bin/provisionr /usr/share/provisionr /usr/lib/systemd/system/provisionr.service &&
 		sh /tmp/old/packaging/postremove purge && systemctl is-enabled provisionr && systemctl stop provisionr`)
 	r.run(clusterUp, "3 healthy servers")
-	r.on(2, `grep -q audit-days=33 /proc/$(systemctl show -P MainPID provisionr)/cmdline`)
+	r.runOn(2, `grep -q audit-days=33 /proc/$(systemctl show -P MainPID provisionr)/cmdline`)
 	r.run(clusterDown, "the package provisionr")
 }
 
-// write creates users until stop is called. That checks that none failed or was lost, and returns how long the slowest took.
-func (r *rack) write() (stop func() time.Duration) {
+// startWriter creates users until stop is called. stop checks that no write failed or was lost, and returns the slowest write's
+// duration.
+func (r *rack) startWriter() (stop func() time.Duration) {
 	r.t.Setenv("PROVISIONR_CONFIG", r.path("config.yaml"))
 	config, err := client.LoadConfig("")
 	if err != nil {
@@ -247,7 +255,9 @@ func (r *rack) write() (stop func() time.Duration) {
 		r.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(r.t.Context())
-	prefix, written, longest := fmt.Sprintf("w%d-", time.Now().Unix()), 0, time.Duration(0)
+	prefix := fmt.Sprintf("w%d-", time.Now().Unix())
+	var written int
+	var longest time.Duration
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		defer c.Close()

@@ -14,15 +14,16 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// rack is a workstation with hosts that it reaches by SSH: s1.example.com as root, and the others through s1, as a user with sudo.
+// rack is the fixture for `provisionr cluster up`: bare hosts, and this host as the operator's workstation. The workstation reaches
+// s1.example.com over SSH as root, and the other hosts through s1, as a user with sudo.
 type rack struct {
 	*harness.Cluster // It starts no server: only its command line and context file are used.
 	t                *testing.T
 	hosts            map[int]*harness.UnmanagedMachine
-	// program is the workstation's.
+	// program is the CLI binary that the workstation runs.
 	program string
-	// said is all that the commands have printed.
-	said string
+	// output accumulates the output of run and expectRefusal.
+	output string
 }
 
 func newRack(t *testing.T, owner string, size int) *rack {
@@ -35,16 +36,16 @@ func newRack(t *testing.T, owner string, size int) *rack {
 	for n := 1; n <= size; n++ {
 		r.hosts[n] = network.BootNeighbour(t, n, users)
 	}
-	var config, known string
+	var config, knownHosts string
 	for n, h := range r.hosts {
 		h.WaitForBoot(t, r.Cluster)
 		config += fmt.Sprintf("Host s%d.example.com\nHostName %s\n", n, h.Address)
-		known += h.Address + " " + r.on(n, "echo 'echo Welcome' >~pat/.bashrc; cat /etc/ssh/ssh_host_ed25519_key.pub") + "\n"
+		knownHosts += h.Address + " " + r.runOn(n, "echo 'echo Welcome' >~pat/.bashrc; cat /etc/ssh/ssh_host_ed25519_key.pub") + "\n"
 	}
-	r.save("known_hosts", known)
+	r.save("known_hosts", knownHosts)
 	r.save("ssh_config", config+"Host * !s1.example.com\nUser pat\nProxyJump s1.example.com\n"+
 		fmt.Sprintf("Host *\nUser root\nBatchMode yes\nIdentityFile %s\nUserKnownHostsFile %s\n", r.path("key"), r.path("known_hosts")))
-	r.list()
+	r.writeClusterFile()
 	return r
 }
 
@@ -56,17 +57,18 @@ func (r *rack) save(name, text string) {
 	}
 }
 
-// list writes the manual's file, with replacements.
-func (r *rack) list(oldnew ...string) {
+// writeClusterFile writes the tutorial's cluster.yaml, which lists the hosts. oldnew has pairs of texts to replace in it.
+func (r *rack) writeClusterFile(oldnew ...string) {
 	example := harness.CodeBlock.FindStringSubmatch(doctest.Page(r.t, "tutorial/three-servers.md"))[2]
 	r.save("cluster.yaml", "sshConfig: ssh_config\n"+strings.NewReplacer(oldnew...).Replace(example))
 }
 
-func (r *rack) on(n int, line string) string {
+func (r *rack) runOn(n int, line string) string {
 	r.t.Helper()
 	return r.hosts[n].Shell(r.t, line)
 }
 
+// These refer to commands in the manual, by page and the start of the command.
 const (
 	clusterUp   = "tutorial/three-servers.md: cluster up -f"
 	clusterDown = "how-to/servers/members.md: cluster down"
@@ -74,7 +76,8 @@ const (
 
 func (r *rack) command(ref string, more ...string) *exec.Cmd {
 	cmd := exec.CommandContext(r.t.Context(), r.program, append(doctest.Args(r.t, ref), "--yes")...)
-	cmd.Args, cmd.Dir, cmd.Env = append(cmd.Args, more...), r.Dir, r.Env()
+	cmd.Args = append(cmd.Args, more...)
+	cmd.Dir, cmd.Env = r.Dir, r.Env()
 	return cmd
 }
 
@@ -82,25 +85,25 @@ func (r *rack) command(ref string, more ...string) *exec.Cmd {
 func (r *rack) run(ref, want string, more ...string) string {
 	r.t.Helper()
 	out, err := r.command(ref, more...).CombinedOutput()
-	if r.said += string(out); err != nil || !strings.Contains(string(out), want) {
+	if r.output += string(out); err != nil || !strings.Contains(string(out), want) {
 		r.t.Fatalf("%s: %v, want %q:\n%s", ref, err, want, out)
 	}
 	r.t.Logf("%s", out)
 	return string(out)
 }
 
-// refused runs a command of the manual, which must fail and print want.
-func (r *rack) refused(ref, want string, more ...string) {
+// expectRefusal runs a command of the manual, which must fail and print want.
+func (r *rack) expectRefusal(ref, want string, more ...string) {
 	r.t.Helper()
 	out, err := r.command(ref, more...).CombinedOutput()
-	if r.said += string(out); err == nil || !strings.Contains(string(out), want) {
+	if r.output += string(out); err == nil || !strings.Contains(string(out), want) {
 		r.t.Fatalf("%s: %v, want a refusal with %q:\n%s", ref, err, want, out)
 	}
 	r.t.Logf("%s", out)
 }
 
-// wantServers asks the workstation's context.
-func (r *rack) wantServers(hosts ...int) {
+// expectServers checks that `cluster members` shows exactly the numbered hosts, as live voters.
+func (r *rack) expectServers(hosts ...int) {
 	r.t.Helper()
 	out := r.CLI("cluster", "members")
 	if strings.Count(out, "alive") != len(hosts) || strings.Count(out, "follower") != len(hosts)-1 {
@@ -113,18 +116,22 @@ func (r *rack) wantServers(hosts ...int) {
 	}
 }
 
+// TestClusterUp checks that `cluster up` installs three servers, is idempotent and leaks no credentials, and that `cluster down`
+// removes them.
+//
 // Safeguard: Taking a cluster down is refused while pools have machines, and deletes no data.
 func TestClusterUp(t *testing.T) {
 	t.Parallel()
 	r := newRack(t, "t-up", 3)
 	r.run(clusterUp, "keep for a restore")
-	r.wantServers(1, 2, 3)
+	r.expectServers(1, 2, 3)
 	if again := r.run(clusterUp, "3 healthy servers"); strings.Contains(again, "plan for") {
 		t.Error("the second run had something to do")
 	}
-	token := r.on(2, `tr '\0' '\n' </proc/$(systemctl show -P MainPID provisionr)/environ | sed -n s/^PROVISIONR_JOIN_TOKEN=//p`)
+	token := r.runOn(2, `tr '\0' '\n' </proc/$(systemctl show -P MainPID provisionr)/environ | sed -n s/^PROVISIONR_JOIN_TOKEN=//p`)
 	for n := range r.hosts {
-		seen := r.said + r.on(n, "journalctl; cat /proc/[0-9]*/cmdline /etc/default/provisionr /run/provisionr-cluster/*; systemctl cat provisionr")
+		seen := r.output +
+			r.runOn(n, "journalctl; cat /proc/[0-9]*/cmdline /etc/default/provisionr /run/provisionr-cluster/*; systemctl cat provisionr")
 		if strings.Contains(seen, token) || strings.Contains(seen, "PRIVATE KEY") {
 			t.Errorf("a token or a key shows in the output, or on host %d", n)
 		}
@@ -132,11 +139,11 @@ func TestClusterUp(t *testing.T) {
 
 	r.CLI("apply", "--yes", "--no-wait", "-f", r.WriteManifest(r.hosts[1].Subnet.Fill(harness.StaticPoolManifest)))
 	r.WaitForOutput("db-1", "get", "machines")
-	r.refused(clusterDown, "pools still have 1 machine")
+	r.expectRefusal(clusterDown, "pools still have 1 machine")
 	r.CLI("delete", "pool", "db", "--yes", "--wait")
 	r.run(clusterDown, "network/rack")
 	for n := range r.hosts {
-		r.on(n, "! systemctl cat provisionr && ! pgrep -u provisionr && ! ls /opt/provisionr && ls /var/lib/provisionr/removed-*/raft")
+		r.runOn(n, "! systemctl cat provisionr && ! pgrep -u provisionr && ! ls /opt/provisionr && ls /var/lib/provisionr/removed-*/raft")
 	}
 	if out, _ := r.TryCLI("context", "list"); strings.Contains(out, "prod") {
 		t.Errorf("the context is left:\n%s", out)

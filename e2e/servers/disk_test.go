@@ -32,8 +32,8 @@ func smallDisk(t *testing.T) string {
 	return dir
 }
 
-// fill leaves no byte free; it returns what frees the space again.
-func fill(t *testing.T, dir string) (free func()) {
+// fillDisk uses up all free space in dir's file system, and returns a function that frees it again.
+func fillDisk(t *testing.T, dir string) (free func()) {
 	t.Helper()
 	path := filepath.Join(dir, "filler")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -55,55 +55,55 @@ func fill(t *testing.T, dir string) (free func()) {
 	}
 }
 
-// TestDisk fills the disk of a server's data: it refuses to write, says why, and loses nothing.
+// TestDisk fills a server's disk. The server must refuse writes with a clear error, keep serving reads, and lose no data.
 func TestDisk(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t)
 	d := harness.StartServers(t, disk, 1)
-	write := func(name string) (int, string) {
+	createUser := func(name string) (int, string) {
 		return d.CLIExitCode("apply", "--yes", "-f", d.WriteManifest(strings.ReplaceAll(harness.UserManifest, "%NAME%", name)))
 	}
-	full := func(t *testing.T, name string) {
+	expectWriteRefused := func(t *testing.T, name string) {
 		t.Helper()
 		for range 3 {
-			code, out := write(name)
+			code, out := createUser(name)
 			if code != 1 || !strings.Contains(out, d.DataDir()) || !strings.Contains(out, "full") || !strings.Contains(out, "hint: free space") {
-				t.Errorf("a write on a full disk: exit %d: %s", code, out)
+				t.Errorf("a write on a full disk: exit %d, want 1, the directory and a hint: %s", code, out)
 			}
-			reads(t, d, "before")
+			expectUsers(t, d, "before")
 		}
 	}
-	ok := func(t *testing.T, name string) {
+	expectWriteSucceeds := func(t *testing.T, name string) {
 		t.Helper()
-		if code, out := write(name); code != 0 {
+		if code, out := createUser(name); code != 0 {
 			t.Errorf("a write of %s: exit %d: %s", name, code, out)
 		}
 	}
-	ok(t, "before")
+	expectWriteSucceeds(t, "before")
 
-	free := fill(t, disk)
-	full(t, "refused")
-	if !t.Run("space is freed", func(t *testing.T) { free(); ok(t, "freed") }) {
+	free := fillDisk(t, disk)
+	expectWriteRefused(t, "refused")
+	if !t.Run("space is freed", func(t *testing.T) { free(); expectWriteSucceeds(t, "freed") }) {
 		return
 	}
-	absent(t, d, "refused")
+	expectNoUser(t, d, "refused")
 
-	free = fill(t, disk)
-	full(t, "refused")
+	free = fillDisk(t, disk)
+	expectWriteRefused(t, "refused")
 	d.Kill()
 	if code, out := d.CLIExitCode(d.Args...); code != 1 || !strings.Contains(out, d.DataDir()) || !strings.Contains(out, "hint: free space") {
-		t.Errorf("a start on a full disk: exit %d: %s", code, out)
+		t.Errorf("a start on a full disk: exit %d, want 1, the directory and a hint: %s", code, out)
 	}
 	free()
 	d.Start()
-	reads(t, d, "before", "freed")
-	absent(t, d, "refused")
-	ok(t, "restarted")
-	reads(t, d, "before", "freed", "restarted")
+	expectUsers(t, d, "before", "freed")
+	expectNoUser(t, d, "refused")
+	expectWriteSucceeds(t, "restarted")
+	expectUsers(t, d, "before", "freed", "restarted")
 }
 
-// TestDiskOfLeader fills the disk of one of three servers, the leader: it says so, another
-// leads, and writes go on through the others.
+// TestDiskOfLeader fills the disk of the leader of three servers. It must report the cause and give up leadership, and writes through
+// the other servers must continue.
 func TestDiskOfLeader(t *testing.T) {
 	t.Parallel()
 	parent := t.TempDir()
@@ -121,7 +121,7 @@ func TestDiskOfLeader(t *testing.T) {
 	})
 	t.Cleanup(unmount)
 	c := &harness.Servers{Cluster: harness.StartServers(t, parent, 3)}
-	// Removing the data would end at the mount.
+	// Register unmount again so that it runs before the cluster's cleanup, which cannot remove a mount point.
 	t.Cleanup(unmount)
 	for n := 1; n <= 3; n++ {
 		c.Conns = append(c.Conns, c.Dial(c.APIAddress(n), c.AdminCertificate()))
@@ -134,30 +134,31 @@ func TestDiskOfLeader(t *testing.T) {
 	if err := applyThrough(t.Context(), c, 1, harness.NetworkObject("before", 1)); err != nil {
 		t.Fatal(err)
 	}
-	free := fill(t, data)
+	free := fillDisk(t, data)
 	err := errs.FromRPC(applyThrough(t.Context(), c, 1, harness.NetworkObject("refused", 2)))
 	if !errs.Is(err, errs.Exhausted) || !strings.Contains(err.Error(), data) || !strings.Contains(errs.HintOf(err), "another server") {
-		t.Errorf("a write through the server whose disk is full: %v (hint: %s)", err, errs.HintOf(err))
+		t.Errorf("a write through the server whose disk is full: got %v (hint: %s), want kind exhausted and a hint", err, errs.HintOf(err))
 	}
 	for n := 2; n <= 3; n++ {
 		if err := applyThrough(t.Context(), c, n, harness.NetworkObject(fmt.Sprintf("during-%d", n), 1+n)); err != nil {
 			t.Errorf("a write through server %d while the disk of server 1 is full: %v", n, err)
 		}
 	}
-	if info, err := c.ClusterInfo(2, leader); err != nil || info.GetLeader() == "s1" {
+	if info, err := c.ClusterInfo(2, leaderRead); err != nil || info.GetLeader() == "s1" {
 		t.Errorf("server 1 still leads (%v)", err)
 	}
-	if names, err := listNetworks(c, 1, stale); err != nil || !names["before"] {
-		t.Errorf("server 1 does not answer what it knows: %v", err)
+	if names, err := listNetworks(c, 1, staleRead); err != nil || !names["before"] {
+		t.Errorf("server 1 does not serve stale reads: %v", err)
 	}
-	if _, err := listNetworks(c, 1, leader); !errs.Is(errs.FromRPC(err), errs.Exhausted) {
-		t.Errorf("server 1 answers for the leader: %v", err)
+	if _, err := listNetworks(c, 1, leaderRead); !errs.Is(errs.FromRPC(err), errs.Exhausted) {
+		t.Errorf("a consistent read through server 1: got %v, want kind exhausted", err)
 	}
 	free()
-	// The leader tries ever less often, up to every ten seconds.
+	// The leader's retries back off to ten seconds.
 	c.Eventually("server 1 has caught up", 30*time.Second, func() error {
-		names, err := listNetworks(c, 1, stale)
-		if err == nil && (!names["before"] || !names["during-2"] || !names["during-3"] || names["refused"]) {
+		names, err := listNetworks(c, 1, staleRead)
+		hasAllWrites := names["before"] && names["during-2"] && names["during-3"]
+		if err == nil && (!hasAllWrites || names["refused"]) {
 			err = fmt.Errorf("it has %v", names)
 		}
 		return err
@@ -167,7 +168,7 @@ func TestDiskOfLeader(t *testing.T) {
 	}
 }
 
-func reads(t *testing.T, d *harness.Cluster, users ...string) {
+func expectUsers(t *testing.T, d *harness.Cluster, users ...string) {
 	t.Helper()
 	code, out := d.CLIExitCode("get", "users", "-o", "name")
 	for _, user := range users {
@@ -177,7 +178,7 @@ func reads(t *testing.T, d *harness.Cluster, users ...string) {
 	}
 }
 
-func absent(t *testing.T, d *harness.Cluster, user string) {
+func expectNoUser(t *testing.T, d *harness.Cluster, user string) {
 	t.Helper()
 	if code, out := d.CLIExitCode("get", "users", "-o", "name"); code != 0 || strings.Contains(out, user) {
 		t.Errorf("%s was refused, and is there: exit %d: %s", user, code, out)

@@ -12,7 +12,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestClientOutlivesItsServer kills the server that the Go client uses. Its watch must resume with what was deleted meanwhile.
+// TestClientOutlivesItsServer kills the server that the Go client is connected to. The client's watch must resume without a relist, and
+// deliver a deletion that happened in the meantime.
 func TestClientOutlivesItsServer(t *testing.T) {
 	t.Parallel()
 	c := &harness.Servers{Cluster: harness.StartServers(t, "", 3)}

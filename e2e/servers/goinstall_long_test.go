@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/version"
 )
 
-// TestGoInstall installs the server alone from the checkout's git repository. It must build its own agent and boot a machine,
-// and its console must do without the bundled editor.
+// TestGoInstall installs only the server, with `go install` from the checkout's git repository. The server must build its own agent and
+// boot a machine, and its console must work without the bundled editor.
 func TestGoInstall(t *testing.T) {
 	const module = "github.com/provisionr/provisionr"
 	bin := t.TempDir()
@@ -25,7 +25,7 @@ func TestGoInstall(t *testing.T) {
 	harness.RunOnHost(t, "go", "install", module+"/cmd/provisionr@"+harness.RunOnHost(t, "git", "rev-parse", "HEAD"))
 	d := startInstalled(t, bin+"/provisionr")
 	if log := d.LogTail(); !strings.Contains(log, "building provisionr-agent v") {
-		t.Errorf("the server logged\n%s", log)
+		t.Errorf("the server's log does not say that it builds the agent:\n%s", log)
 	}
 	d.CLI("apply", "--yes", "-f", d.WriteManifest(debianPool("12")))
 	d.CLI("wait", "machines", "--for", "status.agent.version="+version.Version, "--timeout", "1m")

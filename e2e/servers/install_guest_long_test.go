@@ -19,82 +19,83 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
-// TestContainerImage builds and runs the image as how-to/servers/install.md says, and replaces the container under a machine.
+// TestContainerImage builds and runs the server's container image as how-to/servers/install.md says. It then replaces the container,
+// and checks that the new one still manages an adopted machine.
 func TestContainerImage(t *testing.T) {
 	debian := harness.DebianImage(t)
 	disk := cachedGuest(t, "../harness/testdata/lookalikes/derive", debian.Path, "testdata/guests/podman")
-	s := newSite(t, release(t))
+	s := newSite(t, releaseDir(t))
 	host := s.bootGuest(disk, debian.Kernel, "ttyS0", "qemu-system-x86_64 -machine q35")
 	s.fetch(host, "provisionr_*_linux_amd64.tar.gz")
-	s.put(host, "packaging/Containerfile")
-	s.on(host, "mkdir dist && mv *.tar.gz dist && podman import /srv/base.tar debian:13-slim")
-	s.on(host, doctest.Line(t, "how-to/servers/install.md: podman build")+" --pull=never --network=host")
+	s.copyTo(host, "packaging/Containerfile")
+	s.runOn(host, "mkdir dist && mv *.tar.gz dist && podman import /srv/base.tar debian:13-slim")
+	s.runOn(host, doctest.Line(t, "how-to/servers/install.md: podman build")+" --pull=never --network=host")
 
 	run := doctest.Line(t, "how-to/servers/install.md: podman run") + "\n" +
 		doctest.Line(t, "how-to/servers/install.md: server --bootstrap --name s1 --advertise s1.example.com --dns-port 8053",
 			"s1.example.com", host.address)
-	s.on(host, run)
+	s.runOn(host, run)
 	i := &installation{site: s, host: host, program: "podman exec -i s1 provisionr"}
-	// The image has no files for time zones.
+	// The image has no tzdata, so check that a time zone works anyway.
 	i.spec = `  rollout: {windows: [{from: "00:00", to: "24:00", timezone: Europe/Berlin}]}`
 	i.await("cluster info")
-	s.prints(host, "stat -c %u /proc/$(podman inspect -f '{{.State.Pid}}' s1)", "65532")
-	s.prints(host, "cd $(podman mount s1) && test -s etc/ssl/certs/ca-certificates.crt && stat -c %a tmp", "1777")
-	machine := s.host(2)
+	s.expectOn(host, "stat -c %u /proc/$(podman inspect -f '{{.State.Pid}}' s1)", "65532")
+	s.expectOn(host, "cd $(podman mount s1) && test -s etc/ssl/certs/ca-certificates.crt && stat -c %a tmp", "1777")
+	machine := s.bootHost(2)
 	i.adopt(machine, machine.Address)
 
-	s.on(host, doctest.Line(t, "how-to/servers/install.md: podman stop"))
-	s.prints(host, "podman wait s1", "0")
-	s.on(host, doctest.Line(t, "how-to/servers/install.md: podman rm")+" && "+run)
-	i.change()
+	s.runOn(host, doctest.Line(t, "how-to/servers/install.md: podman stop"))
+	s.expectOn(host, "podman wait s1", "0")
+	s.runOn(host, doctest.Line(t, "how-to/servers/install.md: podman rm")+" && "+run)
+	i.expectChangeArrives()
 
-	// The next server has the same process ID as the one that left its locks.
-	s.on(host, "podman rm --force --time 0 s1 && "+run)
-	i.change()
-	s.resolves(host.address, "8053", machine.Address)
+	// After a kill, the new server has the same PID as the server that left its lock files behind.
+	s.runOn(host, "podman rm --force --time 0 s1 && "+run)
+	i.expectChangeArrives()
+	s.expectResolves(host.address, "8053", machine.Address)
 }
 
-// TestArm64 has the release's packages for arm64 and those for this host manage each other's machines.
+// TestArm64 checks that an arm64 server manages a machine of this host's architecture, and the other way round.
 func TestArm64(t *testing.T) {
 	debian, err := archive.Open(archive.Config{}).Container(t.Context(), rootfs.Default())
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := cachedGuest(t, "testdata/guests/arm64", filepath.Join(debian, "etc/apt/sources.list.d/debian.sources"))
-	s := newSite(t, release(t))
-	// Later processors authenticate pointers, which is slow to emulate.
+	s := newSite(t, releaseDir(t))
+	// Newer CPU models have pointer authentication, which is slow to emulate.
 	arm := s.bootGuest(dir+"/disk.raw", dir+"/vmlinuz", "ttyAMA0", "qemu-system-aarch64 -machine virt -cpu cortex-a53")
 	s.fetch(arm, "*_arm64.deb")
 
 	t.Log("an arm64 server")
-	s.on(arm, "dpkg --install provisionr_*.deb && provisionr server setup --bootstrap --name s1")
+	s.runOn(arm, "dpkg --install provisionr_*.deb && provisionr server setup --bootstrap --name s1")
 	i := &installation{site: s, host: arm, program: "provisionr"}
-	machine := s.host(2)
+	machine := s.bootHost(2)
 	i.adopt(machine, machine.Address)
-	s.resolves(arm.address, "53", machine.Address)
-	s.on(arm, "systemctl restart provisionr")
-	i.change()
-	s.on(arm, "dpkg --purge provisionr")
+	s.expectResolves(arm.address, "53", machine.Address)
+	s.runOn(arm, "systemctl restart provisionr")
+	i.expectChangeArrives()
+	s.runOn(arm, "dpkg --purge provisionr")
 
 	t.Log("an arm64 machine, in a pool that names no architecture")
-	host := s.host(1)
+	host := s.bootHost(1)
 	s.install(host)
-	s.on(host, "provisionr server setup --bootstrap --name s1")
-	i = &installation{site: s, host: host, program: "provisionr", spec: nearTheKernel + emulatedClock}
+	s.runOn(host, "provisionr server setup --bootstrap --name s1")
+	i = &installation{site: s, host: host, program: "provisionr", spec: kernelLevelSettings + emulatedClock}
 	i.adopt(arm, arm.address)
-	s.prints(host, "provisionr exec db-1 -- uname -m", "aarch64")
-	s.prints(arm, "sysctl -n vm.swappiness; grep -c ^dummy /proc/modules; grep -c swapfile /proc/swaps", "11\n1\n1")
-	i.pv("agents upgrade db-1 | grep 'has it already'")
+	s.expectOn(host, "provisionr exec db-1 -- uname -m", "aarch64")
+	s.expectOn(arm, "sysctl -n vm.swappiness; grep -c ^dummy /proc/modules; grep -c swapfile /proc/swaps", "11\n1\n1")
+	i.runCLI("agents upgrade db-1 | grep 'has it already'")
 
 	t.Log("the other packages")
-	s.on(arm, "dpkg --install provisionr-agent_*.deb provisionr-cli_*.deb")
-	s.on(arm, "cmp /usr/bin/provisionr-agent /usr/local/lib/provisionr/provisionr-agent")
+	s.runOn(arm, "dpkg --install provisionr-agent_*.deb provisionr-cli_*.deb")
+	s.runOn(arm, "cmp /usr/bin/provisionr-agent /usr/local/lib/provisionr/provisionr-agent")
 	i.operateFrom(arm)
-	i.change()
+	i.expectChangeArrives()
 }
 
-// nearTheKernel are settings for which the agent makes system calls of its own or reads the kernel's structures.
-const nearTheKernel = `
+// kernelLevelSettings are settings for which the agent makes system calls of its own or reads the kernel's structures.
+const kernelLevelSettings = `
   sysctl: {vm.swappiness: "11"}
   modules: [{name: dummy, options: numdummies=0}]
   swap: {sizeMib: 64}
@@ -106,7 +107,7 @@ const nearTheKernel = `
 // emulatedClock is for a machine whose processor is emulated. It may need longer than the default of 100 ms to read a time server's answer.
 const emulatedClock = "  ntp: {maxOffset: 2s}\n"
 
-// cachedGuest runs a script that makes a disk once, and returns the path that it prints last.
+// cachedGuest runs a script that builds a disk image unless it is cached, and returns the path in the script's last line of output.
 func cachedGuest(t *testing.T, script string, args ...string) string {
 	out := harness.RunOnHost(t, script, append(args, filepath.Join(harness.HostCache, "guests"))...)
 	return out[strings.LastIndexByte(out, '\n')+1:]
@@ -118,7 +119,7 @@ type siteGuest struct{ dir, address string }
 // bootGuest boots a copy of a raw disk on the site's network. emulator is the start of QEMU's command line.
 // It does not use KVM, which some hosts offer without being able to boot with it.
 func (s *site) bootGuest(disk, kernel, console, emulator string) *siteGuest {
-	t, subnet := s.t, s.first.Subnet
+	t, subnet := s.t, s.network.Subnet
 	g := &siteGuest{dir: t.TempDir(), address: subnet.Address(40)}
 	harness.RunOnHost(t, "unshare", "--mount", "testdata/guests/prepare", disk, g.dir, g.address, subnet.Gateway(), labtest.Address(subnet))
 	args := strings.Fields(emulator + ` -nodefaults -display none -serial file:console -m 2048 -device virtio-rng-pci
@@ -127,8 +128,9 @@ func (s *site) bootGuest(disk, kernel, console, emulator string) *siteGuest {
 	const options = "rw quiet net.ifnames=0 mitigations=off norandmaps cloud-init=disabled systemd.journald.forward_to_console=1"
 	args = append(args, "-kernel", kernel, "-append", fmt.Sprintf("root=%s rootwait console=%s %s", rootfs.RootDevice, console, options))
 	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
-	// A session of its own gets a share of the processors like each service of the containers: see favourEmulator.
-	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = g.dir, t.Output(), &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.Dir, cmd.Stderr = g.dir, t.Output()
+	// Linux divides CPU time among sessions, so QEMU gets its own. See raiseQemuPriority in e2e/machines.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// TestInstall tries the archives and Debian packages of a release.
+// TestInstall tests the archives and Debian packages of a release.
 // Safeguard: Only a purge deletes a server's data, and not with kept disks; a running server is not set up again.
 func TestInstall(t *testing.T) {
-	dist := release(t)
+	dist := releaseDir(t)
 	t.Run("reproducible", func(t *testing.T) {
 		again := t.TempDir()
 		buildRelease(t, again)
@@ -24,7 +24,7 @@ func TestInstall(t *testing.T) {
 		harness.RunOnHost(t, "sh", "-ec", `grep -q pkg:npm/%40codemirror/view "$1"/provisionr_*_amd64.cdx.json
 			tar -xzOf "$1"/provisionr_*_amd64.tar.gz --wildcards '*/editor-licenses.txt' | grep -c ^@codemirror/view`, "sh", dist)
 	})
-	t.Run("deb", func(t *testing.T) { debianPackages(t, dist) })
+	t.Run("deb", func(t *testing.T) { checkDebianPackages(t, dist) })
 	t.Run("demo", func(t *testing.T) {
 		root := t.TempDir()
 		harness.RunOnHost(t, "sh", "-c", `dpkg-deb --extract "$1"/provisionr_*_$3.deb "$2"`, "sh", dist, root, runtime.GOARCH)
@@ -54,7 +54,9 @@ spec:
 `, release)
 }
 
-func debianPackages(t *testing.T, dist string) {
+// checkDebianPackages runs testdata/packages.sh on Debian 12 and 13, with the release's packages and a copy that has a higher version.
+// It then joins the two machines into a cluster.
+func checkDebianPackages(t *testing.T, dist string) {
 	d := harness.StartCluster(t)
 	d.CLI("apply", "--yes", "-f", d.WriteManifest(debianPool("12")+"---"+debianPool("13")))
 	d.RunScript(t, `
@@ -70,6 +72,6 @@ func debianPackages(t *testing.T, dist string) {
 	token := on("debian12-1", "provisionr", "cluster", "join-token")
 	on("debian13-1", "provisionr", "server", "setup", "--join", token, "--join-address", d.Machines("debian12")[0].Status.Address+":7443")
 	if members := on("debian12-1", "provisionr", "cluster", "members"); !strings.Contains(members, "debian13-1") {
-		t.Errorf("the members are\n%s", members)
+		t.Errorf("debian13-1 is not among the members:\n%s", members)
 	}
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// release returns the directory of a release for Linux, which is kept in bin/ until a source file or the commit changes.
-// $PROVISIONR_DIST names one to use instead.
-func release(t *testing.T) string {
+// releaseDir builds a release for Linux and returns its directory. The build is cached in bin/ until a source file or the commit
+// changes. $PROVISIONR_DIST names an existing release to use instead.
+func releaseDir(t *testing.T) string {
 	if dist := os.Getenv("PROVISIONR_DIST"); dist != "" {
 		return dist
 	}
@@ -36,20 +36,21 @@ func buildRelease(t *testing.T, dist string) {
 	harness.RunOnHost(t, "make", "-C", harness.RepoRoot, "release", "TARGETS=linux/amd64 linux/arm64", "DIST="+dist)
 }
 
-// installation is a server on a host of a site, with the pool of metal.
+// installation is a server that was installed from a release's package or image. Tests check that it works by having it manage the pool
+// "db", which has one adopted machine.
 type installation struct {
 	site *site
 	host siteHost
-	// program starts the command line on that host.
+	// program is the shell command that runs the CLI on host.
 	program string
-	// spec holds further lines of the pool's spec.
+	// spec contains further lines of the pool's spec.
 	spec    string
 	machine siteHost
 }
 
-func (i *installation) pv(args string) string {
+func (i *installation) runCLI(args string) string {
 	i.site.t.Helper()
-	return i.site.on(i.host, i.program+" "+args)
+	return i.site.runOn(i.host, i.program+" "+args)
 }
 
 // await repeats a command until it succeeds, and returns what it prints.
@@ -64,62 +65,62 @@ func (i *installation) await(args string) (out string) {
 	return out
 }
 
-// apply applies the pool with a message of the day.
+// apply applies the pool, with motd as the content of /etc/motd.
 func (i *installation) apply(motd, flags string) {
 	i.site.t.Helper()
-	manifest := strings.Replace(i.site.first.Subnet.Fill(harness.StaticPoolManifest), "{{ .Machine.FQDN }}", motd, 1) + i.spec
-	i.pv("apply --yes -f - " + flags + " <<'END'\n" + manifest + "\nEND")
+	manifest := strings.Replace(i.site.network.Subnet.Fill(harness.StaticPoolManifest), "{{ .Machine.FQDN }}", motd, 1) + i.spec
+	i.runCLI("apply --yes -f - " + flags + " <<'END'\n" + manifest + "\nEND")
 }
 
-// adopt creates the pool, has a machine join it, and waits until that is proven.
+// adopt creates the pool, has a machine join it, and waits until the machine is proven.
 func (i *installation) adopt(machine siteHost, address string) {
 	i.site.t.Helper()
 	i.machine = machine
 	i.apply("adopted", "--no-wait")
-	i.site.on(machine, i.await("machine adopt db-1 --address "+address+" 2>/dev/null"))
-	i.pv("wait pool/db --timeout 15m")
-	i.proven("adopted")
+	i.site.runOn(machine, i.await("machine adopt db-1 --address "+address+" 2>/dev/null"))
+	i.runCLI("wait pool/db --timeout 15m")
+	i.expectProven("adopted")
 }
 
-// change shows that the server still has the machine: its agent connects, and a change arrives and is proven.
-func (i *installation) change() {
+// expectChangeArrives checks that the server still manages the machine: its agent connects, and a change arrives and is proven.
+func (i *installation) expectChangeArrives() {
 	i.site.t.Helper()
 	i.await("exec db-1 -- true")
 	motd := rand.Text()
 	i.apply(motd, "--timeout 10m")
-	i.proven(motd)
+	i.expectProven(motd)
 }
 
-// operateFrom takes the administrator's credentials to another host, whose command line is used from now on.
+// operateFrom copies the administrator's credentials to another host, and makes later commands use that host's CLI.
 func (i *installation) operateFrom(host siteHost) {
 	const admin = "/var/lib/provisionr/admin"
-	i.site.on(host, "echo "+i.site.on(i.host, "tar -czP "+admin+" | base64 -w0")+" | base64 -d | tar -xzP")
+	i.site.runOn(host, "echo "+i.site.runOn(i.host, "tar -czP "+admin+" | base64 -w0")+" | base64 -d | tar -xzP")
 	i.host, i.program = host, "PROVISIONR_CONFIG="+admin+"/config.yaml provisionr"
 }
 
-// proven asks the server, and then the machine itself.
-func (i *installation) proven(motd string) {
+// expectProven waits until `verify` succeeds, and then checks the package and /etc/motd directly on the machine.
+func (i *installation) expectProven(motd string) {
 	i.site.t.Helper()
 	i.await("verify db")
-	i.site.on(i.machine, "tree --version")
-	i.site.prints(i.machine, "cat /etc/motd", motd)
+	i.site.runOn(i.machine, "tree --version")
+	i.site.expectOn(i.machine, "cat /etc/motd", motd)
 }
 
-func (s *site) prints(host siteHost, line, want string) {
+func (s *site) expectOn(host siteHost, line, want string) {
 	s.t.Helper()
-	if got := s.on(host, line); got != want {
+	if got := s.runOn(host, line); got != want {
 		s.t.Errorf("%s prints %q, want %q", line, got, want)
 	}
 }
 
-// put copies a text file of the checkout to the same path below root's home on a host.
-func (s *site) put(host siteHost, path string) {
-	s.on(host, fmt.Sprintf("install -D /dev/stdin %s <<'END OF FILE'\n%sEND OF FILE", path,
+// copyTo copies a text file of the checkout to the same path below root's home on a host.
+func (s *site) copyTo(host siteHost, path string) {
+	s.runOn(host, fmt.Sprintf("install -D /dev/stdin %s <<'END OF FILE'\n%sEND OF FILE", path,
 		harness.ReadFile(s.t, filepath.Join(harness.RepoRoot, path))))
 }
 
-// resolves asks the DNS server at an address and port for the pool's machine.
-func (s *site) resolves(address, port, want string) {
+// expectResolves checks that the DNS server at an address and port resolves db-1 to want, over UDP and TCP.
+func (s *site) expectResolves(address, port, want string) {
 	s.t.Helper()
 	for _, protocol := range []string{"+notcp", "+tcp"} {
 		if got := harness.RunOnHost(s.t, "dig", "+short", "+time=30", protocol, "-p", port, "@"+address, "db-1.provisionr.internal"); got != want {

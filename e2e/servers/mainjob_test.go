@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// TestMainJob is what `make test` runs on booted machines. The tutorial's pool, with all defaults, lives on three servers.
+// TestMainJob is the test on booted machines that `make test` runs. It manages the tutorial's pool, with all defaults, on three
+// servers.
 func TestMainJob(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t, "--servers", "3")
@@ -55,7 +56,7 @@ func TestMainJob(t *testing.T) {
 		expectGreeting(d, "hello from")
 	})
 	step("a change rolls out while the leader is dead", func(d *harness.Cluster) {
-		// The first server hosts the machines' network, so another one leads and dies.
+		// The first server hosts the machines' network and must stay up, so make s2 the leader and kill that.
 		d.Eventually("s2 leads", time.Minute, func() error { _, err := d.TryCLI("cluster", "transfer", "s2"); return err })
 		killServerUntilTestEnds(d, 2)
 		d.CLI("apply", "--yes", "-f", d.WriteManifest(strings.Replace(manifest, "hello from", "welcome to", 1)))

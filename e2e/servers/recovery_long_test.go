@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// TestGuideToRecovery loses the only server of the PostgreSQL recipe. Its last backup predates a replacement, a resize and a change.
+// TestGuideToRecovery rebuilds a cluster's only server from a backup that predates a replacement, a resize and a change.
 // Safeguard: A cluster that is rebuilt from an outdated backup keeps its machines and their data, and restarts no service.
 func TestGuideToRecovery(t *testing.T) {
 	d, mirrorOff := harness.StartClusterWithMirror(t)
@@ -78,8 +78,8 @@ func serverData(d *harness.Cluster) string { return filepath.Join(d.DataDir(), "
 // startByHand runs `provisionr server` in the place of `provisionr dev`, with the same ports and containers.
 func startByHand(d *harness.Cluster, command string) {
 	d.T.Helper()
-	const place = "%s --listen 127.0.0.1 --api-port %d --agent-port %d --member-port %d --local --local-cidr %s"
-	d.Args = strings.Fields(fmt.Sprintf(place, command, d.Port, d.Port+1, d.Port+2, d.Subnet.CIDR()))
+	const format = "%s --listen 127.0.0.1 --api-port %d --agent-port %d --member-port %d --local --local-cidr %s"
+	d.Args = strings.Fields(fmt.Sprintf(format, command, d.Port, d.Port+1, d.Port+2, d.Subnet.CIDR()))
 	d.StartAndWaitForFile(filepath.Join(serverData(d), "ready"))
 }
 
@@ -105,9 +105,9 @@ func loseServer(d *harness.Cluster) {
 	d.T.Helper()
 	d.Kill()
 	// `dev down` finds the containers by the server's identity, which is missing if the test fails before the restore.
-	spare := d.T.TempDir()
-	harness.RunOnHost(d.T, "mv", filepath.Join(serverData(d), "identity"), spare)
-	d.T.Cleanup(func() { harness.RunOnHost(d.T, "cp", "-r", filepath.Join(spare, "identity"), serverData(d)) })
+	savedDir := d.T.TempDir()
+	harness.RunOnHost(d.T, "mv", filepath.Join(serverData(d), "identity"), savedDir)
+	d.T.Cleanup(func() { harness.RunOnHost(d.T, "cp", "-r", filepath.Join(savedDir, "identity"), serverData(d)) })
 	harness.RunOnHost(d.T, "find", serverData(d), "-mindepth", "1", "-maxdepth", "1", "!", "-name", "local", "-exec", "rm", "-r", "{}", "+")
 }
 

@@ -28,10 +28,10 @@ import (
 
 const upgradeSize = 3
 
-// TestUpgrade takes three servers and their machines from earlier releases to this one. No step may disturb a machine,
-// a run must outlast each, and changes must roll out after each.
+// TestUpgrade upgrades three servers and their agents from each earlier release to the current one. No step may disturb a machine. A
+// workflow run must survive each step, and a change must roll out after each.
 func TestUpgrade(t *testing.T) {
-	for _, r := range version.Earlier[1:] { // The first release has neither turns nor workflows.
+	for _, r := range version.Earlier[1:] { // The first release has neither coordinated restarts nor workflows.
 		t.Run(r.Version, func(t *testing.T) { upgradeFrom(t, r) })
 	}
 }
@@ -43,42 +43,42 @@ func upgradeFrom(t *testing.T, r version.Release) {
 		name string
 		do   func()
 	}{
-		{"a new server leads old ones", func() { u.upgradeServer(2); u.lead(2) }},
-		{"an old server leads new ones", func() { u.upgradeServer(1); u.lead(3) }},
+		{"a new server leads old ones", func() { u.upgradeServer(2); u.makeLeader(2) }},
+		{"an old server leads new ones", func() { u.upgradeServer(1); u.makeLeader(3) }},
 		{"the feature level rises", func() { u.upgradeServer(3); u.awaitNewLevel() }},
 	} {
 		t.Log(step.name)
-		u.agentsAre(u.previous)
-		u.aroundRun(func() { u.undisturbed(step.do) })
+		u.expectAgentsFrom(u.previousDir)
+		u.duringWorkflowRun(func() { u.expectUndisturbed(step.do) })
 		u.rollOut(step.name)
 	}
-	u.agentsAre(u.previous)
+	u.expectAgentsFrom(u.previousDir)
 	u.holdWithOldAgent()
-	u.aroundRun(func() { u.undisturbed(u.upgradeAgents) })
+	u.duringWorkflowRun(func() { u.expectUndisturbed(u.upgradeAgents) })
 	u.rollOut("agents are upgraded")
 }
 
-// upgrade is a cluster on its way from the previous release to this one.
+// upgrade is a cluster that is being upgraded from an earlier release to the current one.
 type upgrade struct {
 	harness.Servers
-	// previous is the folder with the programs of the previous release.
-	previous string
-	// programs is the folder from which servers start and offer agents.
-	programs string
-	pool     string
-	// running is what [upgrade.observe] must return.
-	running map[string]string
+	// previousDir is the folder with the programs of the previous release.
+	previousDir string
+	// programsDir is the folder from which servers start and offer agents.
+	programsDir string
+	manifest    string
+	// wantFootprint is the expected result of [upgrade.observe].
+	wantFootprint map[string]string
 }
 
 // startPrevious starts a cluster of an earlier release, with a ready pool.
 func startPrevious(t *testing.T, r version.Release) *upgrade {
 	previous := releasetest.Dir(t, harness.Binary(""), r)
 	d := harness.NewCluster(t)
-	u := &upgrade{Servers: harness.Servers{Cluster: d}, previous: previous, programs: t.TempDir()}
+	u := &upgrade{Servers: harness.Servers{Cluster: d}, previousDir: previous, programsDir: t.TempDir()}
 	u.install(previous)
-	d.ServerBinary = filepath.Join(u.programs, "provisionr")
+	d.ServerBinary = filepath.Join(u.programsDir, "provisionr")
 	d.Args = slices.Concat(doctest.Args(t, "how-to/servers/members.md: dev --servers"), d.IsolationFlags(),
-		[]string{"--dns-port", strconv.Itoa(d.DNSPort(1)), "--agent-dir", u.programs})
+		[]string{"--dns-port", strconv.Itoa(d.DNSPort(1)), "--agent-dir", u.programsDir})
 	t.Cleanup(d.Remove)
 	d.Start()
 	for n := 1; n <= 3; n++ {
@@ -86,21 +86,21 @@ func startPrevious(t *testing.T, r version.Release) *upgrade {
 	}
 	u.WaitForVoters()
 	sums := harness.ServeDownloads(t, u.Subnet.Gateway())
-	u.pool = fmt.Sprintf(previousPool, u.Subnet.Gateway(), sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], upgradeSize)
+	u.manifest = fmt.Sprintf(previousPool, u.Subnet.Gateway(), sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], upgradeSize)
 	if r.Level >= 6 {
-		u.pool = withLevel6.Replace(u.pool)
+		u.manifest = withLevel6.Replace(u.manifest)
 	}
 	d.SetSecret("token", harness.SecretValue)
-	d.CLI("apply", "--yes", "--timeout", "10m", "-f", d.WriteManifest(u.pool))
+	d.CLI("apply", "--yes", "--timeout", "10m", "-f", d.WriteManifest(u.manifest))
 	d.WaitProven("full")
-	u.running = u.observe()
+	u.wantFootprint = u.observe()
 	return u
 }
 
 // install replaces the programs as a package manager would: processes that run keep their old file.
 func (u *upgrade) install(from string) {
 	for _, name := range []string{"provisionr", "provisionr-agent-" + runtime.GOARCH, "provisionr-wireguard-" + runtime.GOARCH} {
-		harness.RunOnHost(u.T, "install", filepath.Join(from, name), u.programs)
+		harness.RunOnHost(u.T, "install", filepath.Join(from, name), u.programsDir)
 	}
 }
 
@@ -118,8 +118,8 @@ func (u *upgrade) upgradeServer(n int) {
 	u.WaitForVoters()
 }
 
-// lead makes the nth server the leader.
-func (u *upgrade) lead(n int) {
+// makeLeader makes the nth server the leader.
+func (u *upgrade) makeLeader(n int) {
 	if u.Leader() != n {
 		u.CLI("cluster", "transfer", fmt.Sprint("s", n))
 	}
@@ -130,7 +130,7 @@ func (u *upgrade) lead(n int) {
 
 func (u *upgrade) awaitNewLevel() {
 	u.Eventually("the feature level rises", time.Minute, func() error {
-		info, err := u.ClusterInfo(1, leader)
+		info, err := u.ClusterInfo(1, leaderRead)
 		if level := info.GetCluster().GetFeatureLevel(); err == nil && level < version.Current.Level {
 			return fmt.Errorf("it is %d", level)
 		}
@@ -140,11 +140,11 @@ func (u *upgrade) awaitNewLevel() {
 
 func (u *upgrade) upgradeAgents() {
 	u.CLI("agents", "upgrade", "all")
-	u.agentsAre(harness.Binary(""))
+	u.expectAgentsFrom(harness.Binary(""))
 }
 
-// agentsAre checks that all machines run the agent in a folder.
-func (u *upgrade) agentsAre(folder string) {
+// expectAgentsFrom checks that all machines run the agent binary that is in folder.
+func (u *upgrade) expectAgentsFrom(folder string) {
 	want, _, _ := strings.Cut(harness.RunOnHost(u.T, "sha256sum", filepath.Join(folder, "provisionr-agent-"+runtime.GOARCH)), " ")
 	for slot := range u.MachinesBySlot("full") {
 		if got := u.AgentChecksum(slot); got != want {
@@ -176,22 +176,23 @@ func (u *upgrade) observe() map[string]string {
 	return seen
 }
 
-// disturbances are the events of a machine that leaves the phase ready, of a new one, and of work that was not due.
+// disturbances are the reasons of the events that an upgrade must not cause: a change of phase, a new machine, a restart or a repair.
 var disturbances = []string{
 	"MachineCreated", "MachineConverging", "MachineDegraded", "MachineUnreachable", "MachineDraining", "MachineFailed",
 	"MachineQuarantined", "MachineReady", "TurnBegun", "DriftRepaired",
 }
 
-// undisturbed runs a step, and fails if a machine is replaced, leaves the phase ready or its pool's name, or restarts a service.
-func (u *upgrade) undisturbed(step func()) {
-	before, err := u.ClusterInfo(1, leader)
+// expectUndisturbed runs a step, and fails if a machine is replaced, stops being ready, drops out of its pool's DNS name, or restarts a
+// service.
+func (u *upgrade) expectUndisturbed(step func()) {
+	before, err := u.ClusterInfo(1, leaderRead)
 	if err != nil {
 		u.T.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(u.T.Context())
 	defer stop()
 	watched := make(chan error, 1)
-	go func() { watched <- u.watchName(ctx) }()
+	go func() { watched <- u.watchPoolDNS(ctx) }()
 
 	step()
 	u.Eventually("all agents are connected", 2*time.Minute, func() error {
@@ -199,7 +200,7 @@ func (u *upgrade) undisturbed(step func()) {
 		return err
 	})
 	u.WaitProven("full")
-	if diff := cmp.Diff(u.running, u.observe()); diff != "" {
+	if diff := cmp.Diff(u.wantFootprint, u.observe()); diff != "" {
 		u.T.Fatalf("the machines have changed (-want +got):\n%s", diff)
 	}
 	stop()
@@ -218,8 +219,9 @@ func (u *upgrade) undisturbed(step func()) {
 	}
 }
 
-// watchName asks every server for the pool's name until ctx ends. It fails if an answer lacks a machine, or if no server answers.
-func (u *upgrade) watchName(ctx context.Context) error {
+// watchPoolDNS queries every server for the pool's DNS name until ctx ends. It fails if an answer lacks a machine, or if no server
+// answers.
+func (u *upgrade) watchPoolDNS(ctx context.Context) error {
 	query := new(dns.Msg).SetQuestion("full.provisionr.internal.", dns.TypeA)
 	for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-tick {
 		answered := false
@@ -241,8 +243,8 @@ func (u *upgrade) watchName(ctx context.Context) error {
 
 // rollOut changes the file of one service, which must restart on every machine. Nothing else may change.
 func (u *upgrade) rollOut(content string) {
-	u.CLI("apply", "--yes", "--timeout", "5m", "-f", u.WriteManifest(strings.Replace(u.pool, "as desired", content, 1)))
-	got, want := u.observe(), maps.Clone(u.running)
+	u.CLI("apply", "--yes", "--timeout", "5m", "-f", u.WriteManifest(strings.Replace(u.manifest, "as desired", content, 1)))
+	got, want := u.observe(), maps.Clone(u.wantFootprint)
 	for slot := range u.MachinesBySlot("full") {
 		service := slot + " full.service"
 		if got[service] == want[service] || got[service] == "" {
@@ -253,5 +255,5 @@ func (u *upgrade) rollOut(content string) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		u.T.Fatalf("the rollout has changed more than its service (-want +got):\n%s", diff)
 	}
-	u.running = got
+	u.wantFootprint = got
 }

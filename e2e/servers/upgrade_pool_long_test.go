@@ -4,8 +4,9 @@ package servers
 
 import "strings"
 
-// previousPool has all assumptions that 0.2.0 knows, a packaged service and one that runs from an archive. Its verbs are
-// the gateway, the hashes of the repository's key, of a program and of an archive, and the size.
+// previousPool is the format of the pool in TestUpgrade. It has every assumption that version 0.2.0 supports, a packaged service, and a
+// service that runs from an archive. Its arguments are the gateway, the SHA-256 sums of the apt key, a program and an archive, and the
+// size.
 const previousPool = `
 apiVersion: provisionr/v1
 kind: Vpn
@@ -71,8 +72,9 @@ spec:
       - {name: web, ports: ["80", "443", "8080", "8099"], to: [any]}
 `
 
-// withLevel6 adds to previousPool what 0.3.0 brought. Each reload and each run of the command leaves a trace in the [footprint]. The
-// directory that they follow also has a link and an absent path.
+// withLevel6 adds the fields of feature level 6 (version 0.3.0) to previousPool. Each reload of the service and each run of the command
+// touches a file that [footprint] lists, so the test notices unwanted ones. The directory that triggers them also has a link and an
+// absent path.
 var withLevel6 = strings.NewReplacer("  files:\n", `  certificates: [{path: /etc/reloaded/tls}]
   commands: [{name: once, run: "echo >>/var/log/once-run", creates: /var/log/once-run, runOn: [/etc/reloaded/conf]}]
   timers: [{name: yearly, schedule: "0 3 1 7 *", run: "true"}]

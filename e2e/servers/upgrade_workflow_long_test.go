@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// acrossUpgrade passes an output over an approval, at which it waits while the cluster changes.
+// acrossUpgrade is a workflow that waits for approval between two steps. The second step uses the output of the first.
 const acrossUpgrade = `
 apiVersion: provisionr/v1
 kind: Workflow
@@ -22,8 +22,9 @@ spec:
     - {name: second, machines: {names: [full-2], steps: [{script: "#!/bin/sh\necho \"got $OUTPUT_first\""}]}}
 `
 
-// aroundRun takes a step of the upgrade while a run waits for approval, and then finishes the run.
-func (u *upgrade) aroundRun(step func()) {
+// duringWorkflowRun runs a step of the upgrade while a workflow run waits for approval. It then finishes the run, and checks that its
+// output survived.
+func (u *upgrade) duringWorkflowRun(step func()) {
 	u.CLI("apply", "--yes", "-f", u.WriteManifest(acrossUpgrade))
 	name := strings.Fields(u.CLI("workflow", "run", "across", "--detach"))[1]
 	u.Eventually("the run waits", time.Minute, func() error {
@@ -39,11 +40,12 @@ func (u *upgrade) aroundRun(step func()) {
 	}
 }
 
-// holdWithOldAgent runs a step that needs a hold on a machine with an old agent. One of 0.2.0 knows none, and is upgraded first.
+// holdWithOldAgent runs a workflow that must put a machine with an old agent on hold, which suspends its repairs. An agent of version
+// 0.2.0 does not support holds, so the server upgrades it first.
 func (u *upgrade) holdWithOldAgent() {
 	u.CLI("apply", "--yes", "-f", u.WriteManifest(strings.NewReplacer("app-1", "full-3", "/opt/use",
 		"/etc/full/link").Replace(harness.ColdCopyWorkflow)))
 	if out := u.CLI("workflow", "run", "cold-copy", "--follow"); strings.Contains(out, "warning") {
-		u.T.Errorf("the run was not held:\n%s", out)
+		u.T.Errorf("want the run to hold the machine without a warning:\n%s", out)
 	}
 }
