@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/labtest"
 )
 
+// TestDefaultRepository checks backups to the cluster's default restic repository, for pools that name no repository of their own.
 func TestDefaultRepository(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -23,11 +24,12 @@ func TestDefaultRepository(t *testing.T) {
 	go storage.Serve(l)
 	t.Cleanup(func() { storage.Close() })
 
-	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(notes, "notes", "    drill: {check: grep -x saved /var/lib/notes/f}")))
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(notesPoolFormat, "notes", "    drill: {check: grep -x saved /var/lib/notes/f}")))
 	d.CLI(harness.ShellArgs("notes-1", "echo saved >/var/lib/notes/f")...)
 	invocation := harness.ShellArgs("notes-1", "systemctl show -p InvocationID notes")
 	before := d.CLI(invocation...)
 
+	// Set a default repository, and move the existing pool to it. That must not restart its service.
 	d.SetSecret("backup-key", "0123456789abcdef0123456789abcdef")
 	d.ExpectOutput("--move notes", "backup", "default", url)
 	d.ExpectFailure("restores no longer look", "backup", "default", "--move", "notes")
@@ -36,17 +38,20 @@ func TestDefaultRepository(t *testing.T) {
 	d.ExpectOutput(before, invocation...)
 	d.ExpectOutput("the drill has passed", "backup", "drill", "notes")
 
+	// The snapshots outlive the machines and the pool, and another pool can start from them.
 	d.CLI("scale", "notes", "0", "--yes")
 	d.WaitReady("notes", 0)
 	d.ExpectOutput("notes-1", "backup", "list", "notes")
 	d.CLI("delete", "pool", "notes", "--yes", "--wait")
 	d.ExpectOutput("inherited", "backup", "list", "notes")
 
-	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(notes, "copy", "    startFrom: notes")))
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(notesPoolFormat, "copy", "    startFrom: notes")))
 	d.ExpectOutput("saved", harness.ShellArgs("copy-1", "cat /var/lib/notes/f")...)
+	// Each pool has its own password.
 	d.CLI("backup", "run", "copy")
 	d.ExpectFailure("wrong password", "backup", "restic", "copy-1", "--", "-r", url+"/notes", "snapshots")
 
+	// Snapshots can be listed while the agent is down.
 	d.CLI(harness.ShellArgs("copy-1", "systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent")...)
 	d.WaitForOutput("does not answer", "status")
 	d.ExpectOutput("copy-1", "backup", "list", "copy")

@@ -15,8 +15,9 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/drill"
 )
 
-// drilledApp has a database, and two daemons outside its services that send data to the gateway. The second has restic's group, so its
-// connection is open when the snapshot arrives.
+// drilledApp is a pool with a database, and with two daemons that keep sending data to the gateway and are not listed as services. The
+// daemon "early" runs in restic's group, which may use the network before the restore, so its connection is already open when the data
+// arrives.
 const drilledApp = `apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: app}
@@ -47,6 +48,8 @@ spec:
   backups: {paths: [/srv/app/data], repository: "rest:http://%[1]s:18102/", secret: password}
 `
 
+// TestDrill tests restore drills, which restore a backup on a temporary machine and check that the services start. A drill must detect
+// a corrupt database, and its machine must not be able to send the restored data anywhere.
 func TestDrill(t *testing.T) {
 	d := harness.StartCluster(t)
 	d.SetSecret("password", "of-the-repository")
@@ -59,11 +62,12 @@ func TestDrill(t *testing.T) {
 		t.Cleanup(func() { l.Close() })
 		return l
 	}
-	var heard sync.Map
-	go collectLines(listen(":18101"), &heard)
+	var received sync.Map
+	go collectLines(listen(":18101"), &received)
 	go http.Serve(listen(":18102"), &memoryRepository{})
 	d.ApplyAndWait(fmt.Sprintf(drilledApp, gateway, drill.ResticGroup))
 
+	// The drill fails for a backup of a corrupt database, and passes for an intact one.
 	d.CLI(harness.ShellArgs("app-1", "cd /srv/app/data; echo secret >note; cp orders.db /root; head -c 8192 /dev/urandom >orders.db")...)
 	d.CLI("backup", "run", "app")
 	d.ExpectFailure("app.service does not stay up", "backup", "drill", "app")
@@ -82,6 +86,7 @@ func TestDrill(t *testing.T) {
 		}
 	}
 
+	// The drill's machine stays isolated even after a reboot.
 	d.WaitReady("app-drill", 0)
 	d.CLI("workflow", "run", "backups-app-drill", "--detach")
 	const reboot = "touch /run/before; systemd-run --on-active=1 --timer-property=AccuracySec=1ms systemctl reboot --force"
@@ -89,17 +94,18 @@ func TestDrill(t *testing.T) {
 	const callOut = "test ! -e /run/before; timeout 5 setpriv --regid early --clear-groups ship 2>&1 || true"
 	d.WaitForOutput("No route to host", harness.ShellArgs("app-drill-1", callOut)...)
 
+	// Each line has a host name, a group and the data. Only the real machine may have sent the data.
 	for line, want := range map[string]bool{
 		"app-1 root secret": true, "app-drill-1 early ": true,
 		"app-drill-1 root ": false, "app-drill-1 root secret": false, "app-drill-1 early secret": false,
 	} {
-		if _, got := heard.Load(line); got != want {
-			t.Errorf("the gateway has received %q: %v", line, got)
+		if _, got := received.Load(line); got != want {
+			t.Errorf("the gateway has received %q: %v, want %v", line, got, want)
 		}
 	}
 }
 
-// collectLines makes each line that a listener receives a key of lines.
+// collectLines stores each line that the listener receives as a key in lines.
 func collectLines(l net.Listener, lines *sync.Map) {
 	for {
 		conn, err := l.Accept()

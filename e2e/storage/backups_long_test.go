@@ -18,23 +18,23 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/seaweedtest"
 )
 
-// rotting flips a bit in each part of a body.
-type rotting struct{ http.ResponseWriter }
+// corruptingWriter flips one bit in each chunk of a response's body.
+type corruptingWriter struct{ http.ResponseWriter }
 
-func (w rotting) Write(p []byte) (int, error) {
+func (w corruptingWriter) Write(p []byte) (int, error) {
 	return w.ResponseWriter.Write(append([]byte{p[0] ^ 1}, p[1:]...))
 }
 
-// s3On puts an S3 server on a cluster's gateway. While rotten is set, the data of snapshots is damaged.
-func s3On(d *harness.Cluster, server string, rotten *atomic.Bool) *http.Server {
+// proxyS3 makes an S3 server reachable on a cluster's gateway. While corrupt is true, it damages restic's data files in its responses.
+func proxyS3(d *harness.Cluster, server string, corrupt *atomic.Bool) *http.Server {
 	l, err := net.Listen("tcp", d.Subnet.Gateway()+":9000")
 	if err != nil {
 		d.T.Fatal(err)
 	}
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server})
 	front := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if rotten.Load() && strings.Contains(r.URL.Path, "/data/") {
-			w = rotting{w}
+		if corrupt.Load() && strings.Contains(r.URL.Path, "/data/") {
+			w = corruptingWriter{w}
 		}
 		proxy.ServeHTTP(w, r)
 	})}
@@ -43,13 +43,15 @@ func s3On(d *harness.Cluster, server string, rotten *atomic.Bool) *http.Server {
 	return front
 }
 
+// TestBackupsOfPostgreSQL backs up a busy database to S3, restores it in two clusters, and checks how faults of the repository are
+// reported.
 func TestBackupsOfPostgreSQL(t *testing.T) {
-	var rotten atomic.Bool
+	var corrupt atomic.Bool
 	s3 := seaweedtest.Start(t, "AWS_ACCESS_KEY_ID=db", "AWS_SECRET_ACCESS_KEY=key-of-the-bucket")
 	primary, _, _ := strings.Cut(harness.ExampleManifest(t, "postgresql"), "---\n")
-	cluster := func(more string) (*harness.Cluster, *http.Server) {
+	startDatabase := func(extraBackupFields string) (*harness.Cluster, *http.Server) {
 		d := harness.StartCluster(t)
-		front := s3On(d, s3, &rotten)
+		front := proxyS3(d, s3, &corrupt)
 		d.SetSecret("postgres-replication", "0123456789abcdef")
 		d.SetSecret("repository", "password-of-the-repository")
 		d.SetSecret("s3", "key-of-the-bucket")
@@ -57,17 +59,20 @@ func TestBackupsOfPostgreSQL(t *testing.T) {
     repository: s3:http://SUBNET.1:9000/backups/{{ .Pool.Name }}
     secret: repository
     environment: {AWS_ACCESS_KEY_ID: db, AWS_SECRET_ACCESS_KEY: '{{ secret "s3" }}'}
-`)+more, 1))
+`)+extraBackupFields, 1))
 		return d, front
 	}
-	d, front := cluster("")
+	d, s3Proxy := startDatabase("")
+	// Back up while rows are being inserted.
 	d.CLI(harness.PsqlArgs("postgres-1", "CREATE TABLE t (n serial PRIMARY KEY)")...)
 	d.CLI(harness.ShellArgs("postgres-1", `systemd-run --uid=postgres sh -c 'echo "INSERT INTO t DEFAULT VALUES" | pgbench -n -R 200 -T 3600 -f -'`)...)
 	d.WaitForOutput("t", harness.PsqlArgs("postgres-1", "SELECT count(*) > 500 FROM t")...)
 	before := strings.TrimSpace(d.CLI(harness.PsqlArgs("postgres-1", "SELECT max(n) FROM t")...))
 	d.CLI("backup", "run", "postgres")
-	whole := harness.PsqlArgs("postgres-1", "SELECT 'rows: ' || count(*) FROM t HAVING count(*) = max(n) AND max(n) > "+before)
+	// This query returns a result only if the table has no gaps, and has every row from before the backup.
+	countIfComplete := harness.PsqlArgs("postgres-1", "SELECT 'rows: ' || count(*) FROM t HAVING count(*) = max(n) AND max(n) > "+before)
 
+	// Lose the machine, and restore its data on the replacement.
 	d.CLI("unprotect", "postgres", "--yes")
 	d.CLI("delete", "machine", "postgres-1", "--yes")
 	d.Eventually("the next machine asks for its data", 10*time.Minute, func() error {
@@ -77,41 +82,45 @@ func TestBackupsOfPostgreSQL(t *testing.T) {
 		return nil
 	})
 	d.CLI("backup", "restore", "postgres-1", "--yes")
-	rows := d.WaitForOutput("rows: ", whole...)
+	rows := d.WaitForOutput("rows: ", countIfComplete...)
 	t.Logf("%s rows before the backup; %s", before, rows)
 
-	other, _ := cluster("    startFrom: self\n")
-	other.ExpectOutput(rows, whole...)
+	// A second cluster starts from the same repository.
+	other, _ := startDatabase("    startFrom: self\n")
+	other.ExpectOutput(rows, countIfComplete...)
 	other.CLI("backup", "run", "postgres")
 	other.CLI("unprotect", "postgres", "--yes")
 	other.CLI("delete", "pool", "postgres", "--yes", "--wait")
 	d.ExpectOutput("inherited", "backup", "list", "postgres")
 
+	// A drill (a trial restore on a temporary machine) detects corrupt data.
 	d.CLI("backup", "drill", "postgres")
-	rotten.Store(true)
+	corrupt.Store(true)
 	d.ExpectFailure("cannot fetch snapshot", "backup", "drill", "postgres")
 	d.ExpectOutput("a drill has failed", "status")
 	d.WaitReady("postgres-drill", 0)
-	rotten.Store(false)
+	corrupt.Store(false)
 
+	// A wrong password and an unreachable repository are reported, but do not halt the pool's rollout.
 	d.SetSecret("repository", "another-password")
 	d.WaitForOutput("the password is wrong", "status")
 	d.CLI("wait", "postgres")
 	d.SetSecret("repository", "password-of-the-repository")
 	d.CLI("wait", "postgres")
 	d.ExpectOutput("no errors were found", "backup", "restic", "postgres-1", "--", "check", "--read-data")
-	front.Close()
+	s3Proxy.Close()
 	d.ExpectFailure("connection refused", "backup", "run", "postgres")
 	if all := d.CLI("events", "--limit", "1000"); strings.Contains(all, "-of-the-") || strings.Contains(all, "RolloutHalted: generation 2") {
-		t.Error(all)
+		t.Errorf("the events contain a secret or a halted rollout:\n%s", all)
 	}
 }
 
+// TestBackupFaults interrupts backups and restores, and checks that the faults are reported and no data is lost.
 func TestBackupFaults(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
-	// Each script waits while a file of its name exists.
-	manifest := fmt.Sprintf(notes, "notes", `
+	// The scripts dump and load block while /run/dump or /run/load exists, so that the test can interrupt them.
+	manifest := fmt.Sprintf(notesPoolFormat, "notes", `
     schedule: "* * * * *"
     maxAge: 90s
     before: touch /frozen
@@ -119,40 +128,43 @@ func TestBackupFaults(t *testing.T) {
     dump: cat /var/lib/notes/f; while [ -e /run/dump ]; do echo $PPID >/run/job; sleep 1; done; [ ! -e /run/fail ]
     load: cat >>/var/lib/notes/f; while [ -e /run/load ]; do touch /run/loading; sleep 1; done`)
 	d.ApplyAndWait(manifest)
-	on := func(script string) []string { return harness.ShellArgs("notes-1", script) }
-	d.CLI(on("echo saved >/var/lib/notes/f")...)
+	shellArgs := func(script string) []string { return harness.ShellArgs("notes-1", script) }
+	d.CLI(shellArgs("echo saved >/var/lib/notes/f")...)
 	d.WaitForOutput("last backed up", "status")
 
-	d.CLI(on("touch /run/dump; until [ -s /run/job ]; do sleep 1; done; touch /run/fail")...)
-	count := on("ls /var/backups/provisionr/snapshots")
-	snapshots := d.CLI(count...)
-	d.CLI(on("kill -9 $(cat /run/job); rm /run/dump")...)
+	// Kill one backup, and make the later ones fail. The script "after" must still run, and no snapshot may be added.
+	d.CLI(shellArgs("touch /run/dump; until [ -s /run/job ]; do sleep 1; done; touch /run/fail")...)
+	listSnapshots := shellArgs("ls /var/backups/provisionr/snapshots")
+	snapshots := d.CLI(listSnapshots...)
+	d.CLI(shellArgs("kill -9 $(cat /run/job); rm /run/dump")...)
 	d.WaitForOutput("it was killed", "status")
-	d.CLI(on("[ ! -e /frozen ]")...)
+	d.CLI(shellArgs("[ ! -e /frozen ]")...)
 	d.WaitForOutput("none is younger than 1m30s", "status")
 	d.ExpectFailure("1 failed", "verify", "notes")
-	if now := d.CLI(count...); now != snapshots {
-		t.Errorf("the snapshots were %s, and are %s", snapshots, now)
+	if now := d.CLI(listSnapshots...); now != snapshots {
+		t.Errorf("failed backups changed the snapshots from %s to %s", snapshots, now)
 	}
+	// Failing backups neither block a rollout nor remove the machine from DNS.
 	d.ApplyAndWait(strings.Replace(manifest, "[Service]", "[Service]\n        Nice=1", 1))
-	d.CLI(on("getent hosts notes.provisionr.internal; rm /run/fail")...)
+	d.CLI(shellArgs("getent hosts notes.provisionr.internal; rm /run/fail")...)
 	d.ApplyAndWait(strings.NewReplacer("* * * * *", "@yearly", "90s", "9000h").Replace(manifest))
 	d.CLI("backup", "run", "notes")
 	d.WaitForOutput("Nothing needs a person", "status")
 
+	// A restore finishes if the agent is killed, and pauses if the machine reboots. The replaced data is kept in both cases.
 	for i, accident := range []string{"systemctl kill -s KILL provisionr-agent; sleep 10; rm /run/load", "systemctl reboot -ff"} {
 		run := fmt.Sprint("backups-notes-restore-", i+1)
-		d.CLI(on("echo later >/var/lib/notes/f; touch /run/load; rm -f /run/loading")...)
+		d.CLI(shellArgs("echo later >/var/lib/notes/f; touch /run/load; rm -f /run/loading")...)
 		d.CLI("workflow", "run", "backups-notes-restore", "-p", "machine=notes-1", "-p", "snapshot=latest", "--detach")
-		d.CLI(on("until [ -e /run/loading ]; do sleep 1; done; systemd-run sh -c 'sleep 1; " + accident + "'")...)
+		d.CLI(shellArgs("until [ -e /run/loading ]; do sleep 1; done; systemd-run sh -c 'sleep 1; " + accident + "'")...)
 		d.CLI("wait", "run/"+run, "--for", "state in ("+[]string{"succeeded", "paused"}[i]+")", "--timeout", "5m")
 		d.WaitForOutput("active\nsaved\n"+strings.Repeat("later\n", i+1),
-			on("systemctl is-active notes; cd /var/lib; cat notes/f .provisionr-*/replaced/f")...)
+			shellArgs("systemctl is-active notes; cd /var/lib; cat notes/f .provisionr-*/replaced/f")...)
 	}
 }
 
-// store serves repositories by REST, where they can only be appended to, and by SFTP.
-const store = `apiVersion: provisionr/v1
+// repositoryPoolFormat is a pool that serves restic repositories over REST (append-only) and SFTP. Its argument is a public SSH key.
+const repositoryPoolFormat = `apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: store}
 spec:
@@ -164,14 +176,15 @@ spec:
   services: [{name: rest, content: "[Service]\nExecStart=rclone serve restic --append-only --addr :8000 --user db --pass password-of-all /srv"}]
 `
 
+// TestBackupRepositories backs up to and restores from a REST and an SFTP repository.
 func TestBackupRepositories(t *testing.T) {
 	t.Parallel()
 	d, key := harness.StartCluster(t), filepath.Join(t.TempDir(), "key")
 	harness.RunOnHost(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
 	d.CLI("secret", "set", "key", "--from-file", key)
 	d.SetSecret("password", "password-of-all")
-	d.ApplyAndWait(fmt.Sprintf(store, strings.TrimSpace(string(harness.ReadFile(t, key+".pub")))))
-	d.ApplyAndWait(fmt.Sprintf(strings.Replace(notes, "size: 1", "size: 2", 1)+"---\n"+notes, "rest", `
+	d.ApplyAndWait(fmt.Sprintf(repositoryPoolFormat, strings.TrimSpace(string(harness.ReadFile(t, key+".pub")))))
+	d.ApplyAndWait(fmt.Sprintf(strings.Replace(notesPoolFormat, "size: 1", "size: 2", 1)+"---\n"+notesPoolFormat, "rest", `
     repository: 'rest:http://db:{{ secret "password" }}@store.{{ .Pool.Domain }}:8000/notes'
     secret: password
     appendOnly: true`, "sftp", `
@@ -194,7 +207,7 @@ func TestBackupsFollowAMove(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	d.DrainQuickly()
-	manifest := fmt.Sprintf(notes, "notes", "    startFrom: self")
+	manifest := fmt.Sprintf(notesPoolFormat, "notes", "    startFrom: self")
 	d.ApplyAndWait(manifest)
 	d.CLI(harness.ShellArgs("notes-1", "echo saved >/var/lib/notes/f")...)
 	d.AddFarProvider()
@@ -209,10 +222,10 @@ func TestBackupsFollowAMove(t *testing.T) {
 	d.WaitForOutput("no backup yet", "status")
 }
 
-// BenchmarkBackup saves 2 GB into an empty repository, by turns with `backup run` and with restic alone. Neither side prunes.
+// BenchmarkBackup saves 2 GB into an empty repository, alternately with `backup run` and with restic alone. Neither side prunes.
 func BenchmarkBackup(b *testing.B) {
 	d := harness.StartCluster(b)
-	d.ApplyAndWait(fmt.Sprintf(notes, "notes", "    appendOnly: true"))
+	d.ApplyAndWait(fmt.Sprintf(notesPoolFormat, "notes", "    appendOnly: true"))
 	const repository = "export RESTIC_REPOSITORY=/var/backups/provisionr RESTIC_PASSWORD=provisionr RESTIC_CACHE_DIR=/var/cache/restic; "
 	d.CLI(harness.ShellArgs("notes-1", repository+"restic init; cd /var/lib/notes; base64 /dev/urandom | head -c 2000000000 | split -b 20M")...)
 	measure := func(command ...string) float64 {
@@ -223,7 +236,8 @@ func BenchmarkBackup(b *testing.B) {
 	}
 	var ratios []float64
 	for range 5 {
-		ours, theirs := measure("backup", "run", "notes"), measure(harness.ShellArgs("notes-1", repository+"restic backup /var/lib/notes")...)
+		ours := measure("backup", "run", "notes")
+		theirs := measure(harness.ShellArgs("notes-1", repository+"restic backup /var/lib/notes")...)
 		b.Logf("%.1f s, by hand %.1f s", ours, theirs)
 		ratios = append(ratios, ours/theirs)
 	}

@@ -72,6 +72,8 @@ spec:
   backups: {paths: [/srv/app/data]}
 `
 
+// TestRebootStartsNothingEmpty reboots a new machine whose initial restore is failing. Redis must not start with an empty database, and
+// must get its data once the repository's password is corrected.
 func TestRebootStartsNothingEmpty(t *testing.T) {
 	d := harness.StartCluster(t)
 	l, err := net.Listen("tcp", d.Subnet.Gateway()+":18102")
@@ -96,6 +98,8 @@ func TestRebootStartsNothingEmpty(t *testing.T) {
 	d.WaitForOutput("saved", harness.ShellArgs("kv-1", "redis-cli get word")...)
 }
 
+// TestRestoreCancelledWithoutAgent cancels a restore while the service is stopping and the agent is down. The service must come back
+// with the data that it had before the restore.
 func TestRestoreCancelledWithoutAgent(t *testing.T) {
 	const run = "backups-app-restore-1"
 	d := harness.StartCluster(t)

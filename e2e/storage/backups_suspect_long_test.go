@@ -9,6 +9,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
+// TestBackupOfAnEmptyReplacement backs up a replacement machine that has lost the data. The much smaller snapshot must be reported and
+// not be restored by default, and the last full snapshot must remain restorable.
 func TestBackupOfAnEmptyReplacement(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
@@ -35,7 +37,7 @@ spec:
 	list := d.CLI("backup", "list", "kv")
 	kept := regexp.MustCompile(`(?m)^(\w+) .*kept until`).FindStringSubmatch(list)
 	if kept == nil {
-		t.Fatal(list)
+		t.Fatalf("no snapshot is marked as kept:\n%s", list)
 	}
 	d.CLI("backup", "restore", "kv-1", "--snapshot", kept[1], "--yes")
 	d.WaitForOutput("1234", harness.ShellArgs("kv-1", "redis-cli dbsize")...)

@@ -27,7 +27,7 @@ const poolWithDisk = `  packages: [postgresql, e2fsprogs]
   timers: [{name: stamp, schedule: "30 2 * * *", run: touch /srv/data/stamp}]
 `
 
-// diskMachine runs scripts that can use what testdata/kept/disk.sh defines.
+// diskMachine is an adopted machine with a simulated disk. Its scripts can call the functions of testdata/kept/disk.sh.
 type diskMachine struct {
 	*harness.UnmanagedMachine
 	t *testing.T
@@ -58,8 +58,8 @@ func (m diskMachine) join() {
 	m.Shell(m.t, m.d.WaitForOutput("curl", "machine", "adopt", "db-1", "--address", m.Address))
 }
 
-// holdUpload returns a site that answers one download with what was uploaded before.
-func holdUpload() http.HandlerFunc {
+// relayUpload returns a handler that stores an uploaded body and serves it to the next GET request.
+func relayUpload() http.HandlerFunc {
 	uploads := make(chan []byte, 1)
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
@@ -71,7 +71,9 @@ func holdUpload() http.HandlerFunc {
 	}
 }
 
-// The provider local has no disks, so its containers are adopted, and get an imitation.
+// TestDiskOutlivesItsMachine moves a disk with a database to a machine whose accounts have other UIDs. The local provider has no disks,
+// so the test adopts two containers and simulates the disk.
+//
 // Safeguard: No service starts without its disk, and the files on the disk keep their owners on the next machine.
 func TestDiskOutlivesItsMachine(t *testing.T) {
 	t.Parallel()
@@ -88,7 +90,7 @@ func TestDiskOutlivesItsMachine(t *testing.T) {
 	first.run("test $(id -u postgres) = 100; runuser -u app touch /srv/data/app/file; save_disk")
 
 	t.Log("The next machine has the rows, and the files have their owners.")
-	network.Lab.Serve("disk.example.com", 8000, holdUpload())
+	network.Lab.Serve("disk.example.com", 8000, relayUpload())
 	first.run("curl -fsS -T /var/disk.tar http://disk.example.com:8000/")
 	next.WaitForBoot(t, d)
 	next.run("curl -fsS -o /var/disk.tar http://disk.example.com:8000/; useradd -m other; prepare_machine; attach_disk")

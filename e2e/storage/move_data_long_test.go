@@ -44,9 +44,9 @@ spec:
   rollout: {deadline: 1800s}
 `
 
-// printStopOfMove prints how long the database was stopped, by the times of the two files that its unit touches. Both machines have proven
-// their clocks.
-func printStopOfMove(d *harness.Cluster, place string) {
+// printMoveDowntime prints how long the database was stopped during a move, with and without the final pass of the copy. It compares
+// the times of the two files that the unit touches, which is valid because both machines' clocks are proven.
+func printMoveDowntime(d *harness.Cluster, provider string) {
 	const script = `stat -c %.3Y /srv/postgres/stopping /srv/postgres/serving
 		journalctl -u provisionr-agent -o cat | sed -n 's/.*final pass of the copy is done.*seconds=//p' | tail -n 1`
 	var stopping, serving, pass float64
@@ -54,10 +54,10 @@ func printStopOfMove(d *harness.Cluster, place string) {
 	if _, err := fmt.Sscan(out, &stopping, &serving, &pass); err != nil {
 		d.T.Fatalf("cannot read the times of the move from %q: %v", out, err)
 	}
-	fmt.Printf("RESULT move_%s_stop %.2f s goal none ok\n", place, serving-stopping)
-	fmt.Printf("RESULT move_%s_stop_without_pass %.2f s goal none ok\n", place, serving-stopping-pass)
+	fmt.Printf("RESULT move_%s_stop %.2f s goal none ok\n", provider, serving-stopping)
+	fmt.Printf("RESULT move_%s_stop_without_pass %.2f s goal none ok\n", provider, serving-stopping-pass)
 	if events := d.CLI("events"); strings.Contains(events, "CopySlow") {
-		d.T.Errorf("the move has read all the data in the stop:\n%s", events)
+		d.T.Errorf("the move read all the data while the service was stopped:\n%s", events)
 	}
 }
 
@@ -68,8 +68,8 @@ func TestPostgresMovesWithItsDisk(t *testing.T) {
 	d.CLI("apply", "-f", d.WriteManifest(d.SecondSubnet.Fill(fmt.Sprintf(harness.QemuProviderManifest,
 		"east", 0)+"---"+fmt.Sprintf(harness.QemuProviderManifest, "west", 128))), "--yes")
 	image := harness.BuildImage(t, "", "postgres")
-	apply := func(place string) {
-		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(movingDatabase, place, image.URL, image.Sha256)), "--yes", "--timeout", "40m")
+	apply := func(provider string) {
+		d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(movingDatabase, provider, image.URL, image.Sha256)), "--yes", "--timeout", "40m")
 		d.WaitReady("db", 1)
 	}
 	sql := func(query string) string { return strings.TrimSpace(d.CLI(harness.PsqlArgs("db-1", query)...)) }
@@ -77,18 +77,18 @@ func TestPostgresMovesWithItsDisk(t *testing.T) {
 	apply("east")
 	d.DrainQuickly()
 	sql("CREATE TABLE t (v text)")
-	// The next machine gives this account another number.
+	// Change this account's UID, so that it differs on the next machine. The file must still belong to the account there.
 	d.CLI("exec", "db-1", "--", "sh", "-c", "usermod -u 777 owner && install -o owner /dev/null /srv/postgres/owned")
-	for _, place := range []string{"west", "east"} {
+	for _, provider := range []string{"west", "east"} {
 		sql("INSERT INTO t SELECT md5(random()::text) FROM generate_series(1, 50000)")
 		want, old := sql(digest), d.MachinesBySlot("db")["db-1"].Metadata.Name
-		apply(place)
+		apply(provider)
 		if got := sql(digest); got != want || d.MachinesBySlot("db")["db-1"].Metadata.Name == old {
-			t.Fatalf("at %s the table is %s, want %s on another machine than %s", place, got, want, old)
+			t.Fatalf("at %s the table is %s, want %s on another machine than %s", provider, got, want, old)
 		}
-		printStopOfMove(d, place)
+		printMoveDowntime(d, provider)
 		if got := strings.TrimSpace(d.CLI("exec", "db-1", "--", "stat", "-c", "%U", "/srv/postgres/owned")); got != "owner" {
-			t.Errorf("at %s the file belongs to %s, want owner", place, got)
+			t.Errorf("at %s the file belongs to %s, want owner", provider, got)
 		}
 	}
 	if disks := d.CLI("audit", "cloud", "east", "west"); strings.Count(disks, "superseded") != 2 || strings.Count(disks, "current") != 1 {

@@ -18,10 +18,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
-// bootWithin allows for two emulated machines in a row on a busy host.
-const bootWithin = 15 * time.Minute
+// bootTimeout is long enough to boot two emulated machines in a row on a busy host.
+const bootTimeout = 15 * time.Minute
 
-// submit plans and applies the pool. The plan must have the phrases, and name no loss of data beyond them.
+// submit plans and applies w.pool without waiting for the rollout. The plan must contain the phrases, and announce no other loss of
+// data.
+//
+// The steps of TestWalkOnBootedMachines in this file change the pool through submit, and update the model (the expected state of each
+// slot), which the test then compares with the machines.
 func (w *walk) submit(phrases ...string) {
 	w.T.Helper()
 	file := w.WriteManifest(w.pool.String())
@@ -31,7 +35,7 @@ func (w *walk) submit(phrases ...string) {
 		w.T.Fatalf("want a plan with changes: %v\n%s", err, w.plan)
 	}
 	w.T.Log(w.plan)
-	w.says(w.plan, phrases...)
+	w.expectPhrases(w.plan, phrases...)
 	for _, loss := range []string{"without the data", "outdated", "starts empty"} {
 		if strings.Contains(w.plan, loss) && !strings.Contains(strings.Join(phrases, "\n"), loss) {
 			w.T.Errorf("the plan says %q, which the model does not expect", loss)
@@ -40,7 +44,7 @@ func (w *walk) submit(phrases ...string) {
 	w.CLI("apply", "-f", file, "--yes", "--no-wait")
 }
 
-func (w *walk) says(text string, phrases ...string) {
+func (w *walk) expectPhrases(text string, phrases ...string) {
 	w.T.Helper()
 	for _, phrase := range phrases {
 		if !strings.Contains(text, phrase) {
@@ -49,10 +53,10 @@ func (w *walk) says(text string, phrases ...string) {
 	}
 }
 
-// awaitStatus returns the rollout's status once that has a phrase.
+// awaitStatus waits until the output of `rollout status` contains a phrase, and returns that output.
 func (w *walk) awaitStatus(phrase string) (status string) {
 	w.T.Helper()
-	w.Eventually("the status says "+phrase, bootWithin, func() (err error) {
+	w.Eventually("the status says "+phrase, bootTimeout, func() (err error) {
 		if status, err = w.TryCLI("rollout", "status", "db"); !strings.Contains(status, phrase) {
 			return errors.Join(errors.New(status), err)
 		}
@@ -61,17 +65,18 @@ func (w *walk) awaitStatus(phrase string) (status string) {
 	return status
 }
 
-// settle waits for the end of the rollout, and has the model expect what the plan said.
-func (w *walk) settle() {
+// awaitRollout waits for the end of the rollout. It then updates the model to expect the new spec and the replacements that the plan
+// announced.
+func (w *walk) awaitRollout() {
 	w.T.Helper()
-	if out, err := w.TryCLI("rollout", "status", "db", "--wait", "--timeout", bootWithin.String()); err != nil {
+	if out, err := w.TryCLI("rollout", "status", "db", "--wait", "--timeout", bootTimeout.String()); err != nil {
 		w.T.Errorf("the rollout does not end: %v\n%s", err, out)
 	}
 	w.WaitReady("db", w.pool.size)
-	for _, s := range w.serving() {
-		s.runs = w.pool.clone()
+	for _, s := range w.activeSlots() {
+		s.wantPool = w.pool.clone()
 		s.replaced = strings.Contains(w.plan, s.name+" is replaced") || strings.Contains(w.plan, "creates "+s.name)
-		if strings.Contains(w.plan, "restart store") && w.pool.size == 1 && s.runs.version == s.ran.version {
+		if strings.Contains(w.plan, "restart store") && w.pool.size == 1 && s.wantPool.version == s.lastPool.version {
 			w.T.Error("the plan names a restart, which the model does not expect")
 		}
 	}
@@ -81,12 +86,12 @@ func (w *walk) settle() {
 func (w *walk) apply(phrases ...string) {
 	w.T.Helper()
 	w.submit(phrases...)
-	w.settle()
+	w.awaitRollout()
 }
 
-// successor waits for a machine that follows the first slot's.
-func (w *walk) successor() (id string) {
-	w.Eventually("db-1 has another machine", bootWithin, func() error {
+// awaitSuccessor waits until db-1 has a new machine, and returns that machine's ID.
+func (w *walk) awaitSuccessor() (id string) {
+	w.Eventually("db-1 has another machine", bootTimeout, func() error {
 		for _, m := range w.Machines("db") {
 			if id = m.Metadata.Name; id != w.slots[0].machine {
 				return nil
@@ -98,26 +103,30 @@ func (w *walk) successor() (id string) {
 }
 
 func (w *walk) create() {
-	w.pool = walkPool{provider: "east", size: 1, disks: []walkDisk{{"data", "/data", 2, true}, {"wal", "/wal", 1, true}}}
+	w.pool = walkPool{provider: "east", size: 1, disks: []walkDisk{
+		{label: "data", path: "/data", gib: 2, keep: true},
+		{label: "wal", path: "/wal", gib: 1, keep: true},
+	}}
 	w.slots = []*walkSlot{{name: "db-1", volumes: map[string]*volume{}}, {name: "db-2", volumes: map[string]*volume{}}}
 	w.apply("creates db-1")
 }
 
+// submitChange submits a new version of the service's file, which must restart the service.
 func (w *walk) submitChange(phrases ...string) {
 	w.pool.version++
 	w.submit(phrases...)
-	if strings.Contains(w.plan, "No service is ") { // A slow machine may not have answered at all.
+	if strings.Contains(w.plan, "No service is ") { // The plan may say nothing about restarts if a slow machine did not answer.
 		w.T.Error("the plan denies the restart that the model expects")
 	}
 }
 
 func (w *walk) change() {
 	w.submitChange()
-	w.settle()
+	w.awaitRollout()
 }
 
 func (w *walk) remount() {
-	w.anyDisk().path = "/srv/" + w.word()
+	w.randomDisk().path = "/srv/" + w.uniqueWord()
 	w.change()
 }
 
@@ -128,10 +137,11 @@ func (w *walk) grow() {
 }
 
 func (w *walk) addDisk() {
-	w.pool.disks = append(w.pool.disks, walkDisk{"index", "/index", 1, true})
+	w.pool.disks = append(w.pool.disks, walkDisk{label: "index", path: "/index", gib: 1, keep: true})
 	w.apply("db-1 is replaced")
 }
 
+// reorderInPlace checks that reordering the disks of existing machines is refused.
 func (w *walk) reorderInPlace() {
 	reordered := w.pool.clone()
 	slices.Reverse(reordered.disks)
@@ -139,7 +149,7 @@ func (w *walk) reorderInPlace() {
 	if err == nil {
 		w.T.Fatalf("the apply is not refused:\n%s", out)
 	}
-	w.says(err.Error(), "add new disks at the end")
+	w.expectPhrases(err.Error(), "add new disks at the end")
 }
 
 func (w *walk) pause() {
@@ -148,9 +158,9 @@ func (w *walk) pause() {
 	w.awaitStatus("paused")
 }
 
-func (w *walk) proceed() {
+func (w *walk) resume() {
 	w.CLI("rollout", "resume", "db")
-	w.settle()
+	w.awaitRollout()
 }
 
 func (w *walk) hold() {
@@ -161,18 +171,18 @@ func (w *walk) hold() {
 
 func (w *walk) release() {
 	w.CLI("machine", "release", "db-1")
-	w.settle()
+	w.awaitRollout()
 }
 
 func (w *walk) changeFirstWave() {
 	w.submitChange()
 	w.awaitStatus("waiting for approval")
-	w.slots[0].runs = w.pool.clone()
+	w.slots[0].wantPool = w.pool.clone()
 }
 
 func (w *walk) scaleUp() {
 	w.pool.size = 2
-	if at := w.slots[1].ran.provider; at != "" {
+	if at := w.slots[1].lastPool.provider; at != "" {
 		w.apply("creates db-2", "the data of db-2 is at "+at)
 	} else {
 		w.apply("creates db-2")
@@ -182,35 +192,37 @@ func (w *walk) scaleUp() {
 func (w *walk) scaleDown() {
 	w.pool.size, w.slots[1].machine = 1, ""
 	w.CLI("scale", "db", "1", "--yes")
-	w.settle()
+	w.awaitRollout()
 }
 
-// unkept returns the disk without keep, and its name in a plan.
-func (w *walk) unkept() (*walkDisk, string) {
+// unkeptDisk returns the disk that has keep set to false, and the name by which plans refer to it.
+func (w *walk) unkeptDisk() (*walkDisk, string) {
 	i := slices.IndexFunc(w.pool.disks, func(d walkDisk) bool { return !d.keep })
 	return &w.pool.disks[i], fmt.Sprintf("kept disk %d (%s)", i+1, w.pool.disks[i].path)
 }
 
-func (w *walk) unkeep() {
-	w.anyDisk().keep = false
-	_, name := w.unkept()
+func (w *walk) stopKeepingDisk() {
+	w.randomDisk().keep = false
+	_, name := w.unkeptDisk()
 	w.apply("starts without the data on " + name)
 }
 
+// replace replaces db-1 while one disk is not kept, so the new machine gets an empty disk in its place.
 func (w *walk) replace() {
-	d, name := w.unkept()
-	w.says(w.CLI("machine", "replace", "db-1", "--yes"), "starts without the data on "+name)
-	w.left = map[string]*volume{d.label: w.slots[0].volumes[d.label]}
+	d, name := w.unkeptDisk()
+	w.expectPhrases(w.CLI("machine", "replace", "db-1", "--yes"), "starts without the data on "+name)
+	w.leftBehind = map[string]*volume{d.label: w.slots[0].volumes[d.label]}
 	delete(w.slots[0].volumes, d.label)
 	w.awaitReplacement()
 }
 
 func (w *walk) keepAgain() {
-	d, name := w.unkept()
+	d, name := w.unkeptDisk()
 	d.keep = true
 	w.apply("gets the outdated "+name+" back", "is still deleted with the machine")
 }
 
+// killMachine kills db-1's QEMU. It runs after keepAgain, so the replacement gets back the outdated disk that replace left behind.
 func (w *walk) killMachine() {
 	var vm struct{ Process process.Process }
 	record, err := os.ReadFile(filepath.Join(w.DataDir(), "s1", "qemu", w.pool.provider, "machines", w.slots[0].machine, "vm.json"))
@@ -220,12 +232,12 @@ func (w *walk) killMachine() {
 	if err := syscall.Kill(vm.Process.PID, syscall.SIGKILL); err != nil {
 		w.T.Fatal(err)
 	}
-	maps.Copy(w.slots[0].volumes, w.left)
+	maps.Copy(w.slots[0].volumes, w.leftBehind)
 	w.awaitReplacement()
 }
 
 func (w *walk) awaitReplacement() {
-	w.successor()
-	w.settle()
+	w.awaitSuccessor()
+	w.awaitRollout()
 	w.slots[0].replaced = true
 }

@@ -24,74 +24,77 @@ type walkStep struct {
 	do   func(*walk)
 }
 
-// An episode is a run of steps with no other change of the pool between them. A story's episodes keep their order.
+// An episode is a sequence of steps between which no other change of the pool may occur. A story is a list of episodes that must run in
+// order, but may be interleaved with other stories.
 type (
 	episode []walkStep
 	story   []episode
 )
 
-// stories boot eight machines, so each is told once.
+// stories has the steps that replace or add machines. Together they boot eight machines, so each story runs only once.
 var stories = []story{
 	{
-		{{"scale up", (*walk).scaleUp}, {"change the first wave", (*walk).changeFirstWave}, {"approve", (*walk).proceed},
+		{{"scale up", (*walk).scaleUp}, {"change the first wave", (*walk).changeFirstWave}, {"approve", (*walk).resume},
 			{"scale down", (*walk).scaleDown}},
 		{{"begin a move that reorders", (*walk).beginMove}, {"change links between the passes", (*walk).relink},
 			{"outgrow the new disk", (*walk).outgrow}, {"make room", (*walk).makeRoom},
 			{"scale up a slot that missed the move", (*walk).scaleUp}, {"scale down", (*walk).scaleDown},
 			{"undo, with agents restarted in mid-copy", (*walk).undoMove}},
 	},
-	{{{"unkeep", (*walk).unkeep}, {"replace", (*walk).replace}, {"keep again", (*walk).keepAgain}, {"kill the machine", (*walk).killMachine}}},
+	{{{"unkeep", (*walk).stopKeepingDisk}, {"replace", (*walk).replace},
+		{"keep again", (*walk).keepAgain}, {"kill the machine", (*walk).killMachine}}},
 	{{{"add a disk", (*walk).addDisk}}},
 }
 
-// changes happen in place.
-var changes = []episode{
+// inPlaceChanges change the pool without replacing a machine.
+var inPlaceChanges = []episode{
 	{{"change a file", (*walk).change}},
 	{{"grow", (*walk).grow}},
 	{{"reorder in place", (*walk).reorderInPlace}},
 	{{"new mount point", (*walk).remount}},
-	{{"pause, and change", (*walk).pause}, {"resume", (*walk).proceed}},
+	{{"pause, and change", (*walk).pause}, {"resume", (*walk).resume}},
 	{{"hold, and change", (*walk).hold}, {"release", (*walk).release}},
 }
 
-// chores are possible at any time.
-var chores = []walkStep{
+// fileSteps change only files on the disks, and can run at any point.
+var fileSteps = []walkStep{
 	{"write", (*walk).write}, {"overwrite", (*walk).overwrite}, {"link", (*walk).link}, {"break a link", (*walk).breakLink},
 	{"delete", (*walk).remove}, {"exec", (*walk).execOnPool}, {"workflow", (*walk).runWorkflow},
 }
 
-// deal returns at least n steps, among which is every kind.
-func deal(r *rand.Rand, n int) (steps []walkStep) {
+// randomSteps returns at least n steps in a random order, including every kind of step.
+func randomSteps(r *rand.Rand, n int) (steps []walkStep) {
 	rounds := max(1, n/50)
-	deck := slices.Clone(stories)
-	for _, e := range slices.Repeat(changes, rounds) {
-		deck = append(deck, story{e})
+	remaining := slices.Clone(stories)
+	for _, e := range slices.Repeat(inPlaceChanges, rounds) {
+		remaining = append(remaining, story{e})
 	}
-	for len(deck) > 0 {
-		i := r.IntN(len(deck))
-		steps = append(steps, deck[i][0]...)
-		if deck[i] = deck[i][1:]; len(deck[i]) == 0 {
-			deck = slices.Delete(deck, i, i+1)
+	for len(remaining) > 0 {
+		i := r.IntN(len(remaining))
+		steps = append(steps, remaining[i][0]...)
+		if remaining[i] = remaining[i][1:]; len(remaining[i]) == 0 {
+			remaining = slices.Delete(remaining, i, i+1)
 		}
 	}
 	insert := func(s walkStep) { steps = slices.Insert(steps, r.IntN(len(steps)+1), s) }
 	for range rounds {
 		insert(walkStep{"restart the server", (*walk).restartServer})
 	}
-	for i := 0; i < len(chores) || len(steps) < n; i++ {
-		insert(chores[i%len(chores)])
+	for i := 0; i < len(fileSteps) || len(steps) < n; i++ {
+		insert(fileSteps[i%len(fileSteps)])
 	}
 	return steps
 }
 
-// TestWalkOnBootedMachines has a random operator work on a pool with kept disks at two qemu providers, and compares the machines with a
-// model after every step. It boots nine machines.
+// TestWalkOnBootedMachines is a model-based test. It runs a random sequence of operations on a pool with kept disks at two qemu
+// providers, and compares the machines with the model after every step. It boots nine machines.
 func TestWalkOnBootedMachines(t *testing.T) {
 	t.Parallel()
 	w := &walk{Cluster: harness.StartCluster(t), rand: rand.New(rand.NewPCG(*walkSeed, 0))}
-	steps := slices.Insert(deal(w.rand, *walkSteps), 0, walkStep{"create", (*walk).create})
-	places := w.SecondSubnet.Fill(fmt.Sprintf(harness.QemuProviderManifest, "east", 0) + "---" + fmt.Sprintf(harness.QemuProviderManifest, "west", 128))
-	w.CLI("apply", "-f", w.WriteManifest(places+"---"+walkWorkflow), "--yes")
+	steps := slices.Insert(randomSteps(w.rand, *walkSteps), 0, walkStep{"create", (*walk).create})
+	providers := w.SecondSubnet.Fill(fmt.Sprintf(harness.QemuProviderManifest, "east", 0) + "---" +
+		fmt.Sprintf(harness.QemuProviderManifest, "west", 128))
+	w.CLI("apply", "-f", w.WriteManifest(providers+"---"+walkWorkflow), "--yes")
 	w.DrainQuickly()
 	began := time.Now()
 	for i, step := range steps {

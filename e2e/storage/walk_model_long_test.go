@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// walkManifest has a service that keeps a journal open on each disk. It notes on the root disk where it found none.
+// walkManifest is a pool whose service logs its starts and stops to a journal file on each disk. If it starts on a disk without a
+// journal, it records that in /var/empty-starts.
 const walkManifest = `
 apiVersion: provisionr/v1
 kind: Pool
@@ -52,14 +53,14 @@ spec:
   rollout: {pause: true}
 `
 
-// walkPool is what the operator varies in the manifest.
+// walkPool has the values that the test varies in walkManifest. A new version restarts the service.
 type walkPool struct {
 	provider      string
 	size, version int
 	disks         []walkDisk
 }
 
-// walkDisk is known to the model by its label, whatever its position and path are.
+// walkDisk is a disk in the manifest. The model identifies it by its label, because its position and path can change.
 type walkDisk struct {
 	label, path string
 	gib         int
@@ -89,7 +90,7 @@ func (p walkPool) String() string {
 	return fmt.Sprintf(walkManifest, p.size, p.provider, strings.Join(disks, ", "), strings.Join(mounts, ", "), paths, p.version)
 }
 
-// volume is the data of one disk. Names that are hard links share their content.
+// volume is the expected content of one disk. Names that are hard links share a pointer in files.
 type volume struct {
 	files map[string]*string
 	// journal is what the service had written at the last check.
@@ -112,28 +113,28 @@ func (v *volume) listing() (lines []string) {
 // walkSlot is the model of a slot.
 type walkSlot struct {
 	name, machine string
-	// runs is the pool that its machine must have, and ran the one that it had at the last check.
-	runs, ran walkPool
-	// replaced means that a plan or a command has announced another machine since then.
+	// wantPool is the spec that the slot's machine must have, and lastPool is the spec that it had at the last check.
+	wantPool, lastPool walkPool
+	// replaced is true if a plan or a command has announced a new machine since the last check.
 	replaced bool
-	// volumes are by label. A disk without one must be empty.
+	// volumes has the expected content of each disk, by label. A disk without an entry must be empty.
 	volumes map[string]*volume
 }
 
-// walk is the operator, with the model.
+// walk is the state of TestWalkOnBootedMachines: a cluster on which it runs random operations, and a model of the expected result.
 type walk struct {
 	*harness.Cluster
 	rand *rand.Rand
-	// pool was applied last, with plan. unmoved is the one that an undo returns to.
-	pool, unmoved walkPool
-	plan          string
-	slots         []*walkSlot
-	// left is the data on the disk that is no longer kept.
-	left   map[string]*volume
-	serial int
+	// pool is the spec that was applied last, and plan is the text of its plan. beforeMove is the spec that undoing the move restores.
+	pool, beforeMove walkPool
+	plan             string
+	slots            []*walkSlot
+	// leftBehind is the content of the disk that a replacement did not take over because it was not kept at the time.
+	leftBehind map[string]*volume
+	serial     int
 }
 
-func (w *walk) serving() []*walkSlot { return w.slots[:w.pool.size] }
+func (w *walk) activeSlots() []*walkSlot { return w.slots[:w.pool.size] }
 
 func (w *walk) sh(machine, script string) string {
 	w.T.Helper()
@@ -149,7 +150,7 @@ type walkMachine struct {
 	}
 }
 
-func (w *walk) get(name string) (m walkMachine) {
+func (w *walk) getMachine(name string) (m walkMachine) {
 	w.T.Helper()
 	if err := json.Unmarshal([]byte(w.CLI("get", "machine", name, "-o", "json")), &m); err != nil {
 		w.T.Fatal(err)
@@ -157,8 +158,9 @@ func (w *walk) get(name string) (m walkMachine) {
 	return m
 }
 
-// inspection prints the empty starts, and for each disk its size, journal and files. It syncs, so that all it saw must survive a kill.
-const inspection = `
+// inspectScript prints the disks on which the service started without a journal, and then "= size : journal : files" for each disk. It
+// ends with sync, so that everything it printed must survive if the machine is killed.
+const inspectScript = `
 if [ -e /var/empty-starts ]; then cat /var/empty-starts; rm /var/empty-starts; fi
 for path in %s; do
 	cd $path
@@ -169,34 +171,35 @@ sync`
 
 // check compares each slot with its model.
 func (w *walk) check() {
-	for _, s := range w.serving() {
-		m := w.get(s.name)
-		if m.Spec.Provider != s.runs.provider || (m.Metadata.Name != s.machine) != s.replaced {
-			w.T.Errorf("%s was %s and is %+v, want it at %s, replaced: %t", s.name, s.machine, m, s.runs.provider, s.replaced)
+	for _, s := range w.activeSlots() {
+		m := w.getMachine(s.name)
+		wasReplaced := m.Metadata.Name != s.machine
+		if m.Spec.Provider != s.wantPool.provider || wasReplaced != s.replaced {
+			w.T.Errorf("%s was %s and is %+v, want it at %s, replaced: %t", s.name, s.machine, m, s.wantPool.provider, s.replaced)
 		}
-		paths := s.runs.paths()
-		seen := strings.Split(w.sh(s.name, fmt.Sprintf(inspection, strings.Join(paths, " "))), "=")
-		for _, d := range s.runs.disks {
+		paths := s.wantPool.paths()
+		sections := strings.Split(w.sh(s.name, fmt.Sprintf(inspectScript, strings.Join(paths, " "))), "=")
+		for _, d := range s.wantPool.disks {
 			isNew := s.volumes[d.label] == nil
-			if empty := slices.Contains(strings.Fields(seen[0]), d.path); empty != isNew {
+			if empty := slices.Contains(strings.Fields(sections[0]), d.path); empty != isNew {
 				w.T.Errorf("%s: the service started on an empty %s: %t, want %t", s.name, d.path, empty, isNew)
 			}
 			if isNew {
 				s.volumes[d.label] = &volume{files: map[string]*string{}}
 			}
-			parts := strings.Split(seen[1+slices.Index(paths, d.path)], ":")
+			parts := strings.Split(sections[1+slices.Index(paths, d.path)], ":")
 			w.checkDisk(s, d, strings.TrimSpace(parts[0]), strings.TrimSpace(parts[2]))
 			w.checkJournal(s, d, parts[1])
 			if isNew {
-				w.populate(place{s, d})
+				w.populate(slotDisk{s, d})
 			}
 		}
-		s.machine, s.ran, s.replaced = m.Metadata.Name, s.runs, false
+		s.machine, s.lastPool, s.replaced = m.Metadata.Name, s.wantPool, false
 	}
 }
 
 func (w *walk) checkDisk(s *walkSlot, d walkDisk, size, files string) {
-	// A slot that had no machine when a move lowered the size keeps its larger disk.
+	// Check only a lower bound, because a slot that had no machine when a move lowered the size keeps its larger disk.
 	if mib, _ := strconv.Atoi(size); mib>>10+1 < d.gib {
 		w.T.Errorf("%s: %s has %s MiB, want nearly %d GiB", s.name, d.path, size, d.gib)
 	}
@@ -206,7 +209,8 @@ func (w *walk) checkDisk(s *walkSlot, d walkDisk, size, files string) {
 	}
 }
 
-// checkJournal checks that nothing the service wrote is gone, and that it was interrupted only for a cause.
+// checkJournal checks that the journal has lost no entry, and that the service restarted only if a change, move or replacement required
+// it.
 func (w *walk) checkJournal(s *walkSlot, d walkDisk, journal string) {
 	v := s.volumes[d.label]
 	added, complete := strings.CutPrefix(journal, v.journal)
@@ -219,19 +223,19 @@ func (w *walk) checkJournal(s *walkSlot, d walkDisk, journal string) {
 			events = append(events, word)
 		}
 	}
-	version := fmt.Sprint("v", s.runs.version)
+	version := fmt.Sprint("v", s.wantPool.version)
 	var want []string
-	switch moved := s.machine != "" && s.runs.provider != s.ran.provider; {
-	case moved, !s.replaced && s.runs.version != s.ran.version:
-		want = []string{"stop", version} // Only a final pass can have brought the stop.
+	switch moved := s.machine != "" && s.wantPool.provider != s.lastPool.provider; {
+	case moved, !s.replaced && s.wantPool.version != s.lastPool.version:
+		want = []string{"stop", version} // After a move, the entry "stop" shows that the final pass of the copy ran.
 	case s.replaced:
 		want = []string{version}
 	}
-	if s.replaced { // The machine before may have stopped in order, or have been started only to be copied from.
+	if s.replaced { // Ignore earlier entries: the old machine may have stopped cleanly, or been started only for the copy.
 		events = events[max(0, len(events)-len(want)):]
 	}
 	if !slices.Equal(events, want) {
-		w.T.Errorf("%s: the service has noted %q in %s, want %q", s.name, events, d.path, want)
+		w.T.Errorf("%s: the service has logged %q in %s, want %q", s.name, events, d.path, want)
 	}
 	v.journal = journal
 }
