@@ -16,7 +16,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// nightly calls a URL each night, and whenever kick has run.
+// nightly has two workflows. "nightly" has a schedule and calls a URL. It also starts when "kick" succeeds, which lets the test trigger
+// it.
 const nightly = `
 apiVersion: provisionr/v1
 kind: Workflow
@@ -32,7 +33,8 @@ spec:
   steps: [{name: wait, wait: {for: 1s}}]
 `
 
-// TestFailingWorkflowIsNoticed needs no machine.
+// TestFailingWorkflowIsNoticed checks that the server sends a notification when a triggered workflow fails, and another when it
+// recovers.
 func TestFailingWorkflowIsNoticed(t *testing.T) {
 	t.Parallel()
 	var broken atomic.Bool
@@ -47,17 +49,17 @@ func TestFailingWorkflowIsNoticed(t *testing.T) {
 	}))
 	t.Cleanup(service.Close)
 	d := harness.StartCluster(t, "--no-local", "--notify", "googlechat+"+service.URL+"/chat", "--notify", service.URL+"/other")
-	has := func(got, want string) {
+	expectContains := func(got, want string) {
 		t.Helper()
 		if !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}
-	noticed := func(want string) {
+	awaitNotice := func(want string) {
 		t.Helper()
 		select {
 		case got := <-notices:
-			has(got, want)
+			expectContains(got, want)
 		case <-time.After(time.Minute):
 			t.Fatalf("no notice of %q", want)
 		}
@@ -68,17 +70,17 @@ func TestFailingWorkflowIsNoticed(t *testing.T) {
 	if err == nil {
 		t.Error("test-notice succeeded although a target refuses")
 	}
-	has(fmt.Sprint(out, err), "out of order")
-	noticed("this is a test notice")
+	expectContains(fmt.Sprint(out, err), "out of order")
+	awaitNotice("this is a test notice")
 
 	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(nightly, service.URL+"/job")), "--yes")
 	d.CLI("workflow", "run", "kick", "--follow")
-	noticed("workflow nightly has failed")
-	has(d.CLI("workflow", "suspend", "nightly", "--reason", "mending"), "provisionr workflow logs nightly-1")
-	has(d.CLI("workflow", "triggers"), "suspended")
+	awaitNotice("workflow nightly has failed")
+	expectContains(d.CLI("workflow", "suspend", "nightly", "--reason", "mending"), "provisionr workflow logs nightly-1")
+	expectContains(d.CLI("workflow", "triggers"), "suspended")
 
 	broken.Store(false)
-	d.CLI("workflow", "run", "kick", "--follow") // Events start a suspended workflow.
-	noticed("workflow nightly has recovered")
-	has(d.CLI("workflow", "unsuspend", "nightly"), "is not suspended")
+	d.CLI("workflow", "run", "kick", "--follow") // Events still trigger a suspended workflow.
+	awaitNotice("workflow nightly has recovered")
+	expectContains(d.CLI("workflow", "unsuspend", "nightly"), "is not suspended")
 }

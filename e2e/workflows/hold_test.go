@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// checkHolds checks that the agent repairs nothing for as long as a run or a person holds its machine, and no longer.
+// checkHolds checks that the agent does not repair a machine while a workflow run or an operator has put it on hold, and repairs it
+// once the hold ends. /opt/use is a file that the pool's manifest manages.
 func checkHolds(t *testing.T, d *harness.Cluster) {
 	d.CLI("apply", "-f", d.WriteManifest(harness.ColdCopyWorkflow), "--yes")
 	d.CLI("workflow", "run", "cold-copy")
@@ -28,13 +29,13 @@ func checkHolds(t *testing.T, d *harness.Cluster) {
 	})
 	d.CLI("exec", "app-1", "--", "test", "!", "-e", "/opt/use")
 	d.CLI(doctest.Args(t, "how-to/pools/hold.md: machine release", "db-1", "app-1")...)
-	d.CLI(doctest.Args(t, "how-to/troubleshooting.md: machine release", "web-2", "app-2")...) // Nobody holds it.
+	d.CLI(doctest.Args(t, "how-to/troubleshooting.md: machine release", "web-2", "app-2")...) // Releasing a machine that is not held succeeds.
 	d.CLI(doctest.Args(t, "how-to/troubleshooting.md: workflow logs", "RUN", "cold-copy-1")...)
 	d.CLI(doctest.Args(t, "how-to/troubleshooting.md: workflow triggers")...)
 	d.CLI(doctest.Args(t, "how-to/troubleshooting.md: audit trail --method")...)
 	d.CLI("rollout", "status", "app", "--wait")
 	d.CLI("exec", "app-1", "--", "test", "-e", "/opt/use")
 	if events := d.CLI("events"); !strings.Contains(events, "DownForMaintenance") {
-		t.Errorf("the events do not tell of the maintenance:\n%s", events)
+		t.Errorf("the events lack DownForMaintenance:\n%s", events)
 	}
 }

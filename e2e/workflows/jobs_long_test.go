@@ -22,7 +22,7 @@ spec:
   files: [{path: /etc/kernel/postinst.d/initramfs-tools, mode: "0755", content: "#!/bin/sh\n"}]
 `
 
-// TestJobs runs examples/jobs from the console: console/jobs.ts.
+// TestJobs runs the workflows of examples/jobs from the web console. The browser's steps are in e2e/console/jobs.ts.
 func TestJobs(t *testing.T) {
 	t.Run("containers", func(t *testing.T) {
 		d := harness.StartCluster(t)

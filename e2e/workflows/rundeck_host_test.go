@@ -24,21 +24,21 @@ import (
 // rundeckUID is the account nobody, which stands in for the account rundeck. Its home does not exist.
 const rundeckUID = 65534
 
-// rundeckHost starts processes as a Rundeck server does, by revision 2f047102 of its source (August 2026, before 6.2.0).
-// The comments name the classes. Nothing of the test's own environment reaches them.
+// rundeckHost imitates how a Rundeck server starts processes, following revision 2f047102 of its source (August 2026, before 6.2.0).
+// The names in parentheses in this file's comments are Rundeck's classes. The processes inherit nothing from the test's environment.
 type rundeckHost struct {
 	*harness.Cluster
-	// base is Rundeck's working directory, and dir holds the files of `rundeck setup`.
+	// base is Rundeck's working directory, and dir contains the files of `rundeck setup`.
 	base, dir string
 	project   map[string]string
 }
 
-// rundeckData is a data context, with keys such as "node.name".
+// rundeckData is Rundeck's data context: the values of ${...} references, with keys such as "node.name".
 type rundeckData map[string]string
 
-// newRundeckHost runs `rundeck setup` and the first of the steps that it prints.
+// newRundeckHost runs `rundeck setup` and installs its files, which is the first of the manual steps that the command prints.
 func newRundeckHost(d *harness.Cluster, workflows ...string) rundeckHost {
-	// Only root can enter the test's own directory, and perhaps the checkout.
+	// Use a new directory, because the test's own directory, and perhaps the checkout, are accessible only to root.
 	base, err := os.MkdirTemp("", "rundeck-")
 	if err != nil {
 		d.T.Fatal(err)
@@ -59,15 +59,16 @@ func newRundeckHost(d *harness.Cluster, workflows ...string) rundeckHost {
 	return h
 }
 
-// file writes a file on Rundeck's host, in a directory for such files.
-func (h rundeckHost) file(t *testing.T, name, content string) string {
+// writeFile writes a file that Rundeck's account can read, and returns its path.
+func (h rundeckHost) writeFile(t *testing.T, name, content string) string {
 	path := filepath.Join(h.base, "files", name)
 	harness.RunOnHost(t, "install", "-d", filepath.Dir(path))
 	harness.RunOnHost(t, "install", "-m", "0644", h.WriteFile("content", content), path)
 	return path
 }
 
-// process has only RD_ variables (DataContextUtils), and no input. Where Rundeck adds its own environment, that may be empty too.
+// process returns a command that runs as Rundeck's account, without input, and with data as its only environment, in RD_ variables
+// (DataContextUtils). Rundeck sometimes adds its own environment, but that may be empty too.
 func (h rundeckHost) process(args []string, data rundeckData) *exec.Cmd {
 	cmd := exec.CommandContext(h.T.Context(), args[0], args[1:]...)
 	cmd.Dir, cmd.Env = h.base, []string{}
@@ -78,7 +79,7 @@ func (h rundeckHost) process(args []string, data rundeckData) *exec.Cmd {
 	return cmd
 }
 
-// expand replaces the references that it knows, in one pass (DataContextUtils).
+// expand replaces the ${...} references that data has values for, in one pass (DataContextUtils).
 func (data rundeckData) expand(s string) string {
 	return regexp.MustCompile(`\$\{[^\s.]+\.[^\s}]+\}`).ReplaceAllStringFunc(s, func(reference string) string {
 		if value, ok := data[reference[2:len(reference)-1]]; ok {
@@ -88,8 +89,9 @@ func (data rundeckData) expand(s string) string {
 	})
 }
 
-// burst splits at white space. A quote counts only in a word that begins with it, and stands for itself if doubled (OptsUtil).
-func burst(line string) (words []string) {
+// splitWords splits a line at white space. Quotes are special only in a word that begins with one, and a doubled quote is a literal
+// quote (OptsUtil). For example, `a "b c" d"e` gives `a`, `b c` and `d"e`.
+func splitWords(line string) (words []string) {
 	for _, word := range regexp.MustCompile(`"[^"]*"(?:"[^"]*"|[^\s"])*|'[^']*'(?:'[^']*'|[^\s'])*|\S+`).FindAllString(line, -1) {
 		if q := word[:1]; q == `"` || q == "'" {
 			quoted := regexp.MustCompile(fmt.Sprintf(`%s(?:[^%[1]s]|%[1]s%[1]s)*%[1]s`, q))
@@ -106,7 +108,7 @@ func (h rundeckHost) nodes(t *testing.T) (nodes map[string]map[string]string) {
 	if h.project[source+"type"] != "script" || h.project[source+"config.format"] != "resourcejson" {
 		t.Fatalf("the project has no script that prints JSON: %v", h.project)
 	}
-	args := append([]string{h.project[source+"config.file"]}, burst(h.project[source+"config.args"])...)
+	args := append([]string{h.project[source+"config.file"]}, splitWords(h.project[source+"config.args"])...)
 	cmd := h.process(args, rundeckData{"context.project": "ops"})
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()
@@ -116,21 +118,21 @@ func (h rundeckHost) nodes(t *testing.T) (nodes map[string]map[string]string) {
 	return nodes
 }
 
-// plugin starts script-exec or script-copy. A node's attributes override the project's settings, and the plugin's own values are
-// not in the environment (ScriptUtil).
-func (h rundeckHost) plugin(name string, node map[string]string, own rundeckData) *exec.Cmd {
+// plugin returns the command of the plugin script-exec or script-copy. A node's attributes override the project's settings. pluginData
+// is expanded in the command line, but is not in the environment (ScriptUtil).
+func (h rundeckHost) plugin(name string, node map[string]string, pluginData rundeckData) *exec.Cmd {
 	data := rundeckData{"job.execid": "31", "node.name": node["nodename"]}
 	for key, value := range node {
 		data["node."+key] = value
 	}
-	maps.Copy(own, data)
+	maps.Copy(pluginData, data)
 	command := cmp.Or(node[name], h.project["plugin."+name+".default.command"])
 	if shell := cmp.Or(node[name+"-shell"], h.project["plugin."+name+".default.shell"]); shell != "" {
-		return h.process(append(strings.Split(shell, " "), own.expand(command)), data)
+		return h.process(append(strings.Split(shell, " "), pluginData.expand(command)), data)
 	}
 	args := strings.Split(command, " ")
 	for i := range args {
-		args[i] = own.expand(args[i])
+		args[i] = pluginData.expand(args[i])
 	}
 	return h.process(args, data)
 }
@@ -150,7 +152,7 @@ func (h rundeckHost) copy(node map[string]string, from, to string) *exec.Cmd {
 // local runs a command step on Rundeck's own host (CommandNodeStepPlugin, LocalNodeExecutor). The line must refer to no data, so
 // whatever looks like a reference is dropped, as an unknown one is.
 func (h rundeckHost) local(line string, options rundeckData) *exec.Cmd {
-	words := burst(line)
+	words := splitWords(line)
 	for i := range words {
 		words[i] = regexp.MustCompile(`\$\{[^\s}]+\}`).ReplaceAllString(words[i], "")
 	}
@@ -182,10 +184,13 @@ func (h rundeckHost) job(t *testing.T, name string, given map[string]string) *ex
 		if !set {
 			value, set = o.Value, o.Value != ""
 		}
-		if o.Required && value == "" || o.Enforced && value != "" && !slices.Contains(o.Values, value) {
+		isMissing := o.Required && value == ""
+		isNotAllowed := o.Enforced && value != "" && !slices.Contains(o.Values, value)
+		if isMissing || isNotAllowed {
 			t.Fatalf("Rundeck would refuse the option %s", o.Name)
 		}
-		if set && (!o.Secure || o.Exposed && value != "") {
+		isExposed := o.Exposed && value != ""
+		if set && (!o.Secure || isExposed) {
 			options["option."+o.Name] = value
 		}
 	}

@@ -24,7 +24,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-const jobs = `
+const rundeckWorkflowsFormat = `
 apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: echo}
@@ -66,21 +66,22 @@ spec:
       machines: {names: [app-1], steps: [{run: [echo, "got {{ output \"build\" }}"]}]}
 `
 
-// hostile is text that a shell, or a careless splitter, would act on.
-const hostile = "-p a='b' \"c\"  $(id) `id` ${x.y} $HOME; * | > \\ #\n\u00e9"
+// specialChars is text that a shell, or naive splitting of arguments, would alter.
+const specialChars = "-p a='b' \"c\"  $(id) `id` ${x.y} $HOME; * | > \\ #\n\u00e9"
 
-// checkRundeck installs what `rundeck setup` writes, and starts from it the commands that Rundeck would. No Rundeck server takes part.
+// checkRundeck installs the files that `rundeck setup` writes, and runs the commands that a Rundeck server would derive from them. No
+// real Rundeck server is involved.
 func checkRundeck(t *testing.T, d *harness.Cluster) {
-	job := httptest.NewServer(http.HandlerFunc(answerAsJob))
+	job := httptest.NewServer(http.HandlerFunc(serveFakeRundeckAPI))
 	defer job.Close()
 	d.CLI("secret", "set", "rundeck", "--from-file", d.WriteFile("token", "api-token\n"))
-	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(jobs, job.URL)), "--yes", "--timeout", "10m")
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(rundeckWorkflowsFormat, job.URL)), "--yes", "--timeout", "10m")
 	h := newRundeckHost(d, "echo", "slow")
-	// The project has shells in its settings, which must not get to see a node's command.
+	// Give the project default shells. The nodes' own settings must keep those shells from interpreting a command.
 	h.project["plugin.script-exec.default.shell"], h.project["plugin.script-copy.default.shell"] = "sh -c", "sh -c"
 	node := h.nodes(t)["app-1"]
 
-	t.Run("a node source of type url", h.nodesByURL)
+	t.Run("a node source of type url", h.checkNodesByURL)
 	t.Run("a command on a machine", func(t *testing.T) {
 		command := `id -un; sudo -n hostname -s | tr a-z A-Z >/tmp/name; cat /tmp/name; echo 'a  b' "$HOME"; exit 7`
 		out, err := h.onNode(node, command).CombinedOutput()
@@ -90,30 +91,30 @@ func checkRundeck(t *testing.T, d *harness.Cluster) {
 	})
 	t.Run("a script on a machine", func(t *testing.T) {
 		const path = "/tmp/1-31-app-1-dispatch-script.tmp.sh"
-		prints(t, h.copy(node, h.file(t, "dispatch1.tmp", "#!/bin/sh\necho \"$1\"\n"), path), "")
-		prints(t, h.onNode(node, "chmod +x "+path), "")
-		prints(t, h.onNode(node, path+" 'a  b'"), "a  b\n")
-		prints(t, h.onNode(node, "rm -f "+path), "")
+		expectPrints(t, h.copy(node, h.writeFile(t, "dispatch1.tmp", "#!/bin/sh\necho \"$1\"\n"), path), "")
+		expectPrints(t, h.onNode(node, "chmod +x "+path), "")
+		expectPrints(t, h.onNode(node, path+" 'a  b'"), "a  b\n")
+		expectPrints(t, h.onNode(node, "rm -f "+path), "")
 	})
 	t.Run("a file and a directory are copied", func(t *testing.T) {
-		file := h.file(t, "it's a; file", hostile)
-		prints(t, h.copy(node, file, "/tmp/new/"+hostile), "")
-		prints(t, h.copy(node, filepath.Dir(file), "/tmp/new dir"), "")
-		if got := d.CLI("exec", "app-1", "--", "cat", "/tmp/new/"+hostile, "/tmp/new dir/it's a; file"); strings.Count(got, "$(id)") != 2 {
-			t.Errorf("the copies hold %q", got)
+		file := h.writeFile(t, "it's a; file", specialChars)
+		expectPrints(t, h.copy(node, file, "/tmp/new/"+specialChars), "")
+		expectPrints(t, h.copy(node, filepath.Dir(file), "/tmp/new dir"), "")
+		if got := d.CLI("exec", "app-1", "--", "cat", "/tmp/new/"+specialChars, "/tmp/new dir/it's a; file"); strings.Count(got, "$(id)") != 2 {
+			t.Errorf("the copies contain %q, want the original text twice", got)
 		}
 	})
-	t.Run("a job passes its options as they are", h.options)
-	t.Run("a job that is aborted", h.aborted)
+	t.Run("a job passes its options as they are", h.checkOptionsArriveUnchanged)
+	t.Run("a job that is aborted", h.checkAbort)
 	t.Run("a workflow step that is a job", func(t *testing.T) {
 		if out := d.CLI("workflow", "run", "build"); !strings.Contains(out, "app-1: got built 7") {
-			t.Errorf("it says:\n%s", out)
+			t.Errorf("the run's log lacks the job's output:\n%s", out)
 		}
 	})
 }
 
-// answerAsJob imitates the API of a Rundeck server with one job.
-func answerAsJob(w http.ResponseWriter, r *http.Request) {
+// serveFakeRundeckAPI imitates the API of a Rundeck server with one job.
+func serveFakeRundeckAPI(w http.ResponseWriter, r *http.Request) {
 	answers := map[string]any{
 		"/api/21/execution/7":        map[string]any{"id": 7, "status": "succeeded"},
 		"/api/21/execution/7/output": map[string]any{"entries": []any{map[string]any{"log": "built 7"}}},
@@ -131,30 +132,30 @@ func answerAsJob(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// prints runs a command, which must succeed.
-func prints(t *testing.T, cmd *exec.Cmd, want string) {
+// expectPrints runs a command, which must succeed and print exactly want.
+func expectPrints(t *testing.T, cmd *exec.Cmd, want string) {
 	t.Helper()
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
 		t.Errorf("%q: got %q and error %v, want %q", cmd.Args, out, err, want)
 	}
 }
 
-func (h rundeckHost) options(t *testing.T) {
-	step := h.job(t, "echo", map[string]string{"text": hostile, "cleared": "", "force": "true", "password": "pass" + hostile})
+func (h rundeckHost) checkOptionsArriveUnchanged(t *testing.T) {
+	step := h.job(t, "echo", map[string]string{"text": specialChars, "cleared": "", "force": "true", "password": "pass" + specialChars})
 	if out, err := step.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	sum := func(s string) string { return fmt.Sprintf("%x  -\n", sha256.Sum256([]byte(s))) }
-	want := sum(hostile+"|no||${DATE:y} |true|") + sum("pass"+hostile+"|api-token\n|")
+	want := sum(specialChars+"|no||${DATE:y} |true|") + sum("pass"+specialChars+"|api-token\n|")
 	if got := h.CLI("exec", "app-1", "--", "sh", "-c", "sha256sum </run/options; cat /run/secrets"); got != want {
 		t.Errorf("got\n%swant\n%sof the options %q", got, want, h.CLI("exec", "app-1", "--", "cat", "/run/options"))
 	}
 }
 
-func (h rundeckHost) nodesByURL(t *testing.T) {
+func (h rundeckHost) checkNodesByURL(t *testing.T) {
 	token := strings.TrimSpace(h.CLI("token", "create", "rundeck-nodes", "--user", "rundeck", "--role", "viewer"))
 	if strings.Trim(token, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._~-") != "" {
-		t.Error("the token does not fit into an address")
+		t.Error("the token has characters that need escaping in a URL")
 	}
 	ca, err := os.ReadFile(filepath.Join(h.dir, "ca.pem"))
 	if err != nil {
@@ -197,8 +198,9 @@ func (h rundeckHost) nodesByURL(t *testing.T) {
 	}
 }
 
-// aborted signals a job's step as Rundeck does. A step with a key is first killed, as by a crash, and started again.
-func (h rundeckHost) aborted(t *testing.T) {
+// checkAbort checks that signalling a job's step as Rundeck does cancels the workflow run. It then kills a step that has an idempotency
+// key, as a crash would, and checks that starting it again attaches to the same run.
+func (h rundeckHost) checkAbort(t *testing.T) {
 	start := func(cmd *exec.Cmd, run string) *bufio.Reader {
 		out, err := cmd.StdoutPipe()
 		if err == nil {
@@ -209,30 +211,30 @@ func (h rundeckHost) aborted(t *testing.T) {
 		}
 		lines := bufio.NewReader(out)
 		if line, err := lines.ReadString('\n'); line != "RUNDECK:DATA:run="+run+"\n" {
-			t.Errorf("it begins with %q %v", line, err)
+			t.Errorf("the first line is %q (%v), want it to name the run %s", line, err, run)
 		}
 		return lines
 	}
 	abort := func(step *exec.Cmd, lines *bufio.Reader, run string) {
-		// Rundeck would signal descendants first, but the step must have none: it waits only for this process.
+		// Rundeck would signal descendants first, but the step must have none, because Rundeck waits only for this process.
 		if err := step.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
 		rest, _ := io.ReadAll(lines)
 		if err := step.Wait(); fmt.Sprint(err) != "exit status 3" {
-			t.Errorf("it ended with %v:\n%s", err, rest)
+			t.Errorf("the step ended with %v, want exit status 3:\n%s", err, rest)
 		}
 		h.WaitForRunOutput(run, "run "+run+" is cancelled")
 	}
 	step := h.job(t, "slow", nil)
 	lines := start(step, "slow-1")
-	h.Eventually("the machine is at work", time.Minute, func() error {
+	h.Eventually("the script has started", time.Minute, func() error {
 		_, err := h.TryCLI("exec", "app-1", "--", "test", "-e", "/run/begun")
 		return err
 	})
 	abort(step, lines, "slow-1")
 	if got := h.CLI("exec", "app-1", "--", "sh", "-c", "cat /run/begun; pgrep -fx 'sleep 600' || true"); got != "begun\n" {
-		t.Errorf("on the machine: %q", got)
+		t.Errorf("the machine prints %q, want one start and no remaining process", got)
 	}
 
 	keyed := "exec " + h.dir + `/cli workflow run slow --key "rundeck-$RD_JOB_EXECID" --follow --cancel-on-signal`

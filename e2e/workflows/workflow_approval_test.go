@@ -10,8 +10,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// reviewed applies a workflow, which starts no rollout, and then runs a script.
-const reviewed = `
+// reviewedWorkflow waits for approval, and then has an apply, a scale and a script step. It applies a Workflow object, so that no
+// rollout starts.
+const reviewedWorkflow = `
 apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: reviewed}
@@ -32,9 +33,10 @@ spec:
         steps: [{script: 'echo "$PARAM_word" $(id -un) >/run/reviewed'}]
 `
 
-// checkReviewedPlan checks that what an approver reads is what runs.
+// checkReviewedPlan checks that a dry run and the request for approval both show what the run will do, and that the approved run does
+// it.
 func checkReviewedPlan(t *testing.T, d *harness.Cluster) {
-	d.CLI("apply", "-f", d.WriteFile("reviewed.yaml", reviewed), "--yes")
+	d.CLI("apply", "-f", d.WriteFile("reviewed.yaml", reviewedWorkflow), "--yes")
 	dry := d.CLI("workflow", "run", "reviewed", "-p", "word=hello", "--dry-run")
 	d.CLI("workflow", "run", "reviewed", "-p", "word=hello", "--detach")
 	d.WaitForRunOutput("reviewed-1", "for approval")

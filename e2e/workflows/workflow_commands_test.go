@@ -10,9 +10,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// processes has a bash script that restarts the agent and leaves a daemon, and one that times out with children that have left its
-// account, its session and its scope.
-const processes = `
+// processesWorkflow has three scripts. The first leaves a daemon running, and the second restarts the agent. The third times out, after
+// starting children that have switched to another user, session or systemd scope.
+const processesWorkflow = `
 apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: processes}
@@ -35,8 +35,10 @@ spec:
             timeout: 4s
 `
 
+// checkCommandProcesses checks that a script which times out gets SIGTERM and loses all its children, while a daemon that a successful
+// script started keeps running.
 func checkCommandProcesses(t *testing.T, d *harness.Cluster) {
-	d.CLI("apply", "-f", d.WriteManifest(processes), "--yes")
+	d.CLI("apply", "-f", d.WriteManifest(processesWorkflow), "--yes")
 	if out, err := d.TryCLI("workflow", "run", "processes"); err == nil {
 		t.Fatalf("the run has not timed out:\n%s", out)
 	}
@@ -45,6 +47,6 @@ func checkCommandProcesses(t *testing.T, d *harness.Cluster) {
 	}
 	survivors := doctest.Line(t, "how-to/troubleshooting.md: exec MACHINE -- systemctl status 'provisionr-task-*'", "MACHINE", "app-1")
 	d.RunLine(t, t.TempDir(), survivors+` # prints "provisionr-task-"`)
-	const left = `ls /run/trapped; grep -la '^sleep.301' /proc/[0-9]*/cmdline 2>/dev/null; kill $(cat /run/daemon) && echo daemon`
-	expectAppsPrint(d, left, "/run/trapped daemon", "/run/trapped daemon")
+	const inspectProcesses = `ls /run/trapped; grep -la '^sleep.301' /proc/[0-9]*/cmdline 2>/dev/null; kill $(cat /run/daemon) && echo daemon`
+	expectAppsPrint(d, inspectProcesses, "/run/trapped daemon", "/run/trapped daemon")
 }

@@ -21,9 +21,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// witnessed has commands that report to the test and wait for its reply. The record of what ran therefore outlives the machines, and
-// the test decides whether a kill hits a command or the boundary after it.
-const witnessed = `
+// reportingManifest has a workflow whose commands each connect to the test and wait for its reply. The record of which commands ran
+// therefore outlives the machines, and the test decides whether a kill happens during a command or just after it.
+const reportingManifest = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: app}
@@ -46,16 +46,17 @@ spec:
 `
 
 // TestWorkflowKills sends SIGKILL to the leader, an agent or a machine at each of a run's seven points: its start, five commands and
-// the approval. A person retries whatever pauses the run.
+// the approval. If the run pauses, the test retries it as an operator would. The run must succeed, and may repeat a command only after
+// a retry.
 func TestWorkflowKills(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t, "--servers", "3")
-	d.CLI("apply", "-f", d.WriteManifest(d.Subnet.Fill(witnessed)), "--yes", "--timeout", "10m")
-	witness, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(d.Subnet.Gateway()), Port: 8099})
+	d.CLI("apply", "-f", d.WriteManifest(d.Subnet.Fill(reportingManifest)), "--yes", "--timeout", "10m")
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(d.Subnet.Gateway()), Port: 8099})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer witness.Close()
+	defer listener.Close()
 	const points = 7
 	for i, victim := range []string{"leader", "agent", "machine"} {
 		for point := range points {
@@ -63,7 +64,7 @@ func TestWorkflowKills(t *testing.T) {
 				scoped := *d
 				scoped.T = t
 				k := &killedRun{
-					Servers: &harness.Servers{Cluster: &scoped}, witness: witness, victim: victim, countdown: point,
+					Servers: &harness.Servers{Cluster: &scoped}, listener: listener, victim: victim, countdown: point,
 					during: rand.New(rand.NewPCG(uint64(i), uint64(point))).IntN(2) == 0,
 				}
 				for n := 1; n <= 3; n++ {
@@ -87,23 +88,24 @@ func TestWorkflowKills(t *testing.T) {
 	}
 }
 
-// killedRun is one run with one kill.
+// killedRun is a workflow run during which one victim is killed: "leader", "agent" or "machine".
 type killedRun struct {
 	*harness.Servers
-	witness *net.TCPListener
-	victim  string
-	// countdown is the number of points before the kill. With during, it comes before the command or approval there has ended.
+	listener *net.TCPListener
+	victim   string
+	// countdown is the number of points to pass before the kill. If during is true, the kill happens before the command or approval at
+	// that point has finished, and otherwise after it.
 	countdown int
 	during    bool
 
-	// commands are those that started, as "MACHINE COMMAND"; lost is the machine that was killed, if any.
+	// commands lists the commands that have started, as "MACHINE COMMAND". killedSlot names the machine that was killed, if any.
 	commands           []string
-	lost               string
+	killedSlot         string
 	approvals, retries int
 }
 
-// point passes one point of the run, which proceed completes.
-func (k *killedRun) point(slot string, proceed func()) {
+// passPoint calls proceed to let the run pass one point, and kills the victim if the countdown has reached that point.
+func (k *killedRun) passPoint(slot string, proceed func()) {
 	if k.during {
 		defer proceed()
 	} else {
@@ -119,7 +121,7 @@ func (k *killedRun) point(slot string, proceed func()) {
 		pid := harness.InitPID(k.T, k.MachinesBySlot("app")[slot].Metadata.Name)
 		harness.RunOnHost(k.T, "nsenter", "-t", fmt.Sprint(pid), "-a", "systemctl", "kill", "--kill-whom=main", "--signal=KILL", "provisionr-agent")
 	case "machine":
-		k.lost = slot
+		k.killedSlot = slot
 		if err := syscall.Kill(harness.InitPID(k.T, k.MachinesBySlot("app")[slot].Metadata.Name), syscall.SIGKILL); err != nil {
 			k.T.Fatal(err)
 		}
@@ -129,7 +131,7 @@ func (k *killedRun) point(slot string, proceed func()) {
 // drive starts a run and returns it once it has ended.
 func (k *killedRun) drive() *provisionrv1.WorkflowRun {
 	name := strings.Fields(k.CLI("workflow", "run", "flow", "--detach"))[1]
-	k.point("app-1", func() {})
+	k.passPoint("app-1", func() {})
 	ctx, cancel := context.WithTimeout(k.T.Context(), 5*time.Minute)
 	defer cancel()
 	for i := 0; ctx.Err() == nil; i++ {
@@ -147,7 +149,7 @@ func (k *killedRun) drive() *provisionrv1.WorkflowRun {
 			k.CLI(doctest.Args(k.T, "how-to/troubleshooting.md: workflow retry", "RUN", name)...)
 		case run.GetState() == runstate.Waiting && len(run.GetSteps()[1].GetGate().GetAnswers()) == 0:
 			k.approvals++
-			k.point("app-1", func() { k.CLI("workflow", "approve", name, "--yes") })
+			k.passPoint("app-1", func() { k.CLI("workflow", "approve", name, "--yes") })
 		}
 	}
 	k.T.Fatalf("the run did not end:\n%s", k.CLI("workflow", "show", name))
@@ -156,8 +158,8 @@ func (k *killedRun) drive() *provisionrv1.WorkflowRun {
 
 // serveCommand records and releases the next command, if one starts soon.
 func (k *killedRun) serveCommand() {
-	_ = k.witness.SetDeadline(time.Now().Add(200 * time.Millisecond))
-	conn, err := k.witness.Accept()
+	_ = k.listener.SetDeadline(time.Now().Add(200 * time.Millisecond))
+	conn, err := k.listener.Accept()
 	if err != nil {
 		return
 	}
@@ -171,34 +173,36 @@ func (k *killedRun) serveCommand() {
 		k.T.Error("the last step ran without approval")
 	}
 	k.commands = append(k.commands, strings.TrimSpace(line))
-	k.point(strings.Fields(line)[0], func() { _, _ = io.WriteString(conn, "\n") })
+	k.passPoint(strings.Fields(line)[0], func() { _, _ = io.WriteString(conn, "\n") })
 }
 
 func (k *killedRun) check(run *provisionrv1.WorkflowRun) {
 	t := k.T
 	t.Logf("%q, %d retries", k.commands, k.retries)
 	if run.GetState() != runstate.Succeeded || k.approvals != 1 || k.countdown >= 0 {
-		t.Errorf("the run is %s (%s) after %d approvals; killed: %v", run.GetState(), run.GetReason(), k.approvals, k.countdown < 0)
+		t.Errorf("the run is %s (%s) after %d approvals, killed: %v; want success after one approval and a kill",
+			run.GetState(), run.GetReason(), k.approvals, k.countdown < 0)
 	}
 	if k.victim == "leader" && k.retries > 0 {
 		t.Error("a leader change paused the run")
 	}
 	for _, command := range []string{"app-1 stop", "app-1 start", "app-2 stop", "app-2 start", "app-1 finish"} {
-		if !slices.Contains(k.commands, command) && strings.Fields(command)[0] != k.lost {
+		if !slices.Contains(k.commands, command) && strings.Fields(command)[0] != k.killedSlot {
 			t.Errorf("%s never ran", command)
 		}
 	}
-	if repeats := len(k.commands) - len(slices.Compact(slices.Sorted(slices.Values(k.commands)))); repeats > k.retries {
+	distinct := slices.Compact(slices.Sorted(slices.Values(k.commands)))
+	if repeats := len(k.commands) - len(distinct); repeats > k.retries {
 		t.Errorf("%d commands were repeated, with %d retries", repeats, k.retries)
 	}
-	// Both machines are in one wave, so only the budget keeps them from being stopped together.
+	// Both machines are in one wave, so only maxUnavailable keeps them from being stopped together.
 	stopped := ""
 	for _, command := range k.commands {
 		switch slot, verb, _ := strings.Cut(command, " "); {
-		case verb != "stop" || slot == k.lost:
+		case verb != "stop" || slot == k.killedSlot:
 			stopped = ""
 		case stopped != "" && stopped != slot:
-			t.Errorf("%s was stopped while %s was", slot, stopped)
+			t.Errorf("%s was stopped while %s was still stopped", slot, stopped)
 		default:
 			stopped = slot
 		}

@@ -14,8 +14,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// printing prints the time, then more than a log keeps, and what cannot be passed on.
-const printing = `
+// printingWorkflow prints timestamps, then more output than a run's log keeps, and then invalid UTF-8 and a NUL byte. Its last step
+// fails, because output with a NUL byte cannot be passed in an environment variable.
+const printingWorkflow = `
 apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: printing}
@@ -30,9 +31,10 @@ spec:
     - {name: usenul, machines: {names: [app-1], steps: [{script: 'echo "$OUTPUT_latin"'}]}}
 `
 
-// checkLiveOutput also measures how long a line takes from a machine, which shares the host's clock, to the command line.
+// checkLiveOutput checks how a run's output is streamed, truncated, stored and passed to later steps. It also measures how long a line
+// takes to reach the CLI from a machine, which shares the host's clock.
 func checkLiveOutput(t *testing.T, d *harness.Cluster) {
-	d.CLI("apply", "-f", d.WriteManifest(printing), "--yes")
+	d.CLI("apply", "-f", d.WriteManifest(printingWorkflow), "--yes")
 	cmd := exec.CommandContext(t.Context(), harness.Binary("provisionr"), "workflow", "run", "printing")
 	cmd.Env = d.Env()
 	stdout, err := cmd.StdoutPipe()
@@ -50,7 +52,7 @@ func checkLiveOutput(t *testing.T, d *harness.Cluster) {
 		}
 	}
 	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 1 || len(delays) != 7 {
-		t.Fatalf("got %v and %d times, want a failure and 7:\n%s", err, len(delays), &log)
+		t.Fatalf("got %v and %d timestamps, want a failure and 7:\n%s", err, len(delays), &log)
 	}
 	for _, want := range []string{
 		"bytes were not kept]", "app-1: image=v9\napp-1 succeeded\nstep big succeeded\n", "app-1! WARNING\n", "images: v9 v7\n",
@@ -61,7 +63,7 @@ func checkLiveOutput(t *testing.T, d *harness.Cluster) {
 		}
 	}
 	if got := d.CLI("workflow", "logs", "printing-1", "--step", "latin", "--machine", "app-1", "--raw"); got != "gr\xfcn\nimage=v8\n\x00\nimage=v7\n" {
-		t.Errorf("the exact bytes are %q", got)
+		t.Errorf("--raw prints %q, want exactly the bytes that the step printed", got)
 	}
 	if got := d.CLI("workflow", "show", "printing-1", "-o", "json"); !strings.Contains(got, `"[/srv/backup-17]\n"`) {
 		t.Errorf("the run lacks the output of its commands:\n%.2000s", got)
@@ -69,7 +71,7 @@ func checkLiveOutput(t *testing.T, d *harness.Cluster) {
 	harness.PrintResult("workflow_output_delay", slices.Sorted(slices.Values(delays))[len(delays)/2].Seconds(), "s", 1)
 }
 
-const passing = `
+const secretOutputWorkflow = `
 apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: passing}
@@ -80,8 +82,10 @@ spec:
     - {name: use, machines: {pool: app, steps: [{script: 'echo "$OUTPUT_find" | sed -n "1p;10001p" | tee /run/passed'}]}}
 `
 
+// checkOutputIsPassedOn checks that output which contains a secret reaches a later step intact, but is masked in the logs and in the
+// request for approval.
 func checkOutputIsPassedOn(t *testing.T, d *harness.Cluster) {
-	d.CLI("apply", "-f", d.WriteManifest(passing), "--yes")
+	d.CLI("apply", "-f", d.WriteManifest(secretOutputWorkflow), "--yes")
 	d.CLI("workflow", "run", "passing", "--detach")
 	d.WaitForRunOutput("passing-1", "for approval")
 	seen := d.ApproveAndFinish("passing-1") + d.CLI("workflow", "show", "passing-1", "-o", "json") + d.FullLog()

@@ -10,9 +10,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// operated is a pool with the programs that the built-in workflows take as parameters. /srv/valid lists the passwords that a machine
-// accepts, and /srv/used holds the one that it presents.
-const operated = `
+// appPoolManifest is a pool with the scripts that the built-in workflows take as parameters. /srv/valid lists the passwords that a
+// machine accepts, and /srv/used contains the password that it presents.
+const appPoolManifest = `
 apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: app}
@@ -48,15 +48,16 @@ echo 'deb [trusted=yes] file:/srv/deb ./' >sources.list
 echo 'Dir::Etc::SourceList "/srv/deb/sources.list"; Dir::Etc::SourceParts "/srv/deb/none"; Dir::State::Lists "/srv/deb/lists";' >/etc/apt/apt.conf.d/99test
 touch /run/first-boot`
 
-// TestWorkflows runs the built-in workflows and the Rundeck integration on two machines. changeEnsemble covers zookeeper-restart,
-// except with -short.
+// TestWorkflows runs the built-in workflows and the Rundeck integration on two machines. TestDemo in e2e/rollouts covers the workflow
+// zookeeper-restart, except with -short.
+//
 // Safeguard: Commands for a node and the values of options reach no shell on Rundeck's host.
 func TestWorkflows(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	d.DrainQuickly()
 	d.SetSecret("key", "swordfish")
-	d.CLI("apply", "-f", d.WriteManifest(operated), "--yes", "--timeout", "10m")
+	d.CLI("apply", "-f", d.WriteManifest(appPoolManifest), "--yes", "--timeout", "10m")
 	d.CLI("workflow", "install", "support-bundle", "rolling-restart", "renew-secret", "security-updates", "retire-machine")
 	for _, test := range []struct {
 		name string
@@ -67,7 +68,7 @@ func TestWorkflows(t *testing.T) {
 		{"output", checkLiveOutput},
 		{"passed on", checkOutputIsPassedOn},
 		{"rolling-restart", checkRollingRestart},
-		{"values", checkValuesStayValues},
+		{"values", checkParametersAreNotInterpreted},
 		{"holds", checkHolds},
 		{"processes", checkCommandProcesses},
 		{"renew-secret", checkRenewSecret},

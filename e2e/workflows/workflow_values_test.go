@@ -9,8 +9,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// greeting gives the pool app a file in which a parameter stands next to the pool's own template.
-var greeting = `
+// greetingWorkflow applies the pool "app" with one more file, whose template has both a workflow parameter and a machine's variable.
+var greetingWorkflow = `
 apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: greeting}
@@ -18,18 +18,19 @@ spec:
   parameters: [{name: motd}]
   steps:
     - name: apply
-      apply: |` + strings.ReplaceAll(operated+`    - path: /etc/greeting
+      apply: |` + strings.ReplaceAll(appPoolManifest+`    - path: /etc/greeting
       template: |
         {{ .Machine.Name }} {{ .Params.motd }}`, "\n", "\n        ")
 
-func checkValuesStayValues(t *testing.T, d *harness.Cluster) {
+// checkParametersAreNotInterpreted checks that a parameter's value is never treated as a flag, a glob, YAML or a template.
+func checkParametersAreNotInterpreted(t *testing.T, d *harness.Cluster) {
 	for _, service := range []string{"--version", "nothing*"} {
 		out, err := d.TryCLI("workflow", "run", "rolling-restart", "-p", "pool=app", "-p", "service="+service)
 		if err == nil || !strings.Contains(out+err.Error(), "must be the name of one unit") {
 			t.Errorf("service=%s: got %v, want a refusal:\n%s", service, err, out)
 		}
 	}
-	d.CLI("apply", "-f", d.WriteManifest(greeting), "--yes")
+	d.CLI("apply", "-f", d.WriteManifest(greetingWorkflow), "--yes")
 	d.CLI("workflow", "run", "greeting", "-p", "motd=a # b\n  users: {{ secret \"x\" }}")
 	expectAppsPrint(d, "cat /etc/greeting", `app-1 a # b users: {{ secret "x" }}`, `app-2 a # b users: {{ secret "x" }}`)
 }
