@@ -8,11 +8,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Balancer is implemented by providers that can put machines behind existing load balancers. It only makes the calls: package driver
-// decides on them. It creates no balancer or group, and never changes a target other than the given machine's.
+// Balancer is implemented by providers that can put machines behind existing load balancers. A group is a balancer's set of backends,
+// such as an AWS target group, and a target is one machine's entry in a group.
+//
+// A Balancer only makes the API calls; package driver decides which calls to make. It never creates a balancer or a group, and never
+// changes a target other than the given machine's.
 type Balancer interface {
-	// Targets reports on those of the machines that are in a group. They may be gone, and there may be none. It returns NotFound only if
-	// the group does not exist, and Invalid if machines can never join it as it is described.
+	// Targets returns the state of each given machine that is in the group. The list of machines may be empty or include deleted
+	// machines. Targets returns NotFound only if the group does not exist, and Invalid if machines can never join the group as it is
+	// described.
 	Targets(ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget) (*provisionrv1.BalancerReport, error)
 	// ChangeTarget returns once the cloud has accepted a change; it waits neither for health nor for draining. Repeating a change
 	// succeeds, as does draining or removing a machine that is gone. It returns [Held] while the balancer is busy.
@@ -27,7 +31,7 @@ func DrainTimeout(group *provisionrv1.LoadBalancer) time.Duration {
 	return cmp.Or(group.GetDrainTimeout().AsDuration(), defaultDrainTimeout)
 }
 
-// InGroup reports whether a machine with this record may get new requests from the group.
+// InGroup reports whether a machine with this membership record may get new requests from the load balancer.
 func InGroup(m *provisionrv1.Membership) bool {
 	switch m.GetState() {
 	case provisionrv1.Membership_STATE_JOINING, provisionrv1.Membership_STATE_HEALTHY, provisionrv1.Membership_STATE_UNHEALTHY:
@@ -36,18 +40,19 @@ func InGroup(m *provisionrv1.Membership) bool {
 	return false
 }
 
-// BalancerOf returns p as a Balancer. If it is none, every call returns Invalid.
+// BalancerOf returns p as a Balancer. If p does not implement Balancer, every call on the result fails: with Unknown for a [Broken]
+// provider, and with Invalid for any other.
 func BalancerOf(p Provider) Balancer {
 	switch p := p.(type) {
 	case Balancer:
 		return p
 	case broken:
-		return noBalancer{p.unknown()}
+		return noBalancer{p.unknownError()}
 	}
 	return noBalancer{NoBalancers()}
 }
 
-// NoBalancers returns the error of a provider that is no Balancer.
+// NoBalancers returns the error for a provider that does not support load balancers.
 func NoBalancers() error { return Errorf(Invalid, "the provider has no load balancers") }
 
 type noBalancer struct{ err error }

@@ -29,7 +29,9 @@ func Cached[T any](ctx context.Context, c *Cache, key string, ttl time.Duration,
 }
 
 // CachedIf is like [Cached], but also reloads a value that usable rejects, such as a list that lacks a name that may be new.
-func CachedIf[T any](ctx context.Context, c *Cache, key string, ttl time.Duration, usable func(T) bool, load func() (T, error)) (value T, err error) {
+func CachedIf[T any](
+	ctx context.Context, c *Cache, key string, ttl time.Duration, usable func(T) bool, load func() (T, error),
+) (value T, err error) {
 	unlock, err := c.loading.Lock(ctx, key)
 	if err != nil {
 		return value, err
@@ -53,7 +55,7 @@ func CachedIf[T any](ctx context.Context, c *Cache, key string, ttl time.Duratio
 	return value, nil
 }
 
-// Clear drops all entries, after a change that some of them may not show.
+// Clear drops all entries. Call it after a change that may have made some entries stale.
 func (c *Cache) Clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

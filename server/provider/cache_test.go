@@ -9,28 +9,35 @@ import (
 	"time"
 )
 
-func TestCached(t *testing.T) {
+func TestCachedIfReloadsUnusableAndExpiredValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c Cache
 		fetched := 0
-		get := func(enough bool) int {
-			v, err := CachedIf(t.Context(), &c, "key", time.Minute, func(int) bool { return enough }, func() (int, error) { fetched++; return fetched, nil })
+		get := func(usable bool) int {
+			v, err := CachedIf(t.Context(), &c, "key", time.Minute, func(int) bool { return usable }, func() (int, error) {
+				fetched++
+				return fetched, nil
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			return v
 		}
 		for n, test := range []struct {
-			enough bool
+			usable bool
 			want   int
-		}{{true, 1}, {true, 1}, {false, 2}} {
-			if got := get(test.enough); got != test.want {
+		}{
+			{usable: true, want: 1},  // first load
+			{usable: true, want: 1},  // cache hit
+			{usable: false, want: 2}, // reload
+		} {
+			if got := get(test.usable); got != test.want {
 				t.Errorf("call %d: %d, want %d", n, got, test.want)
 			}
 		}
 		time.Sleep(time.Minute)
 		if get(true) != 3 {
-			t.Error("what is old was not fetched again")
+			t.Error("the expired value was not reloaded")
 		}
 	})
 }
@@ -58,24 +65,24 @@ func TestCachedSharesALoadButNotItsError(t *testing.T) {
 	})
 }
 
-func TestKeyed(t *testing.T) {
-	var k Locks
-	unlock, err := k.Lock(t.Context(), "a")
+func TestLocksAreExclusivePerKey(t *testing.T) {
+	var locks Locks
+	unlock, err := locks.Lock(t.Context(), "a")
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := k.Lock(ctx, "a"); err == nil {
-		t.Error("two have the lock")
+	if _, err := locks.Lock(ctx, "a"); err == nil {
+		t.Error("Lock succeeded for a key that is already locked")
 	}
-	other, err := k.Lock(t.Context(), "b")
+	unlockOther, err := locks.Lock(t.Context(), "b")
 	if err != nil {
 		t.Fatal(err)
 	}
-	other()
+	unlockOther()
 	unlock()
-	if len(k.held) != 0 {
-		t.Errorf("%d locks are left", len(k.held))
+	if len(locks.held) != 0 {
+		t.Errorf("%d locks are left after unlocking, want 0", len(locks.held))
 	}
 }

@@ -7,11 +7,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Checker is implemented by providers that can ask their account what it would refuse.
+// Checker is implemented by providers that can check in advance whether their cloud account would allow a launch.
 type Checker interface {
-	// Check returns a finding for each permission, quota and route that the machines of a wish need. It changes nothing, and goes on
-	// after a failure. choice is the first that Resolve offered, or nil if that failed. The caller itself tries the credentials, List,
-	// EnsureNetwork and Resolve.
+	// Check returns a finding for each permission, quota and route that machines with the requirements in wish need. It changes
+	// nothing, and continues after a failed check. choice is the first choice that Resolve offered, or nil if Resolve failed. The
+	// caller itself tests the credentials, List, EnsureNetwork and Resolve.
 	Check(ctx context.Context, wish *provisionrv1.Wish, choice *provisionrv1.Choice) []*provisionrv1.ProviderFinding
 }
 
@@ -26,7 +26,7 @@ const (
 // Findings collects the results of a check. No text may contain a secret.
 type Findings []*provisionrv1.ProviderFinding
 
-// OK records that something is as it must be.
+// OK records a check that passed.
 func (f *Findings) OK(topic, subject, detail string) {
 	f.add(provisionrv1.ProviderFinding_OUTCOME_OK, topic, subject, detail, "")
 }
@@ -36,7 +36,7 @@ func (f *Findings) Missing(topic, subject, detail, remedy string) {
 	f.add(provisionrv1.ProviderFinding_OUTCOME_MISSING, topic, subject, detail, remedy)
 }
 
-// Warn records something that only other pools would need.
+// Warn records a problem that does not affect the checked pool, but could affect other pools.
 func (f *Findings) Warn(topic, subject, detail, remedy string) {
 	f.add(provisionrv1.ProviderFinding_OUTCOME_WARNING, topic, subject, detail, remedy)
 }
@@ -46,10 +46,10 @@ func (f *Findings) Unknown(topic, subject, why string) {
 	f.add(provisionrv1.ProviderFinding_OUTCOME_UNKNOWN, topic, subject, why, "")
 }
 
-// Room records whether a quota has room for so much more. remedy says how to raise it.
-func (f *Findings) Room(subject string, used, limit, more int64, remedy string) {
-	detail := fmt.Sprintf("%d of %d in use, %d needed", used, limit, more)
-	if used+more > limit {
+// Room records whether a quota has room for the needed amount on top of the used amount. remedy says how to raise the quota.
+func (f *Findings) Room(subject string, used, limit, needed int64, remedy string) {
+	detail := fmt.Sprintf("%d of %d in use, %d needed", used, limit, needed)
+	if used+needed > limit {
 		f.Missing(Quota, subject, detail, remedy)
 		return
 	}

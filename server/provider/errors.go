@@ -66,23 +66,23 @@ func (e *Error) Error() string { return e.Message }
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// GRPCStatus lets gRPC carry the error with its kind and wait.
+// GRPCStatus converts the error to a gRPC status whose details carry the kind and the retry delay. [FromRPC] converts it back.
 func (e *Error) GRPCStatus() *status.Status {
 	code, ok := codeOf[e.Kind]
 	if !ok {
 		code = codes.Unknown
 	}
 	s := status.New(code, e.Message)
-	with, err := s.WithDetails(&errdetails.ErrorInfo{Reason: string(e.Kind), Domain: errorDomain})
+	detailed, err := s.WithDetails(&errdetails.ErrorInfo{Reason: string(e.Kind), Domain: errorDomain})
 	if err != nil {
 		return s
 	}
 	if e.After > 0 {
-		if after, err := with.WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(e.After)}); err == nil {
-			with = after
+		if withDelay, err := detailed.WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(e.After)}); err == nil {
+			detailed = withDelay
 		}
 	}
-	return with
+	return detailed
 }
 
 // KindOf returns the kind of err: Unknown for every error that is not of this package, "" for nil.
@@ -105,7 +105,8 @@ func Reclassify(err error, to ErrorKind, from ...ErrorKind) error {
 	return Errorf(to, "%w", err)
 }
 
-// Uncertain turns the kinds that imply that there is no instance into Unknown. Use it once an instance may exist.
+// Uncertain changes the kind of err to Unknown if the kind would promise the caller that no instance exists. Use it for errors that
+// occur after an instance may have been created.
 func Uncertain(err error) error {
 	return Reclassify(err, Unknown, NotFound, NoCapacity, QuotaExceeded, Invalid)
 }
@@ -113,7 +114,7 @@ func Uncertain(err error) error {
 // InvalidIfMissing turns NotFound into Invalid, for a request that refers to a missing resource such as an image or a network.
 func InvalidIfMissing(err error) error { return Reclassify(err, Invalid, NotFound) }
 
-// AfterOf returns how long err asks to wait, or zero.
+// AfterOf returns the retry delay that err carries, or zero.
 func AfterOf(err error) time.Duration {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.After

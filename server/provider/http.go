@@ -12,19 +12,20 @@ import (
 )
 
 const (
-	// throttledFor is the pause after a rate-limit error that does not say how long to wait.
-	throttledFor = 5 * time.Second
-	// idleConnections to one API are kept, which is about as many as the control loop uses at once.
+	// defaultThrottlePause is the pause after a rate-limit error that does not say how long to wait.
+	defaultThrottlePause = 5 * time.Second
+	// idleConnections is how many idle connections to one API stay open. The control loop uses about that many at once.
 	idleConnections = 20
 )
 
-// Transport returns a transport with the host's proxy that trusts the endpoint's CA, or the host's if it has none. The endpoint may be nil.
+// Transport returns an HTTP transport for a provider's API. It uses the host's proxy settings, and trusts the endpoint's CA or, if the
+// endpoint names no CA, the host's root certificates. The endpoint may be nil.
 func Transport(e *provisionrv1.Endpoint) (*http.Transport, error) {
-	usual, ok := http.DefaultTransport.(*http.Transport)
+	defaultTransport, ok := http.DefaultTransport.(*http.Transport)
 	if !ok {
 		return nil, Errorf(Invalid, "the process's default transport is not that of net/http")
 	}
-	t := usual.Clone()
+	t := defaultTransport.Clone()
 	t.MaxIdleConnsPerHost = idleConnections
 	if e.GetCa() != "" {
 		roots := x509.NewCertPool()
@@ -40,7 +41,7 @@ func Transport(e *provisionrv1.Endpoint) (*http.Transport, error) {
 type Limited struct {
 	Base    http.RoundTripper
 	Limiter *Limiter
-	// Class returns the limiter's class of a request. Default: all share one bucket.
+	// Class returns the name of the limiter's bucket for a request. If Class is nil, all requests share one bucket.
 	Class func(*http.Request) string
 }
 
@@ -58,12 +59,13 @@ func (l Limited) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	response, err := l.Base.RoundTrip(r)
 	if err == nil && response.StatusCode == http.StatusTooManyRequests {
-		l.Limiter.Throttled(cmp.Or(RetryAfter(response.Header), throttledFor))
+		l.Limiter.Throttled(cmp.Or(RetryAfter(response.Header), defaultThrottlePause))
 	}
 	return response, err
 }
 
-// RetryAfter reads the header of that name, in seconds or as a date (RFC 9110 section 10.2.3). It returns at most an hour, and 0 without it.
+// RetryAfter parses the Retry-After header, which is a number of seconds or a date (RFC 9110 section 10.2.3). It returns at most an
+// hour, and 0 if the header is missing or invalid.
 func RetryAfter(h http.Header) time.Duration {
 	value := h.Get("Retry-After")
 	if seconds, err := strconv.Atoi(value); err == nil {

@@ -18,12 +18,12 @@ type Bucket struct {
 // Limiter holds the token buckets of one account. Every API call waits for it, so that the total stays below the provider's rate
 // limits. It is safe for concurrent use.
 type Limiter struct {
-	all     *rate.Limiter
+	shared  *rate.Limiter
 	classes map[string]*rate.Limiter
 	calls   atomic.Uint64
 
-	mu    sync.Mutex
-	until time.Time
+	mu          sync.Mutex
+	pausedUntil time.Time
 }
 
 // NewLimiter returns a limiter with full buckets: one for each class of calls and one shared by all calls. The shared bucket is
@@ -31,7 +31,7 @@ type Limiter struct {
 func NewLimiter(all Bucket, classes map[string]Bucket) *Limiter {
 	l := &Limiter{classes: make(map[string]*rate.Limiter, len(classes))}
 	if all.Rate > 0 {
-		l.all = limiterOf(all)
+		l.shared = limiterOf(all)
 	}
 	for name, b := range classes {
 		l.classes[name] = limiterOf(b)
@@ -43,7 +43,7 @@ func limiterOf(b Bucket) *rate.Limiter { return rate.NewLimiter(rate.Limit(b.Rat
 
 // Wait blocks until a call of the class is allowed or ctx ends. A class without a bucket uses only the shared one.
 func (l *Limiter) Wait(ctx context.Context, class string) error {
-	for _, bucket := range []*rate.Limiter{l.classes[class], l.all} {
+	for _, bucket := range []*rate.Limiter{l.classes[class], l.shared} {
 		if bucket == nil {
 			continue
 		}
@@ -62,7 +62,7 @@ func (l *Limiter) Wait(ctx context.Context, class string) error {
 func (l *Limiter) waitForPause(ctx context.Context) error {
 	for {
 		l.mu.Lock()
-		d := time.Until(l.until)
+		d := time.Until(l.pausedUntil)
 		l.mu.Unlock()
 		if d <= 0 {
 			return ctx.Err()
@@ -77,8 +77,8 @@ func (l *Limiter) waitForPause(ctx context.Context) error {
 func (l *Limiter) Throttled(after time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if until := time.Now().Add(after); until.After(l.until) {
-		l.until = until
+	if until := time.Now().Add(after); until.After(l.pausedUntil) {
+		l.pausedUntil = until
 	}
 }
 
@@ -96,8 +96,8 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// Await calls done until it returns true or an error. It pauses for first after the first call, and twice as long after each further
-// one, up to longest. It returns Unknown if ctx ends.
+// Await polls done until it returns true or an error. The pause between calls starts at first and doubles up to longest. Await returns
+// Unknown if ctx ends.
 func Await(ctx context.Context, first, longest time.Duration, done func() (bool, error)) error {
 	for pause := first; ; pause = min(2*pause, longest) {
 		if ok, err := done(); ok || err != nil {

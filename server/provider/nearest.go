@@ -23,7 +23,7 @@ func Suggest(name string, candidates []string) string {
 	return ""
 }
 
-// SuggestOrList is [Suggest] for a short list of candidates, all of which it names if none resembles the name.
+// SuggestOrList is like [Suggest], but lists all candidates if none resembles the name. Use it for short lists.
 func SuggestOrList(name string, candidates []string) string {
 	if len(candidates) == 0 {
 		return "; there are none to choose from"
@@ -65,32 +65,32 @@ func distance(name, candidate string) (int, bool) {
 	if name == "" || candidate == "" || len(name) > maxNameLength || len(candidate) > maxNameLength {
 		return 0, false
 	}
-	d := text.Edits(name, candidate)
-	shared := 0
-	for shared < min(len(name), len(candidate)) && name[shared] == candidate[shared] {
-		shared++
+	edits := text.Edits(name, candidate)
+	prefixLen := 0
+	for prefixLen < min(len(name), len(candidate)) && name[prefixLen] == candidate[prefixLen] {
+		prefixLen++
 	}
 	longer, shorter := max(len(name), len(candidate)), min(len(name), len(candidate))
 	switch {
-	case d == 0:
+	case edits == 0:
 		return -longer, true
-	case shared == shorter, shorter >= 3 && (strings.Contains(candidate, name) || strings.Contains(name, candidate)):
-		return d - shared, true
-	case 2*shared >= shorter, 2*d <= longer:
-		return d - shared/2, true
+	case prefixLen == shorter, shorter >= 3 && (strings.Contains(candidate, name) || strings.Contains(name, candidate)):
+		return edits - prefixLen, true
+	case 2*prefixLen >= shorter, 2*edits <= longer:
+		return edits - prefixLen/2, true
 	}
 	return 0, false
 }
 
-// Find returns the one item that has a name, or Invalid with the nearest names. what is a noun such as "network", and names returns what
-// an item may be called, such as its name and its ID.
-func Find[T any](what, name string, all []T, names func(T) []string) (found T, err error) {
+// Find returns the only item with the given name. It returns Invalid if several items match, or, with suggestions, if none does. noun
+// describes the items in errors, such as "network". names returns the names that an item goes by, such as its name and its ID.
+func Find[T any](noun, name string, all []T, names func(T) []string) (found T, err error) {
 	var known []string
 	matches := 0
 	for _, item := range all {
-		own := names(item)
-		known = append(known, own...)
-		if slices.Contains(own, name) {
+		itemNames := names(item)
+		known = append(known, itemNames...)
+		if slices.Contains(itemNames, name) {
 			found = item
 			matches++
 		}
@@ -98,9 +98,9 @@ func Find[T any](what, name string, all []T, names func(T) []string) (found T, e
 	var none T
 	switch matches {
 	case 0:
-		return none, Errorf(Invalid, "there is no %s %q%s", what, name, Suggest(name, known))
+		return none, Errorf(Invalid, "there is no %s %q%s", noun, name, Suggest(name, known))
 	case 1:
 		return found, nil
 	}
-	return none, Errorf(Invalid, "there is more than one %s %q: give its ID", what, name)
+	return none, Errorf(Invalid, "there is more than one %s %q: give its ID", noun, name)
 }

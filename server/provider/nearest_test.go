@@ -39,17 +39,21 @@ func TestNearest(t *testing.T) {
 func TestNearestProperties(t *testing.T) {
 	name := rapid.StringMatching(`[a-zA-Z0-9.é-]{0,12}`)
 	rapid.Check(t, func(t *rapid.T) {
-		wanted, candidates, n := name.Draw(t, "name"), rapid.SliceOf(name).Draw(t, "candidates"), rapid.IntRange(-1, 5).Draw(t, "n")
+		wanted := name.Draw(t, "name")
+		candidates := rapid.SliceOf(name).Draw(t, "candidates")
+		n := rapid.IntRange(-1, 5).Draw(t, "n")
 		got := provider.Nearest(wanted, candidates, n)
 		if len(got) > max(0, n) {
-			t.Fatalf("%d names instead of %d", len(got), n)
+			t.Fatalf("got %d names, want at most %d", len(got), n)
 		}
 		for _, g := range got {
 			if !slices.Contains(candidates, g) {
-				t.Fatalf("%q is no candidate", g)
+				t.Fatalf("%q is not among the candidates", g)
 			}
 		}
-		if n > 0 && wanted != "" && slices.Contains(candidates, wanted) && (len(got) == 0 || !slices.Contains(got, wanted)) && n >= len(candidates) {
+		hasExactMatch := wanted != "" && slices.Contains(candidates, wanted)
+		roomForAll := n > 0 && n >= len(candidates)
+		if hasExactMatch && roomForAll && !slices.Contains(got, wanted) {
 			t.Fatalf("%q itself is not among %q", wanted, got)
 		}
 	})

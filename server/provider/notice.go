@@ -14,7 +14,7 @@ const (
 	NoticeMigration = "migration"
 )
 
-// TakesAway reports whether a notice announces the end of its machine. The notice may be nil.
+// TakesAway reports whether a notice announces that the cloud will stop the machine for good. The notice may be nil.
 func TakesAway(n *provisionrv1.Notice) bool {
 	return n.GetKind() == NoticeSpot || n.GetKind() == NoticeMaintenance
 }

@@ -22,17 +22,21 @@ type Provider interface {
 	// Terminate, such as a port or a disk. A machine id that appears twice is a duplicate, which Prune removes. An error ends the
 	// sequence and marks the list as incomplete.
 	List(ctx context.Context) iter.Seq2[Instance, error]
-	// Resolve turns requirements into concrete choices of type, image and zone, without changing anything. It returns Invalid,
-	// naming the nearest matches, if they can never be met, and QuotaExceeded if the quota is too small. All choices have
-	// the same image. A wish with its ID gets that image again, or Invalid once machines cannot boot from it.
+	// Resolve turns a wish (a pool's requirements for its machines) into concrete choices of type, image and zone, without changing
+	// anything. It returns Invalid, naming the nearest matches, if the requirements can never be met, and QuotaExceeded if the quota is
+	// too small. All choices have the same image. A later wish that names that image's ID gets the same image, or Invalid once machines
+	// cannot boot from it.
 	Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error)
 	// Launch creates the machine from the committed choice, or returns the instance that an earlier call for the same machine id and
-	// attempt created. NoCapacity, QuotaExceeded and Invalid guarantee that there is no instance, so that the next attempt can begin
-	// at once. They may leave what the cloud will not release yet, such as a reserved network interface. List shows that as Stopped
-	// while the machine has no instance; it must not hinder or outlive the next attempt's instance; and Terminate deletes it.
+	// attempt created. NoCapacity, QuotaExceeded and Invalid guarantee that there is no instance, so that the next attempt can begin at
+	// once.
+	//
+	// Such a failure may leave a resource that the cloud will not release yet, such as a reserved network interface. List shows this
+	// leftover as Stopped while the machine has no instance, and Terminate deletes it. It must not hinder or outlive the next attempt's
+	// instance.
 	Launch(ctx context.Context, request LaunchRequest) (Instance, error)
 	// Terminate deletes every instance of the machine and the resources created for it. Terminating an absent machine succeeds.
-	// While the cloud keeps one of them reserved, it returns [Held] and says when to try again.
+	// While the cloud keeps one of those resources reserved, Terminate returns [Held] with a retry delay.
 	Terminate(ctx context.Context, machineID, providerID string) error
 	// Restart reboots a running machine without its help, keeping its disks and addresses. It may do so without a shutdown, and may
 	// return before the machine has gone down. Each call restarts it again. It returns NotFound for an absent machine.
@@ -43,7 +47,7 @@ type Provider interface {
 	EnsureNetwork(ctx context.Context, network *provisionrv1.Network) (*provisionrv1.NetworkSpec, error)
 	// Console returns the tail of the machine's console, at most [ConsoleLimit] bytes.
 	Console(ctx context.Context, machineID, providerID string) (string, error)
-	// Capabilities are constant.
+	// Capabilities describes the provider. The result never changes.
 	Capabilities() Capabilities
 }
 
@@ -104,7 +108,7 @@ func WithImage(w *provisionrv1.Wish, id string) *provisionrv1.Wish {
 	return w
 }
 
-// ShutdownGrace is how long a guest with kept disks has to write to them. It is half of what a call of Terminate may take.
+// ShutdownGrace is how long a guest gets to shut down and flush its kept disks. It is half of the time that Terminate may take.
 const ShutdownGrace = time.Minute
 
 // DiskKeeper is implemented by providers whose disks can outlive their machine.
@@ -141,8 +145,8 @@ func KeptDisks(ctx context.Context, p Provider, slot string) ([]*provisionrv1.Ke
 
 // Identified is implemented by providers whose credentials or endpoint decide which account they reach.
 type Identified interface {
-	// Account identifies where List looks, without secrets. The result is stored, so its format must never change. Most calls are
-	// answered from memory.
+	// Account returns an identifier, without secrets, of the account that List searches. The result is stored, so its format must never
+	// change. Most calls are answered from memory.
 	Account(ctx context.Context) (string, error)
 }
 
@@ -154,11 +158,11 @@ func AccountOf(ctx context.Context, p Provider) (string, error) {
 	return "", nil
 }
 
-// FirewallGroups is implemented by providers that filter in front of the machines. There is one group for each pool, and
-// its machines belong to it from their launch on.
+// FirewallGroups is implemented by providers that filter traffic outside the machines, as security groups do. There is one group for
+// each pool, and the pool's machines belong to it from their launch on.
 type FirewallGroups interface {
-	// EnsureFirewall gives the pool's group exactly these rules and labels. It creates the group, and those that rules name, if
-	// needed.
+	// EnsureFirewall gives the pool's group exactly these rules and labels. If needed, it creates the group and the groups of the pools
+	// that the rules name.
 	EnsureFirewall(ctx context.Context, firewall Firewall) error
 	// PlanFirewall returns the changes that EnsureFirewall would make. It may return QuotaExceeded if they cannot all be made.
 	PlanFirewall(ctx context.Context, firewall Firewall) (FirewallPlan, error)
@@ -174,8 +178,9 @@ type Firewall struct {
 	ClusterID, ClusterName, Pool string
 	// Network that the group belongs to.
 	Network *provisionrv1.Network
-	// OtherNetworks is set while the pool is in other networks of the account too. Each gets a call with the same rules, none of which
-	// names a pool, so one group may serve them all. If it is not set, EnsureFirewall deletes the pool's groups in other networks.
+	// OtherNetworks is set while the pool is also in other networks of the account. EnsureFirewall is then called for each network with
+	// the same rules, none of which names a pool, so one group may serve all networks. If OtherNetworks is not set, EnsureFirewall
+	// deletes the pool's groups in other networks.
 	OtherNetworks bool
 	// Rules in order, without duplicates.
 	Rules []FirewallRule
@@ -196,7 +201,7 @@ func (f Firewall) Pools() []string {
 	return pools
 }
 
-// Texts returns the set of the rules, as a [FirewallPlan] writes them.
+// Texts returns the rules as a set of strings, in the format of [FirewallRule.String].
 func (f Firewall) Texts() map[string]bool {
 	texts := make(map[string]bool, len(f.Rules))
 	for _, r := range f.Rules {
@@ -243,7 +248,9 @@ type FirewallRule struct {
 // Overlaps reports whether some packet may match both rules. A pool's machines may be in any range.
 func (r FirewallRule) Overlaps(o FirewallRule) bool {
 	protocols := r.Protocol == o.Protocol || r.Protocol == "all" || o.Protocol == "all"
-	ports := r.Last == 0 || o.Last == 0 || r.First <= o.Last && o.First <= r.Last
+	eitherHasNoPorts := r.Last == 0 || o.Last == 0
+	rangesOverlap := r.First <= o.Last && o.First <= r.Last
+	ports := eitherHasNoPorts || rangesOverlap
 	switch {
 	case !protocols || !ports:
 		return false
@@ -253,7 +260,7 @@ func (r FirewallRule) Overlaps(o FirewallRule) bool {
 	return r.Pool == "" || o.Pool == "" || r.Pool == o.Pool
 }
 
-// Protocol returns a cloud's name or number for a protocol as [FirewallRule] has it, so that "esp" and "50" compare as one.
+// Protocol converts a cloud's name or number for a protocol to the form that [FirewallRule] uses, so that "esp" and "50" compare equal.
 func Protocol(spelled string) string {
 	spelled = strings.ToLower(spelled)
 	if p, err := firewall.ParseProtocol(spelled); err == nil && spelled != "" {
@@ -262,7 +269,7 @@ func Protocol(spelled string) string {
 	return spelled
 }
 
-// String gives a rule the same text however a cloud spells "all ports".
+// String formats the rule, such as "allow tcp 443 from pool web". The text is the same however a cloud represents "all ports".
 func (r FirewallRule) String() string {
 	from := "pool " + r.Pool
 	if r.Pool == "" {
@@ -300,7 +307,8 @@ type Instance struct {
 	Address6 netip.Addr
 	// Public is the public IPv4 address, or the zero Addr. Launch need not know it yet.
 	Public netip.Addr
-	// Notice announces an interruption or maintenance, if there is one. Of several, one that takes the machine away comes first.
+	// Notice is the cloud's announcement of an interruption or maintenance, or nil. If there are several, a notice for which
+	// [TakesAway] is true takes precedence.
 	Notice *provisionrv1.Notice
 }
 
@@ -308,7 +316,7 @@ type Instance struct {
 type Capabilities struct {
 	// SettleWindow is how long after a launch attempt's deadline an instance may still appear.
 	SettleWindow time.Duration
-	// HostBound providers run on the host of the member that owns them.
+	// HostBound providers run on the host of the server that owns them.
 	HostBound bool
 	// UserDataLimit in bytes.
 	UserDataLimit int
@@ -316,14 +324,15 @@ type Capabilities struct {
 	ManagedAddresses bool
 	// Adopted providers launch nothing: users join existing machines, without a deadline.
 	Adopted bool
-	// Grouped tells other members that a host-bound provider implements FirewallGroups.
+	// Grouped tells other servers that a host-bound provider implements FirewallGroups.
 	Grouped bool
 	// Start says that the provider can start a stopped machine, as a [Starter].
 	Start bool
 	// ListPage is the page size of the provider's list API. Zero means that listing is free.
 	ListPage int
-	// CallsPerHour is how many API calls the cluster may make, if the provider has such a budget. Zero means no bound. The control
-	// loop then spends a third at most on lists, at one call more than they have pages, and has fewer calls in flight.
+	// CallsPerHour is how many API calls the cluster may make, if the provider has such a budget. Zero means no limit. With a budget,
+	// the control loop has fewer calls in flight and spends at most a third of the budget on listing. It reckons each listing as one
+	// call per page plus one.
 	CallsPerHour int
 }
 

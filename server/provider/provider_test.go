@@ -32,11 +32,11 @@ func TestForeignErrorIsUnknown(t *testing.T) {
 		io.EOF, context.Canceled, status.Error(codes.NotFound, "unknown method"), status.Error(codes.Unavailable, "refused"),
 	} {
 		if got := provider.FromRPC(err); provider.KindOf(got) != provider.Unknown {
-			t.Errorf("%v reads as %s, want unknown: it must never decide anything", err, provider.KindOf(got))
+			t.Errorf("kind of %v = %s, want unknown", err, provider.KindOf(got))
 		}
 	}
 	if !errors.Is(provider.FromRPC(status.Error(codes.DeadlineExceeded, "late")), context.DeadlineExceeded) {
-		t.Error("a deadline lost its identity")
+		t.Error("a gRPC deadline error does not match context.DeadlineExceeded")
 	}
 	if provider.FromRPC(nil) != nil || provider.KindOf(nil) != "" {
 		t.Error("nil did not stay nil")
@@ -50,7 +50,7 @@ func TestRegistry(t *testing.T) {
 	}
 	r.Set("local", struct{ provider.Provider }{})
 	if _, err := r.Provider("local"); err != nil || len(r.Names()) != 1 {
-		t.Errorf("cannot find what was set: %v, %v", err, r.Names())
+		t.Errorf("after Set: error %v, names %v; want no error and one name", err, r.Names())
 	}
 	r.Set("local", nil)
 	if len(r.Names()) != 0 {
@@ -60,7 +60,8 @@ func TestRegistry(t *testing.T) {
 
 func TestUncertain(t *testing.T) {
 	for kind, want := range map[provider.ErrorKind]provider.ErrorKind{
-		provider.NotFound: provider.Unknown, provider.Invalid: provider.Unknown, provider.QuotaExceeded: provider.Unknown, provider.NoCapacity: provider.Unknown,
+		provider.NotFound: provider.Unknown, provider.Invalid: provider.Unknown,
+		provider.QuotaExceeded: provider.Unknown, provider.NoCapacity: provider.Unknown,
 		provider.Unauthorized: provider.Unauthorized, provider.RateLimited: provider.RateLimited, provider.Unknown: provider.Unknown,
 	} {
 		if got := provider.KindOf(provider.Uncertain(provider.Errorf(kind, "x"))); got != want {

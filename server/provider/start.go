@@ -2,8 +2,8 @@ package provider
 
 import "context"
 
-// Starter is implemented by providers that can start a stopped machine. Clients of other processes have the method whether or not
-// their provider does, so [Capabilities.Start] says whether to call it.
+// Starter is implemented by providers that can start a stopped machine. An RPC client for a provider in another process always has the
+// method, even if the remote provider lacks it, so check [Capabilities.Start] before calling it.
 type Starter interface {
 	// Start switches a stopped machine on, or resumes a suspended one, with the disks and private addresses that it had. It may return
 	// before the machine runs. It is safe to repeat: for a machine that is running or starting, it does nothing and succeeds.

@@ -19,14 +19,14 @@ const (
 	TagDisk = "provisionr-disk"
 )
 
-// MachineTags returns the tags of what is deleted with a machine. They override the pool's labels.
+// MachineTags returns the tags for resources that are deleted with a machine: the pool's labels, overridden by Provisionr's own tags.
 func MachineTags(r *provisionrv1.LaunchRequest) map[string]string {
 	tags := slotTags(r)
 	tags[TagMachine] = r.GetMachineId()
 	return tags
 }
 
-// KeptDiskTags returns the tags of a slot's kept disk. They name no machine, so that the disk never counts as a leftover.
+// KeptDiskTags returns the tags of a slot's kept disk. They omit TagMachine, so that the disk is never deleted as a machine's leftover.
 func KeptDiskTags(r *provisionrv1.LaunchRequest, number uint32) map[string]string {
 	tags := slotTags(r)
 	tags[TagDisk] = DiskName(number, r.GetDiskSet())
@@ -42,7 +42,8 @@ func slotTags(r *provisionrv1.LaunchRequest) map[string]string {
 	return tags
 }
 
-// DiskName names a kept disk within its slot, by its position in hardware.disks and its set: 1 in set 0, and 1-v2 in set 2.
+// DiskName returns the name of a kept disk within its slot. number is the disk's position in hardware.disks, counting from 1, and set
+// is LaunchRequest.disk_set, which distinguishes a slot's successive sets of disks. Disk 1 is "1" in set 0, and "1-v2" in set 2.
 func DiskName(number, set uint32) string {
 	if set == 0 {
 		return fmt.Sprint(number)
@@ -55,7 +56,10 @@ func ParseDiskName(name string) (number, set uint32) {
 	digits, suffix, versioned := strings.Cut(name, "-v")
 	n, err := strconv.ParseUint(digits, 10, 32)
 	s, _ := strconv.ParseUint(suffix, 10, 32)
-	if err != nil || versioned && DiskName(uint32(n), uint32(s)) != name {
+	if err != nil {
+		return 0, 0
+	}
+	if versioned && DiskName(uint32(n), uint32(s)) != name {
 		return 0, 0
 	}
 	return uint32(n), uint32(s)

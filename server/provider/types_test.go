@@ -18,7 +18,7 @@ func TestPickTypes(t *testing.T) {
 	}
 	for _, c := range []struct {
 		hardware *provisionrv1.Hardware
-		want     string
+		want     string // the picked names, or the beginning of the error
 	}{
 		{nil, "small medium large"},
 		{&provisionrv1.Hardware{Cpus: 2}, "medium large"},
@@ -33,7 +33,11 @@ func TestPickTypes(t *testing.T) {
 		for _, p := range picked {
 			got = append(got, p.Name)
 		}
-		if err != nil && !strings.HasPrefix(err.Error(), c.want) || err == nil && strings.Join(got, " ") != c.want {
+		ok := strings.Join(got, " ") == c.want
+		if err != nil {
+			ok = strings.HasPrefix(err.Error(), c.want)
+		}
+		if !ok {
 			t.Errorf("PickTypes(%v) = %v, %v; want %s", c.hardware, got, err, c.want)
 		}
 	}
