@@ -11,42 +11,44 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// joinWithin is how long a new target may fail its health check before it counts as unhealthy. EC2's default check takes 150 s.
-const joinWithin = 3 * time.Minute
+// joinTimeout is how long a new target may fail its health check before it counts as unhealthy. EC2's default check takes 150 s.
+const joinTimeout = 3 * time.Minute
 
-// Member is a machine that belongs in a group of a load balancer, or has been in it.
+// Member is a machine that should be, or has been, in a load balancer's group of backends.
 type Member struct {
 	Target *provisionrv1.BalancerTarget
-	// Wanted is set if it belongs there now.
+	// Wanted is set if the machine should be in the group.
 	Wanted bool
-	// Membership is a copy of its record, which [Balance] brings up to date.
+	// Membership is a copy of the machine's stored membership record, which [Balance] updates.
 	*provisionrv1.Membership
 }
 
-// Balance reads a group, and takes each member one step towards where it belongs. The caller records the memberships before the next call.
+// Balance reads the state of a group, and moves each member one step towards being in or out of the group, as Member.Wanted says. The
+// caller must store the updated memberships before the next call.
 //
-// A machine is added only once it is recorded as joining. So one that is recorded as out gets no requests, whichever leader made the
-// calls. A call that fails changes no state, and no other target is ever touched.
+// A machine is added to the group only after it is stored as joining. A machine that is stored as out therefore gets no requests, even
+// if the leader has changed between calls. A failed API call changes no state, and targets other than the members are never touched.
 func Balance(ctx context.Context, api provider.Balancer, group *provisionrv1.LoadBalancer, members []Member) {
 	var targets []*provisionrv1.BalancerTarget
 	for _, m := range members {
 		targets = append(targets, m.Target)
 	}
-	report, unread := api.Targets(ctx, group, targets)
+	report, readErr := api.Targets(ctx, group, targets)
 	for _, m := range members {
-		err, wasBusy := unread, strings.HasPrefix(m.Detail, busy)
+		err := readErr
+		wasBusy := strings.HasPrefix(m.Detail, busyPrefix)
 		switch {
-		case provider.KindOf(unread) == provider.NotFound:
-			m.enter(provisionrv1.Membership_STATE_NO_GROUP)
+		case provider.KindOf(readErr) == provider.NotFound:
+			m.setState(provisionrv1.Membership_STATE_NO_GROUP)
 			m.Detail, err = "", nil
-		case unread != nil:
+		case readErr != nil:
 		case m.Wanted:
 			err = m.join(ctx, api, report)
 		default:
 			err = m.leave(ctx, api, report)
 		}
 		if provider.KindOf(err) == provider.Held {
-			err = m.tolerate(err, wasBusy)
+			err = m.tolerateBusy(err, wasBusy)
 		}
 		m.Error = ""
 		if err != nil {
@@ -55,65 +57,70 @@ func Balance(ctx context.Context, api provider.Balancer, group *provisionrv1.Loa
 	}
 }
 
-// busy begins the detail of a member whose last call was answered with Held.
-const busy = "waiting: "
+// busyPrefix begins the Detail of a member whose last API call returned Held, which means that the balancer was busy.
+const busyPrefix = "waiting: "
 
-// tolerate notes that the balancer is busy, and returns the error only if it stays so for longer than other changes explain.
-func (m Member) tolerate(held error, wasBusy bool) error {
+// tolerateBusy records that the balancer is busy. It returns busyErr only once the balancer has been busy for longer than another
+// machine's joining and draining could explain.
+func (m Member) tolerateBusy(busyErr error, wasBusy bool) error {
 	if !wasBusy && m.State != provisionrv1.Membership_STATE_DRAINING {
 		m.Since = timestamppb.Now()
 	}
-	m.Detail = busy + held.Error()
-	if time.Since(m.Since.AsTime()) < joinWithin+provider.DrainTimeout(m.Group) {
+	m.Detail = busyPrefix + busyErr.Error()
+	if time.Since(m.Since.AsTime()) < joinTimeout+provider.DrainTimeout(m.Group) {
 		return nil
 	}
-	return held
+	return busyErr
 }
 
-func (m Member) enter(state provisionrv1.Membership_State) {
+func (m Member) setState(state provisionrv1.Membership_State) {
 	if m.State != state {
 		m.State, m.Since = state, timestamppb.Now()
 	}
 }
 
+// join takes the next step for a machine that should be in the group: mark it as joining, add it, and then track its health.
 func (m Member) join(ctx context.Context, api provider.Balancer, report *provisionrv1.BalancerReport) error {
-	seen := report.GetTargets()[m.Target.GetMachineId()]
-	m.Detail = seen.GetDetail()
+	reported := report.GetTargets()[m.Target.GetMachineId()]
+	m.Detail = reported.GetDetail()
 	switch {
 	case !provider.InGroup(m.Membership):
-		m.enter(provisionrv1.Membership_STATE_JOINING)
-	case seen == nil, seen.GetState() == provisionrv1.Membership_STATE_DRAINING:
-		m.enter(provisionrv1.Membership_STATE_JOINING)
+		m.setState(provisionrv1.Membership_STATE_JOINING)
+	case reported == nil, reported.GetState() == provisionrv1.Membership_STATE_DRAINING:
+		m.setState(provisionrv1.Membership_STATE_JOINING)
 		return api.ChangeTarget(ctx, m.Group, m.Target, provisionrv1.TargetChange_TARGET_CHANGE_ADD)
-	case seen.GetState() == provisionrv1.Membership_STATE_HEALTHY:
-		m.enter(provisionrv1.Membership_STATE_HEALTHY)
+	case reported.GetState() == provisionrv1.Membership_STATE_HEALTHY:
+		m.setState(provisionrv1.Membership_STATE_HEALTHY)
 	case m.State != provisionrv1.Membership_STATE_JOINING:
-		m.enter(provisionrv1.Membership_STATE_UNHEALTHY)
-	case time.Since(m.Since.AsTime()) >= joinWithin:
-		m.State = provisionrv1.Membership_STATE_UNHEALTHY // It has been since it joined.
+		m.setState(provisionrv1.Membership_STATE_UNHEALTHY)
+	case time.Since(m.Since.AsTime()) >= joinTimeout:
+		m.State = provisionrv1.Membership_STATE_UNHEALTHY // Since is kept, because the target has been unhealthy from the start.
 	}
 	return nil
 }
 
+// leave takes the next step for a machine that should not be in the group: drain it, and remove it if it is still listed after the
+// drain timeout.
 func (m Member) leave(ctx context.Context, api provider.Balancer, report *provisionrv1.BalancerReport) error {
-	seen := report.GetTargets()[m.Target.GetMachineId()]
-	m.Detail = seen.GetDetail()
+	reported := report.GetTargets()[m.Target.GetMachineId()]
+	m.Detail = reported.GetDetail()
 	draining := m.State == provisionrv1.Membership_STATE_DRAINING
 	timedOut := draining && time.Since(m.Since.AsTime()) >= provider.DrainTimeout(m.Group)
+	shouldBeGone := timedOut || m.State == provisionrv1.Membership_STATE_OUT
 	switch {
-	case seen != nil && (timedOut || m.State == provisionrv1.Membership_STATE_OUT):
+	case reported != nil && shouldBeGone:
 		if err := api.ChangeTarget(ctx, m.Group, m.Target, provisionrv1.TargetChange_TARGET_CHANGE_REMOVE); err != nil {
 			return err
 		}
-		m.enter(provisionrv1.Membership_STATE_OUT)
+		m.setState(provisionrv1.Membership_STATE_OUT)
 	case provider.InGroup(m.Membership), // A report may not show a new target yet.
-		seen != nil && !draining, seen.GetState() == provisionrv1.Membership_STATE_HEALTHY:
+		reported != nil && !draining, reported.GetState() == provisionrv1.Membership_STATE_HEALTHY:
 		if err := api.ChangeTarget(ctx, m.Group, m.Target, provisionrv1.TargetChange_TARGET_CHANGE_DRAIN); err != nil {
 			return err
 		}
-		m.enter(provisionrv1.Membership_STATE_DRAINING)
-	case !draining, timedOut, seen == nil && report.GetShowsDraining():
-		m.enter(provisionrv1.Membership_STATE_OUT)
+		m.setState(provisionrv1.Membership_STATE_DRAINING)
+	case !draining, timedOut, reported == nil && report.GetShowsDraining():
+		m.setState(provisionrv1.Membership_STATE_OUT)
 	}
 	return nil
 }

@@ -12,18 +12,19 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Disk is a disk as a provider reports it. Fields without a comment are those of [provisionrv1.KeptDisk].
+// Disk is a disk as a provider reports it. A kept disk belongs to a slot and outlives the slot's machines; Slot, Set and Number
+// together are its identity. Fields without a comment mean the same as in [provisionrv1.KeptDisk].
 type Disk[V any] struct {
 	ID, Slot, Zone, Type string
 	Number, Set, GiB     uint32
-	// Kept is true for a kept disk of this cluster. The driver touches no other.
+	// Kept is true for a kept disk of this cluster. The driver never touches any other disk.
 	Kept bool
-	// Holder is the instance that has it, or "". Machine is that instance's machine, if known.
+	// Holder is the instance that the disk is attached to, or "". Machine is that instance's machine ID, if known.
 	Holder, Machine string
 	// Legacy disks were made for one machine, before disks belonged to slots. LastUse ranks them: see [SupersedeDisks].
 	Legacy  bool
 	LastUse time.Time
-	// Raw is the provider's own.
+	// Raw is the provider's own representation of the disk.
 	Raw V
 }
 
@@ -33,18 +34,18 @@ type DiskAPI[V any] interface {
 	ListDisks(ctx context.Context, slot string) ([]Disk[V], error)
 	// GetDisk returns NotFound only if the disk is known to be absent.
 	GetDisk(ctx context.Context, id string) (Disk[V], error)
-	// GrowDisk gets a size above the disk's, and returns when the disk has it.
+	// GrowDisk enlarges the disk and returns when it has the new size. gib is always larger than the current size.
 	GrowDisk(ctx context.Context, d Disk[V], gib uint32) error
-	// DeleteDisk gets a disk without a holder. It may return NotFound.
+	// DeleteDisk deletes a disk. It is called only for detached disks, and may return NotFound.
 	DeleteDisk(ctx context.Context, d Disk[V]) error
 }
 
-// Disks builds a DiskKeeper on a provider's calls. It calls open once for each operation.
+// Disks returns a DiskKeeper that is implemented with a provider's DiskAPI. It calls open once per operation to get an API client.
 func Disks[V any, A DiskAPI[V]](open func(context.Context) (A, error)) provider.DiskKeeper {
 	return diskKeeper[V, A]{open}
 }
 
-// Opened stands in for the function that connects, if there is nothing to do.
+// Opened returns an open function, as [Disks] takes, for an API client that needs no connection set-up.
 func Opened[A any](api A) func(context.Context) (A, error) {
 	return func(context.Context) (A, error) { return api, nil }
 }
@@ -74,7 +75,7 @@ func (k diskKeeper[V, A]) KeptDisks(ctx context.Context, slot string) (all []*pr
 }
 
 func (k diskKeeper[V, A]) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
-	api, d, err := k.get(ctx, id)
+	api, d, err := k.getKeptDisk(ctx, id)
 	if err != nil || d.GiB >= gib {
 		return err
 	}
@@ -82,7 +83,7 @@ func (k diskKeeper[V, A]) GrowKeptDisk(ctx context.Context, id string, gib uint3
 }
 
 func (k diskKeeper[V, A]) DeleteKeptDisk(ctx context.Context, id string) error {
-	api, d, err := k.get(ctx, id)
+	api, d, err := k.getKeptDisk(ctx, id)
 	if err == nil {
 		err = d.CheckFree()
 	}
@@ -95,9 +96,9 @@ func (k diskKeeper[V, A]) DeleteKeptDisk(ctx context.Context, id string) error {
 	return err
 }
 
-func (k diskKeeper[V, A]) get(ctx context.Context, id string) (api A, d Disk[V], err error) {
+func (k diskKeeper[V, A]) getKeptDisk(ctx context.Context, id string) (api A, d Disk[V], err error) {
 	if api, err = k.open(ctx); err != nil {
-		return api, d, notAbsent(err)
+		return api, d, notFoundToUnknown(err)
 	}
 	if d, err = api.GetDisk(ctx, id); err == nil && !d.Kept {
 		err = provider.Errorf(provider.Invalid, "%q is not a kept disk of this cluster", id)
@@ -105,11 +106,11 @@ func (k diskKeeper[V, A]) get(ctx context.Context, id string) (api A, d Disk[V],
 	return api, d, err
 }
 
-// FindDisk implements GetDisk with a list of the disk's slot, or of all slots for "".
+// FindDisk implements GetDisk by listing the disks of slot, or of all slots if slot is "".
 func FindDisk[V any](ctx context.Context, api DiskAPI[V], slot, id string) (Disk[V], error) {
 	all, err := api.ListDisks(ctx, slot)
 	if err != nil {
-		return Disk[V]{}, notAbsent(err)
+		return Disk[V]{}, notFoundToUnknown(err)
 	}
 	if n := slices.IndexFunc(all, func(d Disk[V]) bool { return d.ID == id }); n >= 0 {
 		return all[n], nil
@@ -117,7 +118,7 @@ func FindDisk[V any](ctx context.Context, api DiskAPI[V], slot, id string) (Disk
 	return Disk[V]{}, provider.Errorf(provider.NotFound, "there is no disk %s", id)
 }
 
-// CheckFree returns Held if an instance has the disk.
+// CheckFree returns Held if the disk is attached to an instance.
 func (d Disk[V]) CheckFree() error {
 	if d.Holder == "" {
 		return nil
@@ -129,34 +130,35 @@ func (d Disk[V]) CheckFree() error {
 	return provider.Errorf(provider.Held, "disk %d of %s (%s) is attached to %s", d.Number, d.Slot, d.ID, by)
 }
 
-// WantedBy reports whether the disk has the identity of one that a launch keeps.
+// WantedBy reports whether the disk is one of the kept disks that the launch request asks for.
 func (d Disk[V]) WantedBy(r *provisionrv1.LaunchRequest) bool {
 	return d.Kept && d.Slot == r.GetSlot() && d.Set == r.GetDiskSet() && slices.Contains(r.GetKeptDisks(), d.Number)
 }
 
-// MatchDisks returns, by number, the listed disks that a launch must attach. It must create its other kept disks. instance is the
-// machine's, as Disk.Holder names it, or "" while that is unknown. The errors are those of [provider.DiskKeeper].
+// MatchDisks returns the listed disks that a launch must attach, keyed by disk number. The launch must create any kept disks that are
+// missing from the result. instance is the new machine's instance in the format of Disk.Holder, or "" while it is unknown. The errors
+// are documented at [provider.DiskKeeper].
 func MatchDisks[V any](r *provisionrv1.LaunchRequest, instance string, listed []Disk[V]) (map[uint32]Disk[V], error) {
 	found := map[uint32]Disk[V]{}
 	for _, d := range listed {
 		if !d.WantedBy(r) {
 			continue
 		}
-		if twin, ok := found[d.Number]; ok {
+		if duplicate, ok := found[d.Number]; ok {
 			kind := provider.Invalid
-			if twin.Machine == r.GetMachineId() || d.Machine == r.GetMachineId() {
+			if duplicate.Machine == r.GetMachineId() || d.Machine == r.GetMachineId() {
 				kind = provider.Unknown // Invalid would say that there is no instance.
 			}
 			return nil, provider.Errorf(kind, "both %s and %s are disk %d of %s: take the tag %s off one, "+
-				"or delete it with `provisionr delete disk`", twin.ID, d.ID, d.Number, d.Slot, provider.TagCluster)
+				"or delete it with `provisionr delete disk`", duplicate.ID, d.ID, d.Number, d.Slot, provider.TagCluster)
 		}
 		found[d.Number] = d
 	}
 	for _, number := range r.GetKeptDisks() {
 		d, zone := found[number], r.GetChoice().GetZone()
 		switch {
-		case instance != "" && d.Holder == instance:
-		case instance == "" && d.Machine == r.GetMachineId():
+		case instance != "" && d.Holder == instance: // already attached to this instance
+		case instance == "" && d.Machine == r.GetMachineId(): // already attached to this machine
 		case d.Holder != "":
 			return nil, d.CheckFree()
 		case instance == "" && d.Zone != "" && d.Zone != zone:
@@ -167,7 +169,8 @@ func MatchDisks[V any](r *provisionrv1.LaunchRequest, instance string, listed []
 	return found, nil
 }
 
-// InheritDisks is [MatchDisks] before the instance is known. If the launch can have all the disks, it grows those that are too small.
+// InheritDisks calls [MatchDisks] for a launch whose instance is not known yet. If that succeeds, it grows the disks that are too
+// small.
 func InheritDisks[V any](ctx context.Context, api DiskAPI[V], r *provisionrv1.LaunchRequest, listed []Disk[V]) (map[uint32]Disk[V], error) {
 	found, err := MatchDisks(r, "", listed)
 	if err != nil {
@@ -187,12 +190,13 @@ func FitDisk[V any](ctx context.Context, api DiskAPI[V], r *provisionrv1.LaunchR
 		return nil
 	}
 	if gib := r.GetHardware().GetDisks()[d.Number-1].GetSizeGib(); gib > d.GiB {
-		return notAbsent(api.GrowDisk(ctx, d, gib))
+		return notFoundToUnknown(api.GrowDisk(ctx, d, gib))
 	}
 	return nil
 }
 
-// NearDisks returns the request with the zone of its kept disks, if it leaves the zone to the cloud.
+// NearDisks returns a copy of the request that is pinned to the zone of its existing kept disks. It returns the request unchanged if it
+// already names a zone or has no such disks.
 func NearDisks[V any](r *provisionrv1.LaunchRequest, listed []Disk[V]) *provisionrv1.LaunchRequest {
 	for _, d := range listed {
 		if d.WantedBy(r) && r.GetChoice().GetZone() == "" {
@@ -203,8 +207,9 @@ func NearDisks[V any](r *provisionrv1.LaunchRequest, listed []Disk[V]) *provisio
 	return r
 }
 
-// SupersedeDisks sorts kept disks. Of those with one identity the attached one comes first, or else the last used, and the legacy disks
-// after it lose their number. Other twins remain, for an operator to choose.
+// SupersedeDisks sorts kept disks and resolves duplicates among legacy disks. Among disks with the same identity, the attached disk
+// comes first, or else the most recently used. Every legacy disk after the first gets the number 0, so that it is never attached.
+// Duplicates that are not legacy disks remain, for an operator to choose between.
 func SupersedeDisks[V any](all []Disk[V]) {
 	byIdentity := func(a, b Disk[V]) int {
 		return cmp.Or(cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.Set, b.Set), cmp.Compare(a.Number, b.Number))

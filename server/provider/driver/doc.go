@@ -1,5 +1,6 @@
-// Package driver has the rules that are the same on every cloud, so that a provider only speaks its cloud's API.
+// Package driver implements the logic that is the same on every cloud, so that a provider only has to call its cloud's API.
 //
-// Each file covers one kind of resource. It declares the few calls that a provider implements, and builds that part of the contract in
-// package provider on them. Idempotent creation and the packing of firewall rules stay with each cloud.
+// Each file covers one kind of resource. It declares a small interface of API calls for providers to implement, and uses those calls to
+// implement the matching interface of package provider. Each provider remains responsible for creating resources idempotently and for
+// packing firewall rules into its cloud's format.
 package driver

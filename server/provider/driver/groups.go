@@ -8,14 +8,15 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Rule is a rule in a cloud's terms, with one source. Two are equal if the cloud takes them for duplicates.
+// Rule is a firewall rule with a single source, in a cloud's own representation. Two rules must compare equal if the cloud considers
+// them duplicates.
 type Rule[R any] interface {
 	comparable
 	// Source returns the ID of the group that the rule admits, or "".
 	Source() string
 	// Overlaps reports whether some packet may match both rules.
 	Overlaps(R) bool
-	// Text returns the rule as a plan writes it. pools has the pools by the IDs of their groups.
+	// Text formats the rule for a plan. pools maps group IDs to pool names.
 	Text(pools map[string]string) string
 }
 
@@ -25,29 +26,30 @@ type GroupRule[R comparable] struct {
 	Handle string
 }
 
-// Group is a firewall group of the cluster.
+// Group is one of the cluster's firewall groups (security groups) in a cloud.
 type Group[R comparable] struct {
 	ID, Pool string
 	// Network is empty if groups serve all networks.
 	Network string
-	// Overflow marks a group for the rules that its pool's first has no room for. No rule names it.
+	// Overflow marks an extra group for the rules that do not fit in the pool's main group. It is never the source of a rule.
 	Overflow bool
 	Rules    []GroupRule[R]
 }
 
-// GroupAPI is a cloud whose groups have separate rules, which name other groups by ID. A value serves one operation.
+// GroupAPI is the API of a cloud in which a group's rules are added and removed individually, and refer to other groups by ID. Each
+// GroupAPI value is used for one operation only.
 type GroupAPI[R comparable] interface {
 	// Network returns the ID of the network that Create and Write then work in.
 	Network(ctx context.Context, f provider.Firewall) (string, error)
-	// List returns the cluster's groups in all networks. Of a pool's duplicates, the first counts.
+	// List returns the cluster's groups in all networks. If a pool has duplicate groups, the first is used.
 	List(ctx context.Context) ([]Group[R], error)
-	// Create makes a pool's group, or returns the one that List has missed.
+	// Create creates a pool's group. If the group exists although List did not show it, Create returns that group.
 	Create(ctx context.Context, pool string, labels map[string]string) (Group[R], error)
-	// Pack translates rules. ids has the groups of the pools that they name.
+	// Pack converts rules to the cloud's representation. ids maps each pool that the rules name to its group's ID.
 	Pack(rules []provider.FirewallRule, ids map[string]string) ([]R, error)
 	// Write gives a group its labels and applies the change, which may be empty.
 	Write(ctx context.Context, f provider.Firewall, id string, change *RuleChange[GroupRule[R]]) error
-	// Remove removes rules of any groups, unless they are gone.
+	// Remove removes rules, which may belong to different groups. Rules that are already gone are ignored.
 	Remove(ctx context.Context, rules []GroupRule[R]) error
 	// Users counts the network interfaces in a group.
 	Users(ctx context.Context, id string) (int, error)
@@ -55,15 +57,15 @@ type GroupAPI[R comparable] interface {
 	Delete(ctx context.Context, id string) error
 }
 
-// Groups implements [provider.FirewallGroups].
+// Groups implements [provider.FirewallGroups] on top of a cloud's [GroupAPI].
 type Groups[R Rule[R]] struct {
-	// Open begins an operation. Required.
+	// Open returns the API client for one operation. Required.
 	Open func(context.Context) (GroupAPI[R], error)
 	// Initial are the rules that the cloud gives a new group.
 	Initial []R
-	// Limits returns a plan's notes on the number of rules, or refuses it. Optional.
+	// Limits checks the rules against the cloud's limits. It returns notes for the plan, or an error that rejects the plan. Optional.
 	Limits func([]provider.FirewallRule) ([]string, error)
-	// Serial allows one change at a time, so that two do not create the same group.
+	// Serial allows only one change at a time, so that concurrent changes do not create the same group twice.
 	Serial bool
 	// Log is required if groups belong to a network.
 	Log *slog.Logger
@@ -78,7 +80,7 @@ func (g *Groups[R]) lock(ctx context.Context) (unlock func(), err error) {
 	return g.locks.Lock(ctx, "")
 }
 
-// groupList is the groups that an operation knows of.
+// groupList contains an operation's API client and the groups that it listed at the start.
 type groupList[R Rule[R]] struct {
 	api GroupAPI[R]
 	all []Group[R]
@@ -91,16 +93,17 @@ func (g *Groups[R]) list(ctx context.Context) (l groupList[R], err error) {
 	return l, err
 }
 
-// groupChange is the step from a pool's group to a firewall.
+// groupChange is the change that makes a pool's group match the wanted firewall.
 type groupChange[R comparable] struct {
 	RuleChange[GroupRule[R]]
-	// ids has the group of each pool in the firewall's network.
+	// ids maps each pool to the ID of its group in the firewall's network.
 	ids map[string]string
-	// elsewhere are the pool's groups in other networks.
-	elsewhere []Group[R]
+	// inOtherNetworks are the pool's groups in other networks.
+	inOtherNetworks []Group[R]
 }
 
-// compare returns the step to a firewall. It calls create for each group that the firewall needs and its network lacks.
+// compare returns the change that makes the pool's group match f. It calls create for each group that f needs and that does not exist
+// in f's network.
 func (l groupList[R]) compare(
 	ctx context.Context, f provider.Firewall, create func(pool string) (Group[R], error),
 ) (c groupChange[R], err error) {
@@ -114,7 +117,7 @@ func (l groupList[R]) compare(
 		switch {
 		case group.Network != network:
 			if group.Pool == f.Pool {
-				c.elsewhere = append(c.elsewhere, group)
+				c.inOtherNetworks = append(c.inOtherNetworks, group)
 			}
 		case group.Overflow:
 			rules[group.Pool] = append(rules[group.Pool], group.Rules...)
@@ -138,7 +141,7 @@ func (l groupList[R]) compare(
 	return c, err
 }
 
-// GroupRules gives all rules the same handle.
+// GroupRules wraps each rule in a GroupRule with the given handle.
 func GroupRules[R comparable](rules []R, handle string) (all []GroupRule[R]) {
 	for _, r := range rules {
 		all = append(all, GroupRule[R]{r, handle})
@@ -169,8 +172,8 @@ func (g *Groups[R]) EnsureFirewall(ctx context.Context, f provider.Firewall) err
 	if err := l.api.Write(ctx, f, c.ids[f.Pool], &c.RuleChange); err != nil || f.OtherNetworks {
 		return err
 	}
-	for _, group := range c.elsewhere {
-		// This must not hold up launches. The next call tries again.
+	for _, group := range c.inOtherNetworks {
+		// A failure is only logged, because it must not delay launches. The next call retries the deletion.
 		if err := l.delete(ctx, group); err != nil {
 			g.Log.WarnContext(ctx, "cannot delete a firewall group in a former network", "pool", f.Pool, "error", err)
 		}
@@ -204,8 +207,9 @@ func (g *Groups[R]) PlanFirewall(ctx context.Context, f provider.Firewall) (plan
 		}
 		return all
 	}
-	// Rules that differ may read the same, so the two lists must not cancel out.
-	plan.Add, plan.Remove = PlanRules(nil, texts(c.Add)).Add, PlanRules(texts(c.Remove), nil).Remove
+	// Different rules may have the same text. Plan additions and removals separately, so that they do not cancel out.
+	plan.Add = PlanRules(nil, texts(c.Add)).Add
+	plan.Remove = PlanRules(texts(c.Remove), nil).Remove
 	return plan, nil
 }
 
@@ -235,7 +239,8 @@ func (g *Groups[R]) DeleteFirewall(ctx context.Context, pool string) error {
 	return err
 }
 
-// delete deletes a group after the rules that name it. It looks for users first, so that those rules stay if the group does.
+// delete removes the rules that refer to a group, and then the group. It first checks that the group is unused, so that the rules stay
+// in place if the group cannot be deleted.
 func (l groupList[R]) delete(ctx context.Context, group Group[R]) error {
 	switch users, err := l.api.Users(ctx, group.ID); {
 	case err != nil:
@@ -243,15 +248,15 @@ func (l groupList[R]) delete(ctx context.Context, group Group[R]) error {
 	case users > 0:
 		return provider.Errorf(provider.Unknown, "group %s of pool %s is still used by %d network interfaces", group.ID, group.Pool, users)
 	}
-	var naming []GroupRule[R]
+	var referringRules []GroupRule[R]
 	for _, other := range l.all {
 		for _, r := range other.Rules {
 			if r.Rule.Source() == group.ID && other.ID != group.ID {
-				naming = append(naming, r)
+				referringRules = append(referringRules, r)
 			}
 		}
 	}
-	if err := l.api.Remove(ctx, naming); err != nil {
+	if err := l.api.Remove(ctx, referringRules); err != nil {
 		return err
 	}
 	if err := l.api.Delete(ctx, group.ID); provider.KindOf(err) != provider.NotFound {

@@ -13,8 +13,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// stuckImage is the age from which an image that is still being made may be deleted. Nova leaves one so for ever if its host fails.
-const stuckImage = time.Hour
+// stuckImageAge is the age at which an image that is still being made may be deleted. OpenStack Nova leaves an image in that state
+// forever if its host fails.
+const stuckImageAge = time.Hour
 
 // ErrNotOff is the result of [ImageAPI.Begin] for a machine that runs or is not listed.
 var ErrNotOff = errors.New("the machine has not powered off")
@@ -23,49 +24,53 @@ var ErrNotOff = errors.New("the machine has not powered off")
 type Image struct {
 	ID, Name string
 	Tags     map[string]string
-	// Elsewhere marks one of another region or project.
+	// Elsewhere marks an image in another region or project.
 	Elsewhere bool
 	Created   time.Time
 	Bytes     int64
-	// An image that is neither Ready nor Busy will never boot. Status says why.
+	// Ready images can boot, and Busy images are still being made. An image that is neither will never boot, and Status says why.
 	Ready, Busy bool
 	Status      string
 }
 
 // ImageAPI is a cloud that makes images of machines.
 type ImageAPI interface {
-	// List returns the cluster's images, or the one of a machine. It may return more, but a foreign image with the name of the machine's
-	// only if names are unique.
+	// List returns the image of the given machine, or all of the cluster's images if machineID is "". It may include other images.
+	// However, it may include someone else's image with the same name as the machine's image only if the cloud's image names are
+	// unique.
 	List(ctx context.Context, machineID string) ([]Image, error)
-	// Get returns NotFound for an absent image, and the zero Image for an ID that no baked one can have.
+	// Get returns NotFound for an absent image, and the zero Image for an ID that no baked image can have.
 	Get(ctx context.Context, id string) (Image, error)
-	// Begin starts a machine's image, or takes a step towards that. It may be repeated. It returns the image if that is ready at once.
+	// Begin starts making a machine's image, or takes one preparatory step. It may be called repeatedly. It returns the image if the
+	// image is ready at once.
 	Begin(ctx context.Context, request provider.Capture) (Image, error)
 	// Delete deletes an image that Get has returned. It returns Held while machines depend on it, and may return NotFound.
 	Delete(ctx context.Context, image Image) error
 }
 
-// Imager implements [provider.Imager].
+// Imager implements [provider.Imager], which makes bootable ("baked") images of machines, on top of a cloud's [ImageAPI].
 type Imager struct {
-	// Open begins an operation. Required.
+	// Open returns the API client for one operation. Required.
 	Open func(context.Context) (ImageAPI, error)
-	// Cluster is the tag of its images. It is empty for a store that holds no others.
+	// Cluster is the cluster ID that the images are tagged with. It is empty for a store that contains only this cluster's images.
 	Cluster string
-	// Poll is how often an unfinished image is worth asking about. Required.
+	// Poll is the retry delay that callers get while an image is unfinished. Required.
 	Poll time.Duration
-	// Cache is cleared when an image comes or goes. Optional.
+	// Cache is cleared when an image becomes ready or is deleted. Optional.
 	Cache *provider.Cache
 
 	capturing provider.Locks
 }
 
-// Own describes an image that the cluster made here, or returns nil.
+// Own converts the image to a BakedImage if the cluster made it in this region and project. Otherwise it returns nil.
 func (i Image) Own(cluster string) *provisionrv1.BakedImage {
 	own := provider.OwnImage(cluster, i.Name, func(key string) string { return i.Tags[key] })
 	if own == nil || i.Elsewhere {
 		return nil
 	}
-	own.Id, own.Ready, own.SizeGib = i.ID, i.Ready, uint32((i.Bytes+1<<30-1)>>30)
+	own.Id = i.ID
+	own.Ready = i.Ready
+	own.SizeGib = uint32((i.Bytes + 1<<30 - 1) >> 30) // rounded up
 	if !i.Created.IsZero() {
 		own.Created = timestamppb.New(i.Created)
 	}
@@ -78,7 +83,7 @@ func (d *Imager) clearCache() {
 	}
 }
 
-// list returns images oldest first, so that all callers agree on one of two with the same name.
+// list opens the API and returns the images oldest first, so that all callers pick the same image if two have the same name.
 func (d *Imager) list(ctx context.Context, machineID string) (ImageAPI, []Image, error) {
 	api, err := d.Open(ctx)
 	if err != nil {
@@ -150,7 +155,7 @@ func (d *Imager) DeleteImage(ctx context.Context, id string) error {
 	case err != nil:
 	case image.Own(d.Cluster) == nil:
 		return provider.Errorf(provider.Invalid, "this cluster did not make image %s", id)
-	case image.Busy && time.Since(image.Created) < stuckImage:
+	case image.Busy && time.Since(image.Created) < stuckImageAge:
 		return provider.Unfinished(d.Poll, "image %s is being made", id)
 	default:
 		err = api.Delete(ctx, image)

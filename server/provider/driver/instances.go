@@ -8,46 +8,49 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Instance is one of a machine's instances.
+// Instance is a cloud instance that was launched for a machine. A repeated launch can leave a machine with duplicate instances.
 type Instance[V any] struct {
 	// ID is its provider id.
 	ID string
 	// Ending says that its deletion has begun or is done.
 	Ending bool
-	// Unconfirmed says that the cloud does not show it yet. Only Terminate counts it.
+	// Unconfirmed says that the cloud does not show the instance yet. Only Terminate acts on such an instance.
 	Unconfirmed bool
-	// Raw is the provider's own.
+	// Raw is the provider's own representation of the instance.
 	Raw V
 }
 
 // InstanceAPI is a provider's calls for existing instances.
 type InstanceAPI[V any] interface {
-	// FindInstances returns this cluster's instances of a machine, the likeliest original first. providerID may help where lists lag.
+	// FindInstances returns this cluster's instances of a machine. If there are duplicates, the instance most likely to be the original
+	// comes first. providerID allows a direct lookup in clouds whose lists are eventually consistent.
 	FindInstances(ctx context.Context, machineID, providerID string) ([]Instance[V], error)
-	// DeleteInstance calls [Guest.ShutDown] first if deletion cuts the power. After an error, even NotFound, the instance may still
-	// exist. The slot must not inherit legacy disks from a duplicate.
+	// DeleteInstance deletes an instance. If the cloud's deletion cuts the power, it calls [Guest.ShutDown] first. After an error, even
+	// NotFound, the instance may still exist. If duplicate is set, the instance is not the machine's original, and the slot must not
+	// inherit its legacy disks (see Disk.Legacy).
 	DeleteInstance(ctx context.Context, instance V, duplicate bool) error
-	// DeleteLeftovers deletes what else was made for a machine, except kept disks.
+	// DeleteLeftovers deletes the other resources that were created for a machine, except kept disks.
 	DeleteLeftovers(ctx context.Context, machineID string) error
 	RestartInstance(ctx context.Context, instance V) error
 	ReadConsole(ctx context.Context, instance V) (string, error)
 }
 
-// StartAPI is the further call of an [InstanceAPI] whose provider sets Capabilities.Start.
+// StartAPI is implemented, in addition to [InstanceAPI], by providers that set Capabilities.Start.
 type StartAPI[V any] interface {
-	// StartInstance does nothing to an instance that is running or starting.
+	// StartInstance starts a stopped instance. It does nothing if the instance is running or starting.
 	StartInstance(ctx context.Context, instance V) error
 }
 
 // Instances implements Terminate, Prune, Restart and Console of [provider.Provider], and [provider.Starter].
 type Instances[V any] struct {
-	// Cascades says that the cloud deletes an instance's resources with it, so that only a call that finds no instance looks for leftovers.
+	// Cascades says that the cloud deletes an instance's resources along with it. Terminate then calls DeleteLeftovers only if it finds
+	// no instance.
 	Cascades bool
 
 	open func(context.Context) (InstanceAPI[V], error)
 }
 
-// NewInstances builds on a provider's calls. It calls open once for each operation.
+// NewInstances returns an Instances that calls open once per operation to get the provider's API client.
 func NewInstances[V any, A InstanceAPI[V]](open func(context.Context) (A, error)) Instances[V] {
 	return Instances[V]{open: func(ctx context.Context) (InstanceAPI[V], error) { return open(ctx) }}
 }
@@ -62,10 +65,11 @@ func (s Instances[V]) Terminate(ctx context.Context, machineID, providerID strin
 	for n, i := range all {
 		err = cmp.Or(err, api.DeleteInstance(ctx, i.Raw, n > 0))
 	}
-	if err != nil || s.Cascades && len(all) > 0 {
-		return notAbsent(err)
+	leftoversDeleted := s.Cascades && len(all) > 0
+	if err != nil || leftoversDeleted {
+		return notFoundToUnknown(err)
 	}
-	return notAbsent(api.DeleteLeftovers(ctx, machineID))
+	return notFoundToUnknown(api.DeleteLeftovers(ctx, machineID))
 }
 
 // Prune implements provider.Provider.
@@ -83,12 +87,12 @@ func (s Instances[V]) Prune(ctx context.Context, machineID, keep string) error {
 			err = cmp.Or(err, api.DeleteInstance(ctx, i.Raw, true))
 		}
 	}
-	return notAbsent(err)
+	return notFoundToUnknown(err)
 }
 
 // Restart implements provider.Provider.
 func (s Instances[V]) Restart(ctx context.Context, machineID, providerID string) error {
-	api, i, err := s.existing(ctx, machineID, providerID)
+	api, i, err := s.findLive(ctx, machineID, providerID)
 	if err != nil {
 		return err
 	}
@@ -97,7 +101,7 @@ func (s Instances[V]) Restart(ctx context.Context, machineID, providerID string)
 
 // Start implements provider.Starter.
 func (s Instances[V]) Start(ctx context.Context, machineID, providerID string) error {
-	api, i, err := s.existing(ctx, machineID, providerID)
+	api, i, err := s.findLive(ctx, machineID, providerID)
 	if err != nil {
 		return err
 	}
@@ -105,12 +109,12 @@ func (s Instances[V]) Start(ctx context.Context, machineID, providerID string) e
 	if !ok {
 		return provider.Errorf(provider.Invalid, "cannot start machine %s: its provider has no call for that", machineID)
 	}
-	return notAbsent(starter.StartInstance(ctx, i.Raw))
+	return notFoundToUnknown(starter.StartInstance(ctx, i.Raw))
 }
 
 // Console implements provider.Provider.
 func (s Instances[V]) Console(ctx context.Context, machineID, providerID string) (string, error) {
-	api, i, err := s.one(ctx, machineID, providerID)
+	api, i, err := s.findOne(ctx, machineID, providerID)
 	if err != nil {
 		return "", err
 	}
@@ -118,22 +122,24 @@ func (s Instances[V]) Console(ctx context.Context, machineID, providerID string)
 	return provider.ConsoleTail(text, provider.ConsoleLimit), err
 }
 
-// InstanceOf returns a machine's instance with the provider id, or else a live one, or else any. It returns NotFound if there is none.
+// InstanceOf returns one instance of a machine. It prefers the instance with the given provider id, and then an instance that is not
+// being deleted. It returns NotFound if the machine has no instance.
 func (s Instances[V]) InstanceOf(ctx context.Context, machineID, providerID string) (V, error) {
-	_, i, err := s.one(ctx, machineID, providerID)
+	_, i, err := s.findOne(ctx, machineID, providerID)
 	return i.Raw, err
 }
 
-// existing returns the instance that InstanceOf would, or NotFound if that is being deleted.
-func (s Instances[V]) existing(ctx context.Context, machineID, providerID string) (InstanceAPI[V], Instance[V], error) {
-	api, i, err := s.one(ctx, machineID, providerID)
+// findLive is like findOne, but returns NotFound if the instance is being deleted.
+func (s Instances[V]) findLive(ctx context.Context, machineID, providerID string) (InstanceAPI[V], Instance[V], error) {
+	api, i, err := s.findOne(ctx, machineID, providerID)
 	if err == nil && i.Ending {
 		err = provider.Errorf(provider.NotFound, "instance %s of machine %s was terminated", i.ID, machineID)
 	}
 	return api, i, err
 }
 
-func (s Instances[V]) one(ctx context.Context, machineID, providerID string) (InstanceAPI[V], Instance[V], error) {
+// findOne returns the API client and the instance that InstanceOf describes.
+func (s Instances[V]) findOne(ctx context.Context, machineID, providerID string) (InstanceAPI[V], Instance[V], error) {
 	api, all, err := s.find(ctx, machineID, providerID)
 	if err != nil {
 		return nil, Instance[V]{}, err
@@ -150,15 +156,18 @@ func (s Instances[V]) one(ctx context.Context, machineID, providerID string) (In
 }
 
 func (s Instances[V]) find(ctx context.Context, machineID, providerID string) (api InstanceAPI[V], all []Instance[V], err error) {
-	// To a search, no machine means every machine.
+	// A search with an empty machine ID would match every machine.
 	if machineID == "" {
 		return nil, nil, provider.Errorf(provider.Invalid, "the call names no machine")
 	}
 	if api, err = s.open(ctx); err == nil {
 		all, err = api.FindInstances(ctx, machineID, providerID)
 	}
-	return api, all, notAbsent(err)
+	return api, all, notFoundToUnknown(err)
 }
 
-// notAbsent keeps a NotFound about something else, such as an endpoint, from passing for the absence of a machine or disk.
-func notAbsent(err error) error { return provider.Reclassify(err, provider.Unknown, provider.NotFound) }
+// notFoundToUnknown changes a NotFound error to Unknown. The error may be about something else, such as an endpoint, and callers must
+// not conclude that a machine or disk is gone.
+func notFoundToUnknown(err error) error {
+	return provider.Reclassify(err, provider.Unknown, provider.NotFound)
+}

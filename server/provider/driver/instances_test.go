@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// fourInstances notes which of its instances were acted on.
+// fourInstances is a fake cloud with the instances e (being deleted), u (unconfirmed), a and b. It appends the ID of each instance that
+// is deleted or restarted to touched.
 type fourInstances struct {
 	InstanceAPI[string]
 	failure error
@@ -35,40 +36,41 @@ func (f *fourInstances) RestartInstance(_ context.Context, id string) error {
 func TestWhichInstancesACallTouches(t *testing.T) {
 	type calls = Instances[string]
 	for name, c := range map[string]struct {
-		call              func(calls, context.Context, string, string) error
-		machine, id, want string
-		kind              provider.ErrorKind
+		call                     func(calls, context.Context, string, string) error
+		machine, id, wantTouched string
+		wantErr                  provider.ErrorKind
 	}{
-		"terminate":               {calls.Terminate, "m", "a", "uab", ""},
-		"prune":                   {calls.Prune, "m", "b", "a", ""},
-		"keep one that ends":      {calls.Prune, "m", "e", "", provider.Unknown},
-		"keep an unconfirmed one": {calls.Prune, "m", "u", "", provider.Unknown},
-		"prune no machine":        {calls.Prune, "", "a", "", provider.Invalid},
-		"restart the named one":   {calls.Restart, "m", "b", "b", ""},
-		"restart a live one":      {calls.Restart, "m", "", "a", ""},
-		"restart one that ends":   {calls.Restart, "m", "e", "", provider.NotFound},
+		"terminate":                              {calls.Terminate, "m", "a", "uab", ""},
+		"prune":                                  {calls.Prune, "m", "b", "a", ""},
+		"prune, keeping a deleted instance":      {calls.Prune, "m", "e", "", provider.Unknown},
+		"prune, keeping an unconfirmed instance": {calls.Prune, "m", "u", "", provider.Unknown},
+		"prune without a machine ID":             {calls.Prune, "", "a", "", provider.Invalid},
+		"restart by provider ID":                 {calls.Restart, "m", "b", "b", ""},
+		"restart without a provider ID":          {calls.Restart, "m", "", "a", ""},
+		"restart a deleted instance":             {calls.Restart, "m", "e", "", provider.NotFound},
 	} {
 		cloud := &fourInstances{}
-		if err := c.call(NewInstances(Opened(cloud)), t.Context(), c.machine, c.id); provider.KindOf(err) != c.kind || cloud.touched != c.want {
-			t.Errorf("%s: got %q, %v, want %q, %q", name, cloud.touched, err, c.want, c.kind)
+		err := c.call(NewInstances(Opened(cloud)), t.Context(), c.machine, c.id)
+		if provider.KindOf(err) != c.wantErr || cloud.touched != c.wantTouched {
+			t.Errorf("%s: got %q, %v, want %q, %q", name, cloud.touched, err, c.wantTouched, c.wantErr)
 		}
 	}
 }
 
-func TestFailedSearchIsNoAbsence(t *testing.T) {
+func TestTerminateReturnsUnknownIfSearchFails(t *testing.T) {
 	cloud := &fourInstances{failure: provider.Errorf(provider.NotFound, "404 from a proxy")}
 	if err := NewInstances(Opened(cloud)).Terminate(t.Context(), "m", ""); provider.KindOf(err) != provider.Unknown || cloud.touched != "" {
 		t.Errorf("got %q, %v, want an unknown outcome", cloud.touched, err)
 	}
 }
 
-func TestSearchInProgressBringsNoLeftoverBack(t *testing.T) {
+func TestForgetAppliesToSearchInProgress(t *testing.T) {
 	var s Sweep
 	left, err := s.Leftovers(func() ([]provider.Instance, time.Duration, error) {
 		s.Forget("deleted")
 		return []provider.Instance{{MachineID: "deleted"}, {MachineID: "other"}}, time.Hour, nil
 	})
 	if err != nil || len(left) != 1 || left[0].MachineID != "other" {
-		t.Errorf("got %v, %v, want only the other", left, err)
+		t.Errorf("got %v, %v, want only the machine that was not forgotten", left, err)
 	}
 }

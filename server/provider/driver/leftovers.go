@@ -8,30 +8,32 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Sweep remembers leftovers where looking for them in every list would cost too many calls. The zero value is ready.
+// Sweep caches the search for leftovers: resources, such as ports or disks, that remain after an interrupted launch or termination. It
+// is for providers where searching in every List would take too many API calls. The zero value is ready for use.
 type Sweep struct {
-	mu    sync.Mutex
-	next  time.Time
-	found []provider.Instance
-	// running counts the searches in progress. forgotten has the machines that were cleaned up since the first of them began.
+	mu      sync.Mutex
+	expires time.Time
+	found   []provider.Instance
+	// running counts the searches in progress. forgotten lists the machines passed to Forget since the first of those searches began.
 	running   int
 	forgotten []string
 }
 
-// Leftovers returns the last result of search, which says how long that is valid. A slow search blocks no other caller.
+// Leftovers returns the cached leftovers, calling search first if they have expired. search also returns how long its result may be
+// cached. It runs without the mutex, so a slow search does not block other callers.
 func (s *Sweep) Leftovers(search func() ([]provider.Instance, time.Duration, error)) ([]provider.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Now().Before(s.next) {
+	if time.Now().Before(s.expires) {
 		return s.found, nil
 	}
 	s.running++
 	s.mu.Unlock()
-	found, valid, err := search()
+	found, ttl, err := search()
 	s.mu.Lock()
 	if err == nil {
 		s.found = slices.DeleteFunc(found, func(i provider.Instance) bool { return slices.Contains(s.forgotten, i.MachineID) })
-		s.next = time.Now().Add(valid)
+		s.expires = time.Now().Add(ttl)
 	}
 	if s.running--; s.running == 0 {
 		s.forgotten = nil
@@ -39,7 +41,7 @@ func (s *Sweep) Leftovers(search func() ([]provider.Instance, time.Duration, err
 	return s.found, err
 }
 
-// Forget drops a machine whose leftovers have been deleted, also from a search in progress.
+// Forget removes a machine whose leftovers have been deleted from the cache, and from the results of searches in progress.
 func (s *Sweep) Forget(machineID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,7 +51,8 @@ func (s *Sweep) Forget(machineID string) {
 	s.found = slices.DeleteFunc(slices.Clone(s.found), func(i provider.Instance) bool { return i.MachineID == machineID })
 }
 
-// WithLeftovers adds to a list, as a stopped instance, the first leftover of each machine that has no instance.
+// WithLeftovers appends to all the first leftover of each machine that has no instance in all. The leftovers appear as stopped
+// instances.
 func WithLeftovers(all, leftovers []provider.Instance) []provider.Instance {
 	listed := make(map[string]bool, len(all))
 	for _, i := range all {

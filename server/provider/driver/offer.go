@@ -16,23 +16,24 @@ import (
 // choiceLimit bounds an offer: after 64 choices without capacity, waiting is better than trying more.
 const choiceLimit = 64
 
-// Type is a machine type, as it is for one wish.
+// Type is a machine type together with its availability for one wish, that is, one pool's requirements. A provider's Resolve turns
+// types into an offer: an ordered list of choices of type and place, which launches try until one has capacity.
 type Type struct {
 	provider.MachineType
-	// ID is what a launch names, and a pool may. Default: the name.
+	// ID identifies the type in a launch request. A pool may also select the type by it. Default: the name.
 	ID string
-	// Rank orders types before their cost does, element by element.
+	// Rank is a sort key that takes precedence over the cost. Ranks are compared element by element, lowest first.
 	Rank []float64
 	// RootGiB is the size of a root disk that comes with the type.
 	RootGiB int
-	// Places are where the wish can have it, in order.
+	// Places are where the type is available to the wish, in order of preference.
 	Places             []Place
 	NoSpot, NoOnDemand bool
 	// Extra is added to Choice.extra.
 	Extra map[string]string
 }
 
-// Place is a zone, with a subnet where those belong to one.
+// Place is a zone and, in clouds where subnets belong to a zone, a subnet.
 type Place struct{ Zone, Subnet string }
 
 // Places returns a place for each zone.
@@ -43,7 +44,7 @@ func Places(zones []string) (all []Place) {
 	return all
 }
 
-// LastIf is an element of [Type.Rank].
+// LastIf returns an element for [Type.Rank] that sorts a type after the others if last is true.
 func LastIf(last bool) float64 {
 	if last {
 		return 1
@@ -51,7 +52,7 @@ func LastIf(last bool) float64 {
 	return 0
 }
 
-// Zones returns the wanted zones, or else all that are known.
+// Zones returns the wanted zones, or all known zones if wanted is empty. It returns Invalid if a wanted zone is unknown.
 func Zones(wanted, known []string) ([]string, error) {
 	if len(wanted) == 0 {
 		return known, nil
@@ -64,17 +65,20 @@ func Zones(wanted, known []string) ([]string, error) {
 	return wanted, nil
 }
 
-// NewestImage returns the newest of the images that a selector matches. That is never a baked one, which only its ID selects.
+// NewestImage returns the newest matching image. It skips images that Provisionr has baked, which can only be selected by ID.
 func NewestImage[T any](all []T, name func(T) string, matches func(T) bool, oldToNew func(a, b T) int) (newest T, found bool) {
 	for _, i := range all {
-		if matches(i) && !provider.IsBaked(name(i)) && (!found || oldToNew(i, newest) > 0) {
+		if !matches(i) || provider.IsBaked(name(i)) {
+			continue
+		}
+		if !found || oldToNew(i, newest) > 0 {
 			newest, found = i, true
 		}
 	}
 	return newest, found
 }
 
-// PickTypes is [provider.PickTypes] with ranks and IDs.
+// PickTypes is like [provider.PickTypes], but orders types by Rank before cost, and lets a pool name a type by its ID.
 func PickTypes(all []Type, h *provisionrv1.Hardware) (picked []Type, _ error) {
 	all = slices.SortedFunc(slices.Values(all), func(a, b Type) int {
 		return cmp.Or(slices.Compare(a.Rank, b.Rank), cmp.Compare(a.Cost, b.Cost), cmp.Compare(a.Name, b.Name))
@@ -102,13 +106,15 @@ func PickTypes(all []Type, h *provisionrv1.Hardware) (picked []Type, _ error) {
 	return picked, err
 }
 
-// SmallestDisks keeps the types with the least root disk. An image needs a disk as large as its machine's, so it then fits all types.
+// SmallestDisks returns the types with the smallest root disk, for baking an image. An image needs a disk at least as large as its
+// source machine's, so an image from these types fits all the others.
 func SmallestDisks(types []Type) []Type {
 	least := slices.MinFunc(types, func(a, b Type) int { return a.RootGiB - b.RootGiB }).RootGiB
 	return slices.DeleteFunc(slices.Clone(types), func(t Type) bool { return t.RootGiB > least })
 }
 
-// Choices returns each type in each of its places, for each base in turn. All spot choices come before their fallbacks.
+// Choices returns a choice for every combination of base, type and place, in that order. All spot choices come before their on-demand
+// fallbacks.
 func Choices(w *provisionrv1.Wish, types []Type, bases ...*provisionrv1.Choice) (all []*provisionrv1.Choice) {
 	for _, spot := range provider.SpotOrder(w) {
 		for _, base := range bases {
@@ -120,9 +126,13 @@ func Choices(w *provisionrv1.Wish, types []Type, bases ...*provisionrv1.Choice) 
 	return all
 }
 
-// Choices returns the type in each of its places, once. base has what does not depend on either.
+// Choices returns one choice for each distinct place of the type. base supplies the fields that depend on neither type nor place.
 func (t Type) Choices(w *provisionrv1.Wish, base *provisionrv1.Choice, spot bool) (all []*provisionrv1.Choice) {
-	if spot && t.NoSpot || !spot && t.NoOnDemand {
+	unavailable := t.NoOnDemand
+	if spot {
+		unavailable = t.NoSpot
+	}
+	if unavailable {
 		return nil
 	}
 	for i, at := range t.Places {
@@ -142,7 +152,7 @@ func (t Type) Choices(w *provisionrv1.Wish, base *provisionrv1.Choice, spot bool
 	return all
 }
 
-// Shorten bounds the choices of an offer. If spot choices have a fallback, that gets half of the room.
+// Shorten truncates the choices to choiceLimit. If on-demand fallbacks follow the spot choices, half of the limit is reserved for them.
 func Shorten(choices []*provisionrv1.Choice) []*provisionrv1.Choice {
 	fallback := slices.IndexFunc(choices, func(c *provisionrv1.Choice) bool { return !c.GetSpot() })
 	if len(choices) > choiceLimit && fallback > choiceLimit/2 {
@@ -151,7 +161,8 @@ func Shorten(choices []*provisionrv1.Choice) []*provisionrv1.Choice {
 	return choices[:min(choiceLimit, len(choices))]
 }
 
-// Missing returns how many machines of a wish are not among the cluster's yet. The others are part of what the account uses.
+// Missing returns how many of the wish's machines do not exist yet. Only these need quota, because the pool's existing machines are
+// already part of the account's usage.
 func Missing[T any](w *provisionrv1.Wish, machines []T, poolOf func(T) string) int64 {
 	count := int64(w.GetCount())
 	for _, m := range machines {
@@ -162,7 +173,7 @@ func Missing[T any](w *provisionrv1.Wish, machines []T, poolOf func(T) string) i
 	return max(0, count)
 }
 
-// Quota is a limit of the account, and what each machine of some type takes of it. A negative limit is none.
+// Quota is a limit of the account. Each is the amount that one machine uses. A negative Limit means unlimited.
 type Quota struct {
 	Name              string
 	Used, Limit, Each int64
@@ -172,7 +183,7 @@ type Quota struct {
 func Shortage(quotas []Quota, count int64) string {
 	var short []string
 	for _, q := range quotas {
-		// An account can be over a limit that was lowered. That hinders nobody who needs no more.
+		// An account can be over a limit that was lowered. That is not a shortage unless more is needed.
 		if need := q.Each * count; need > 0 && q.Limit >= 0 && q.Used+need > q.Limit {
 			short = append(short, fmt.Sprintf("%s: %d more are needed, %d of %d are in use", q.Name, need, q.Used, q.Limit))
 		}
@@ -180,7 +191,7 @@ func Shortage(quotas []Quota, count int64) string {
 	return strings.Join(short, "; ")
 }
 
-// WithinQuota returns the choices that have room for count more machines, and what the first of the others lacks.
+// WithinQuota returns the choices whose quotas allow count more machines. why describes the shortage of the first rejected choice.
 func WithinQuota(
 	all []*provisionrv1.Choice, count int64, quotas func(*provisionrv1.Choice) []Quota,
 ) (fit []*provisionrv1.Choice, why string) {

@@ -7,11 +7,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func TestFallbackHasItsShare(t *testing.T) {
+func TestShortenReservesHalfForOnDemandFallbacks(t *testing.T) {
 	types := slices.Repeat([]Type{{Places: Places([]string{"a", "b", "c"})}}, 30)
 	choices := Shorten(Choices(&provisionrv1.Wish{Spot: &provisionrv1.Spot{Fallback: true}}, types, &provisionrv1.Choice{}))
 	if len(choices) != choiceLimit || choices[choiceLimit/2].GetSpot() || !choices[choiceLimit/2-1].GetSpot() {
-		t.Errorf("%d choices, the middle one is %v", len(choices), choices[len(choices)/2])
+		t.Errorf("got %d choices with %v in the middle, want %d, half spot and half on-demand", len(choices), choices[len(choices)/2], choiceLimit)
 	}
 }
 

@@ -6,7 +6,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Difference returns the wanted rules that are missing, and the present ones that are not wanted or are there twice. Both keep their order.
+// Difference compares firewall rules by key. add has the wanted rules that are missing, and remove has the present rules that are
+// unwanted or duplicated. Both keep the order of the input.
 func Difference[T any, K comparable](present, wanted []T, key func(T) K) (add, remove []T) {
 	missing := map[K]bool{}
 	for _, r := range wanted {
@@ -27,14 +28,15 @@ func Difference[T any, K comparable](present, wanted []T, key func(T) K) (add, r
 	return add, remove
 }
 
-// PlanRules compares rules by their texts. The plan names each once, and does not depend on the order in which a cloud lists them.
+// PlanRules returns the plan that turns the present rules into the wanted rules, both given as text. The plan names each rule once, and
+// does not depend on the order in which a cloud lists the rules.
 func PlanRules(present, wanted []string) provider.FirewallPlan {
 	present = slices.Compact(slices.Sorted(slices.Values(present)))
 	add, remove := Difference(present, wanted, func(text string) string { return text })
 	return provider.FirewallPlan{Add: add, Remove: remove}
 }
 
-// RuleChange is what remains to be done to a group whose rules cannot be replaced in one call.
+// RuleChange contains the pending additions and removals for a firewall group whose rules cannot be replaced in one API call.
 type RuleChange[T comparable] struct {
 	Add, Remove []T
 	// Overlap reports whether some packet may match both rules.
@@ -51,13 +53,14 @@ func (c *RuleChange[T]) Apply(add func([]T) ([]T, error), remove func([]T) error
 	return remove(c.Remove)
 }
 
-// AddAll is the first half of Apply. With QuotaExceeded, add returns the rules that did not fit, and old ones are removed early.
+// AddAll adds the new rules, which is the first half of Apply. If the group is full, add must return QuotaExceeded and the rules that
+// did not fit. AddAll then removes some old rules early to make room, and retries.
 func (c *RuleChange[T]) AddAll(add func([]T) ([]T, error), remove func([]T) error) (err error) {
 	for len(c.Add) > 0 {
 		if c.Add, err = add(c.Add); provider.KindOf(err) != provider.QuotaExceeded {
 			return err
 		}
-		early := c.dispensable()
+		early := c.rulesToRemoveEarly()
 		if len(early) == 0 {
 			return err
 		}
@@ -69,9 +72,12 @@ func (c *RuleChange[T]) AddAll(add func([]T) ([]T, error), remove func([]T) erro
 	return nil
 }
 
-// dispensable returns the old rules that make room next. One that stands in for a new rule goes only if nothing else helps and that is
-// sure to, since its traffic is interrupted in between.
-func (c *RuleChange[T]) dispensable() []T {
+// rulesToRemoveEarly returns the old rules to remove next in order to make room in a full group. It prefers rules that overlap no new
+// rule. Removing an overlapping rule interrupts its traffic until the new rule is added, so that is a last resort, used only if there
+// are enough old rules to make room for all new rules.
+//
+// For example, to replace "tcp 80" and "tcp 22" with "tcp 80-90", it returns "tcp 22", so that port 80 stays open throughout.
+func (c *RuleChange[T]) rulesToRemoveEarly() []T {
 	unwanted := slices.DeleteFunc(slices.Clone(c.Remove), c.StandsIn)
 	switch {
 	case len(unwanted) > 0, len(c.Remove) < len(c.Add):
@@ -79,12 +85,12 @@ func (c *RuleChange[T]) dispensable() []T {
 	case c.Batched:
 		return slices.Clone(c.Remove)
 	}
-	// The one that the next rule replaces is closed for the shortest time.
+	// Pick the old rule that the next new rule replaces, because its traffic is interrupted for the shortest time.
 	next := slices.IndexFunc(c.Remove, func(r T) bool { return c.Overlap(r, c.Add[0]) })
 	return []T{c.Remove[max(0, next)]}
 }
 
-// StandsIn reports whether a present rule admits some of what a missing one will.
+// StandsIn reports whether a present rule allows some of the traffic of a rule that is still to be added.
 func (c *RuleChange[T]) StandsIn(present T) bool {
 	return slices.ContainsFunc(c.Add, func(r T) bool { return c.Overlap(present, r) })
 }

@@ -16,17 +16,19 @@ func TestDifferenceLeadsToTheWantedRules(t *testing.T) {
 		present, wanted := rules.Draw(t, "present"), rules.Draw(t, "wanted")
 		add, remove := Difference(present, wanted, func(r int) int { return r })
 		if slices.ContainsFunc(add, func(r int) bool { return slices.Contains(present, r) }) {
-			t.Fatalf("some of %v are there already", add)
+			t.Fatalf("add = %v, want no rule that is already present", add)
 		}
 		slices.Sort(wanted)
-		had, has := slices.Concat(present, add), slices.Concat(slices.Compact(wanted), remove)
-		if !slices.Equal(slices.Sorted(slices.Values(had)), slices.Sorted(slices.Values(has))) {
-			t.Fatalf("adding %v and removing %v gives other rules", add, remove)
+		// present + add - remove must equal wanted, so present + add must equal wanted + remove.
+		presentAndAdded, wantedAndRemoved := slices.Concat(present, add), slices.Concat(slices.Compact(wanted), remove)
+		if !slices.Equal(slices.Sorted(slices.Values(presentAndAdded)), slices.Sorted(slices.Values(wantedAndRemoved))) {
+			t.Fatalf("adding %v and removing %v does not give the wanted rules", add, remove)
 		}
 	})
 }
 
-// A rule is a letter, and its capital replaces it.
+// Each letter is a rule, and the new rule "A" overlaps the old rule "a". room is how many more rules fit in the group. want is the
+// sequence of additions (+) and removals (-), followed by the kind of the error, if any.
 // Safeguard: A rule is deleted before its replacement exists only if the quota leaves no other way.
 func TestOrderOfRuleChanges(t *testing.T) {
 	for name, test := range map[string]struct {
@@ -35,11 +37,11 @@ func TestOrderOfRuleChanges(t *testing.T) {
 		batched     bool
 		want        string
 	}{
-		"new rules come first":            {"AB", "ab", 2, false, "+A+B-a-b"},
-		"what is closed makes room first": {"A", "ax", 0, false, "-x+A-a"},
-		"one rule is interrupted":         {"AB", "ba", 0, false, "-a+A-b+B"},
-		"a batch is interrupted once":     {"AB", "ab", 0, true, "-a-b+A+B"},
-		"what cannot be replaced stays":   {"CBA", "ax", 0, true, "-x+C" + string(provider.QuotaExceeded)},
+		"new rules come first":                       {"AB", "ab", 2, false, "+A+B-a-b"},
+		"obsolete rules make room first":             {"A", "ax", 0, false, "-x+A-a"},
+		"one rule is interrupted":                    {"AB", "ba", 0, false, "-a+A-b+B"},
+		"a batch is interrupted once":                {"AB", "ab", 0, true, "-a-b+A+B"},
+		"a rule stays if its replacement cannot fit": {"CBA", "ax", 0, true, "-x+C" + string(provider.QuotaExceeded)},
 	} {
 		got := ""
 		c := RuleChange[string]{
